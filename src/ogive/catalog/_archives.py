@@ -23,7 +23,7 @@ from ._region import RegionItems, RegionMosaic
 GLACIER = (86.8, 27.93, 86.88, 28.0)
 """Khumbu Glacier, where archives are tried: far enough south that every satellite works there all winter."""
 WEEKS = 8
-"""How far back scenes are looked for: the final version of a Landsat scene takes weeks."""
+"""The age of the oldest scenes that a trial searches for: the final version of a Landsat scene takes weeks."""
 _GIVES = {
     StacItems: "scenes",
     StacCube: "a cube of scenes",
@@ -36,7 +36,7 @@ _GIVES = {
 
 @dataclass(frozen=True)
 class Trial:
-    """What became of one collection of an archive.
+    """The outcome of trying one collection of an archive.
 
     Attributes
     ----------
@@ -55,13 +55,13 @@ class Trial:
     said: str
 
     def __str__(self) -> str:
-        """One line."""
+        """Return the trial as one line."""
         verdict = "works" if self.works else "FAILS"
         return f"{self.archive:<18}  {self.collection:<14}  {verdict}  {self.seconds:4.1f} s  {self.said}"
 
 
 def table(names: Iterable[str] | None = None) -> pd.DataFrame:
-    """The names in all catalogs, shipped and own; nothing is asked.
+    """List the names in all catalogs, shipped and own; nothing is asked.
 
     Parameters
     ----------
@@ -152,7 +152,7 @@ def check(
 
 
 def _entries(names: Iterable[str] | None) -> dict[str, Any]:
-    """The entries of all catalogs by name, as intake's readers."""
+    """Return the entries of all catalogs by name, as intake's readers."""
     catalog = open_catalog()
     every = list(catalog)
     wanted = every if names is None else list(dict.fromkeys(names))
@@ -165,7 +165,7 @@ def _entries(names: Iterable[str] | None) -> dict[str, Any]:
 
 
 def _tasks(name: str, reader: Any, usual: Mapping[str, Any], asked: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """What `_trial.py` is to ask: one query for each collection that the catalog names, else that of the entry."""
+    """Return the queries for `_trial.py`: one for each collection that the catalog names, else that of the entry."""
     query = {key: value for key, value in reader.kwargs.items() if key not in ("args", "load")}
     load = {key: value for key, value in reader.kwargs.get("load", {}).items() if key in ("band", "sign")}
     named = query.get("sensor") or reader.data.metadata.get("collections")
@@ -175,7 +175,7 @@ def _tasks(name: str, reader: Any, usual: Mapping[str, Any], asked: Mapping[str,
 
 
 def _run_trials(tasks: list[dict[str, Any]], limit: float) -> Iterator[Trial]:
-    """The trials, each when it is done; at last those of which nothing was heard until the process has ended."""
+    """Yield each trial when it is done, and at last those that were still silent when the process ended."""
     if not tasks:
         return
     waiting: dict[int | str, dict[str, Any]] = {"begun": {}, **dict(enumerate(tasks))}

@@ -50,12 +50,12 @@ _LEVELS = {
 
 
 def own_folder() -> Path:
-    """The folder of the user's own catalogs; it need not be there."""
+    """Return the folder of the user's own catalogs; it need not be there."""
     return Path(os.environ.get(OWN_FOLDER) or "~/.ogive/catalogs").expanduser()
 
 
 def catalog_files() -> dict[str, Path]:
-    """Shipped catalogs and the user's own, by name.
+    """Return shipped catalogs and the user's own, by name.
 
     Raises
     ------
@@ -140,7 +140,7 @@ def open_catalog(name_or_path: str | Path | None = None, /, **parameters: str | 
 
 
 def _document(path: Path) -> dict[str, Any]:
-    """A catalog, read and checked."""
+    """Read and check a catalog."""
     try:
         doc = load_plain_yaml(read_yaml_file(path))
     except (ValueError, OSError) as error:
@@ -153,7 +153,7 @@ def _document(path: Path) -> dict[str, Any]:
 
 
 def _merge_catalogs(docs: Mapping[str, dict[str, Any]]) -> dict[str, Any]:
-    """Several catalogs as one; what two of them call alike must be one thing."""
+    """Merge several catalogs into one; a name that two of them use must mean one thing."""
     levels = ("user_parameters", "aliases", "data", "entries")
     united: dict[str, Any] = {"version": 2, "metadata": {"user_parameters": {}}, **{level: {} for level in levels}}
     # Users may have called their own things "region" before ogive shipped such names; theirs prevail.
@@ -173,7 +173,7 @@ def _merge_catalogs(docs: Mapping[str, dict[str, Any]]) -> dict[str, Any]:
 
 
 def _choices(doc: Mapping[str, Any]) -> dict[str, Any]:
-    """What a catalog says of the values that its parameters may have."""
+    """Return a catalog's descriptions of the values that its parameters may have."""
     metadata = doc["metadata"]
     choices = metadata.get("user_parameters") if isinstance(metadata, dict) else None
     return choices if isinstance(choices, dict) else {}
@@ -182,7 +182,7 @@ def _choices(doc: Mapping[str, Any]) -> dict[str, Any]:
 def _override_defaults(
     defaults: Mapping[str, Any], values: Mapping[str, Any], choices: Mapping[str, Any]
 ) -> dict[str, Any]:
-    """Parameters with some values in place of their defaults; intake would take any name, any type and any value."""
+    """Return parameters with some defaults replaced; intake would take any name, any type and any value."""
     given = {key: str(value) if isinstance(value, Path) else value for key, value in values.items()}
     for key, value in given.items():
         if key not in defaults:
@@ -278,7 +278,7 @@ def check_catalog(doc: Any, name: str) -> None:
 
 
 def _strings(node: Any) -> Iterator[str]:
-    """Every string of a parsed YAML document, keys included; regular expressions in `metadata` are only data."""
+    """Yield every string of a parsed YAML document, keys included; regular expressions in `metadata` are only data."""
     if isinstance(node, str):
         yield node
     elif isinstance(node, dict):

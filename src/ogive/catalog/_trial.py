@@ -63,7 +63,7 @@ _CAUSES = (
     (r"code: 429\b|\b429 (?:Client )?Error|code: 5\d\d\b|\b5\d\d (?:Server )?[Ee]rror", "the archive is busy", _LATER),
     (r"[Tt]imed? ?out|too slow|[Cc]onnect|resolve|reset by peer|Empty reply", "no answer", _LATER),
 )
-"""What is found in an error, what it means, and the cure; the first that fits."""
+"""Patterns of error messages, each with its meaning and its fix. The first that matches is used."""
 
 
 @dataclass(frozen=True)
@@ -75,7 +75,7 @@ class Once:
     """
 
     def read(self, asset: Asset, window: GeoBox, resampling: str) -> NDArray[np.float32]:
-        """The pixels of the default loader."""
+        """Read the pixels with the default loader."""
         try:
             return OdcReader().read(asset, window, resampling)
         except (OSError, RuntimeError, RasterioError) as error:
@@ -83,7 +83,7 @@ class Once:
 
 
 def reason(error: Exception) -> str:
-    """What an error means for somebody who tries an archive, and the cure.
+    """Explain an error to a user who tries an archive, with the fix if one is known.
 
     Examples
     --------
@@ -98,7 +98,7 @@ def reason(error: Exception) -> str:
 
 
 def answers(task: Mapping[str, Any], limit: float) -> list[dict[str, Any]]:
-    """What became of a query: one answer for each collection of which it finds scenes.
+    """Try a query, and return one result for each collection in which it finds scenes.
 
     Whatever goes wrong is an answer, too: what an archive says can break any code, and the others are still to
     be tried.

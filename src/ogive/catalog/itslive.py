@@ -30,7 +30,7 @@ _WHOLE = "EPSG:6933"
 
 @accepts_text
 def itslive_cubes(aoi: Any, *, table: str | Path | None = None, outlines: Any = None) -> gpd.GeoDataFrame:
-    """The ITS_LIVE datacubes that overlap an area.
+    """List the ITS_LIVE datacubes that overlap an area.
 
     Parameters
     ----------

@@ -33,7 +33,8 @@ from ._training import finetune, train
 _CONTEXTS = "ogive.contexts"
 """The key of what ends with a command, in the context of click."""
 _COLLECTIONS_PER_FULL_PASS = 200
-"""Of the middle generation; Python's default is 10, and loading the libraries of a run takes about 100."""
+"""Garbage collections of the middle generation per full one. Python's default is 10, and loading the libraries of a run
+takes about 100."""
 
 
 class _Commands(TyperGroup):
@@ -370,7 +371,7 @@ def _collect_less() -> None:
 
 
 def main() -> None:
-    """Entry point: errors become one line and an exit code."""
+    """Run the command line; errors become one line and an exit code."""
     _collect_less()
     _print_any_letter()
     show_log()

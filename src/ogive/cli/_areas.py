@@ -20,7 +20,7 @@ _PLACES = (
 )
 _FIGURES = (".png", ".pdf", ".svg")
 _MOST_ROWS, _MOST_PANELS = 60, 6
-"""In the terminal and in a figure; files and JSON hold all."""
+"""The most rows in the terminal, and the most panels in a figure. Files and JSON hold all."""
 
 Source = Annotated[str, typer.Argument(help="The folder of a run, or a series or velocity store: path or URL.")]
 Table = Annotated[Path | None, typer.Option("--output", "-o", help="Table to write: .csv, .gpkg or .parquet.")]
@@ -43,7 +43,7 @@ def areas(
     overwrite: Overwrite = False,
     as_json: Json = False,
 ) -> None:
-    """Mean velocity of glaciers, polygons, lines or gates through time, with its error and covered share."""
+    """Average the velocity of glaciers, polygons, lines or gates through time, with its error and covered share."""
     from .. import view
     from ..areas import TABLE_SUFFIXES, mean, read_places, table
     from ..core import grid
@@ -114,7 +114,7 @@ def change(
 
 
 def _open(source: str) -> "xr.Dataset":
-    """A store, or what the run in a folder would take: its series, or else its corrected pairs."""
+    """Open a store, or what the run in a folder would take: its series, or else its corrected pairs."""
     from ..core._storage.paths import as_path
     from ..run import open_results
     from ..run._steps.areas import choose_dataset

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     import pandas as pd
 
 aside = partial(typer.echo, err=True)
-"""Says a line beside the results."""
+"""Print a line to standard error, apart from the results."""
 # Tables need some width where there is no terminal to ask.
 console = Console(width=None if sys.stdout.isatty() else 120)
 Json = Annotated[bool, typer.Option("--json", help="Print JSON for machines, nothing else on standard output.")]

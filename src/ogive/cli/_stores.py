@@ -20,7 +20,7 @@ def status(
     path: Annotated[str, typer.Argument(help="A store, the output of a run, or the run file of a region.")],
     as_json: Json = False,
 ) -> None:
-    """How many blocks of a store, or units of a region, are done, and why others failed."""
+    """Show how many blocks of a store, or units of a region, are done, and why others failed."""
     from ..core._storage._ledger import LOSS_FIX
 
     if (region := find_region(path)) is not None:

@@ -88,7 +88,7 @@ def finetune(
 
 
 def _training(command: str, minutes: float | None, device: str) -> dict[str, Any]:
-    """What both kinds of training take; without their packages they are refused."""
+    """Return the arguments that both kinds of training take; refuse if their packages are missing."""
     from ..core._runtime.extras import assert_installed
 
     assert_installed(command, "torch", "safetensors", "onnx", "onnxruntime", extra="train")

@@ -9,7 +9,8 @@ and the placeholders end with their client.
 from typing import Any
 
 MAX_PLACEHOLDERS = 1000
-"""Dask aims to finish in 5 s, so these request 200 threads for blocks of 1 s, and 1000 for blocks of 5 s or more."""
+"""The most placeholders. Dask aims to finish in 5 s, so they request 200 threads for blocks of 1 s, and 1000 for blocks
+of 5 s or more."""
 RESOURCE = "ogive-backlog"
 """The resource that no worker has."""
 

@@ -31,7 +31,7 @@ _SERVER_OPTIONS = ("address", "proxy_address", "public_address", "auth")
 _ALLOCATION = "worker_resource_allocation"
 """The option of 2i2c's hubs for the size of a worker: one of several labels, such as "2CPU, 15.1Gi"."""
 _SIZE_OPTIONS = ("worker_cores", "worker_memory")
-"""The options of most other Gateways for that size."""
+"""The options with which most other Gateways set the size of a worker."""
 
 
 class GatewayClient(Client):

@@ -139,7 +139,7 @@ def _restore_marks(text: str) -> str:
 
 @dataclass(frozen=True)
 class Vocabulary:
-    """What one way of using ogive calls the things that fixes name.
+    """The names that one way of using ogive, such as commands or run files, has for the things that fixes mention.
 
     Parameters
     ----------

@@ -22,7 +22,7 @@ from ._advice import advise
 T = TypeVar("T")
 
 WINDOWS = os.name == "nt"
-"""On Windows, an open file can be neither replaced nor removed, and its folder cannot be renamed."""
+"""Whether this is Windows, where an open file can be neither replaced nor removed, nor its folder renamed."""
 BUSY_TIMEOUT_S = 5.0
 """Longest wait for another program to close a file [s]."""
 CLOSE_FILE_FIX = "close it in other programs"

@@ -78,7 +78,7 @@ class Regions(NamedTuple):
     """Pixels that a process caches between blocks."""
     read_bytes: int
     amplification: float
-    """These two replace those of `BlockCost`."""
+    """The read amplification; it and `read_bytes` replace those of `BlockCost`."""
 
 
 class ResultCheck(Protocol):

@@ -23,7 +23,8 @@ REGION_FIX = advise(
     "use {ogive.measure_region}", "map outlines across tiles and zones with the section `region` of a run file"
 )
 _SLIVER_FRACTION, _SLIVER_KM2 = 0.01, 1.0
-"""A cut below both is not worth a warning; the second holds for ice caps, and for outlines that were united."""
+"""A cut below both this fraction and this area is not worth a warning; the area matters for ice caps and united
+outlines."""
 _RIM_PIXELS = 2
 """Footprints are rounded, and outlines bend between coordinate systems."""
 _EQUAL_AREA = "EPSG:6933"

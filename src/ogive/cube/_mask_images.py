@@ -28,7 +28,8 @@ IMAGE_SUFFIXES = (".png", ".jpg", ".jpeg", ".tif", ".tiff", ".bmp", ".gif")
 _WHITE, _NEARLY_WHITE = 0.85, 0.7
 """Fractions of the brightest value. Paint stays above the first in a JPEG, and the picture may show around it."""
 _MAX_NEARLY_WHITE = 0.2
-"""Pixels between these two, for each white one: soft edges stay below it, and the tones of a photograph exceed it."""
+"""The most nearly white pixels for each white one: soft edges stay below it, and the tones of a photograph exceed
+it."""
 _SIZE_TOLERANCE_PX = 16
 """Two default cells: a run places one mask on its cells and on its pixels."""
 _SIZE_TOLERANCE_CELLS = 2

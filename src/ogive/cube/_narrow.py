@@ -18,7 +18,7 @@ _TILE_PX = 512
 """Masks are measured in pieces of this size."""
 _PIXELS_PER_CHIP = 8
 _MIN_NARROW_SHARE = 0.1
-"""Less of the ice may be just the corners and tips of wide glaciers."""
+"""The share of narrow ice that causes a warning. A smaller share may be just the corners and tips of wide glaciers."""
 
 
 def find_narrow(ice: Mask, width: float) -> Mask:

@@ -21,7 +21,7 @@ from ._stack import Scene, SceneStack
 
 _ABSENT_PATTERN = re.compile(r"HTTP response code: 4\d\d|key does not exist|Access ?Denied")
 _PROBE_SCENES = 8
-"""Other scenes, from all years of a cube, that are probed before its archive counts as unreachable."""
+"""The number of other scenes, from all years of a cube, that are probed before its archive counts as unreachable."""
 
 
 def assert_archive_reachable(images: Any, error: ReadError) -> None:

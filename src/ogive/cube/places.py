@@ -67,7 +67,7 @@ def read_frame(source: Any, what: str, geobox: GeoBox | None, **options: Any) ->
 def read_places(
     places: Any, geobox: GeoBox | None = None, *, names: str | None = None, crs: Any = None
 ) -> gpd.GeoDataFrame:
-    """Polygons and lines with their names, one row for each feature, in their order.
+    """Return polygons and lines with their names, one row for each feature, in their order.
 
     Parameters
     ----------
@@ -287,7 +287,7 @@ def _read_rows(
 
 
 def _names(frame: gpd.GeoDataFrame, what: str, column: str | None) -> list[str]:
-    """A text for every row; its number where it has none."""
+    """Return a text for every row; its number where it has none."""
     columns = [c for c in frame.columns if c != frame.geometry.name]
     if column is not None and column not in columns:
         fix = f"choose one of {join_names(list(map(str, columns)))}" if columns else "leave it out"
@@ -301,7 +301,7 @@ def _names(frame: gpd.GeoDataFrame, what: str, column: str | None) -> list[str]:
 
 
 def _repair_shapes(shapes: NDArray[Any]) -> tuple[NDArray[Any], list[str]]:
-    """Each shape as valid polygons or as lines, None where it is neither; and what was wrong with it."""
+    """Return each shape as valid polygons or as lines, None where it is neither; and what was wrong with it."""
     shapes, notes = shapes.copy(), [""] * len(shapes)
     polygons = np.isin(shapely.get_type_id(shapes), (3, 6)) & ~shapely.is_empty(shapes)
     finite = np.asarray(np.isfinite(shapely.bounds(shapes)).all(axis=1))
@@ -332,7 +332,7 @@ def _is_ring(part: Any) -> bool:
 
 
 def _parts(shapes: Any) -> list[Any]:
-    """Single geometries, also of collections that hold collections."""
+    """Return single geometries, also of collections that hold collections."""
     return [part for part in shapely.get_parts(shapely.get_parts(shapes)) if not part.is_empty]
 
 

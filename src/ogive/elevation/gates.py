@@ -27,9 +27,9 @@ log = logging.getLogger("ogive")
 Float = NDArray[np.float64]
 
 _STILL = 0.05
-"""Without outlines, the margin is where the speed has fallen to this fraction of the largest before it."""
+"""The share of the largest speed so far at which a gate reaches the margin, if there are no outlines."""
 _WIDEST_GAP_CELLS = 8
-"""Without outlines, a gate ends at a wider gap in the velocities, which may be masked rock."""
+"""The widest gap in the velocities that a gate crosses without outlines; a wider one may be masked rock."""
 _BEYOND_CELLS = 1.5
 """A gate goes this far past the margin, so that no interpolated ice is left out."""
 _NO_MARGIN = "no margin was found on one side"

@@ -68,7 +68,7 @@ _SEASON_FIX = register_stored(
 )
 _OPEN_FIX = "pass the result of elevation.coregister or elevation.open_dems"
 _MIN_OPEN_SHIFT_M = 5.0
-"""Even DEMs with finer pixels are placed no better without ground control."""
+"""The least shift assumed for a DEM without ground control, however fine its pixels are."""
 _SAME_SEASON_DAYS = 92
 """Dates within a quarter of the year count as one season."""
 

@@ -33,7 +33,7 @@ _THICKNESS_NAMES = ("thickness", "thk", "ice_thickness")
 _SURFACE_NAMES = ("elevation", "surface")
 _ERROR_NAMES = ("thickness_error", "errbed", "bed_error")
 _FLOATING_ICE = 3
-"""In the variable `mask` of BedMachine; 0 and 1 are sea and land."""
+"""The code of floating ice in BedMachine's variable `mask`; 0 and 1 are sea and land."""
 _ROUNDING_M = 1.0
 """A thickness this far below zero is a rounded zero."""
 _ASSUMED_SPEED_ERROR = 10.0

@@ -15,7 +15,7 @@ _TICKS = {"arrows": True, "pairs": True, "anomaly": False}
 
 
 def fields_of(look: Any) -> dict[str, str]:
-    """The fields that `restore` needs."""
+    """Return the fields that `restore` needs."""
     fields = {name: getattr(look, name).value for name in (*_CHOICES, *_TEXTS)}
     fields["quantity"] = fields["quantity"] if look.quantity.index else ""
     fields |= {name: str(int(not usual)) for name, usual in _TICKS.items() if getattr(look, name).value != usual}

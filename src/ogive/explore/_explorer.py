@@ -37,7 +37,8 @@ _STEPS = {
     "regions": _Step("Areas", "Means over polygons and lines, and the change between periods.", ("look",)),
     "takeaway": _Step("Take away", "Each button downloads a file.", ("look",)),
 }
-"""By name: title, what to do first, and the steps that must follow the session while this one is used."""
+"""The steps by name, each with its title, what to do first, and the steps that must follow the session while it is
+used."""
 _NEED_SCENES = ("pairs", "parameters", "running")
 _SIGNS = {"open": "", "done": " ✓", "outdated": " (outdated)"}
 _LONGEST_AREA = 2000
@@ -104,7 +105,7 @@ class Explorer:
 
     @property
     def view(self) -> str:
-        """What is shown, as the query of an address: `explore(..., view=...)` returns to it."""
+        """The current view as the query of an address: `explore(..., view=...)` returns to it."""
         aoi = getattr(getattr(self.session.config, "search", None), "aoi", None)
         area = "" if aoi is None else json.dumps(aoi, separators=(",", ":"), default=str)
         fields = {"step": self._current, "area": area if len(area) <= _LONGEST_AREA else ""}
@@ -288,7 +289,7 @@ def _return_to(session: "Session", fields: dict[str, str]) -> None:
 
 
 def _address(store: Any) -> str:
-    """The path of a store, or of what was opened from one."""
+    """Return the path of a store, or of what was opened from one."""
     address = getattr(store, "encoding", {}).get("source", "") if hasattr(store, "encoding") else str(store)
     if not address:
         raise ParameterError(

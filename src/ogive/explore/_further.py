@@ -57,7 +57,7 @@ class FurtherLayer(Layer):
 
     @property
     def valid(self) -> NDArray[np.bool_]:
-        """Where there is something to show."""
+        """The cells that have a value to show."""
         return np.asarray(np.isfinite(self.values) | (self.name == "flag"))
 
     def text_at(self, x: float, y: float) -> str:
@@ -170,7 +170,7 @@ class FurtherMap:
         return f"{self.quantity.name}: {describe_cell(cell, 0, 0)}"
 
     def _read(self, dataset: xr.Dataset) -> Cells:
-        """The cells; in another coordinate system than the map's, the nearest one to each of its pixels."""
+        """Read the cells; in another coordinate system than the map's, the nearest one to each of its pixels."""
         cells = read_cells(dataset, self.quantity)
         if cells.geobox.crs == self._crs:
             return cells

@@ -160,7 +160,7 @@ class Controls:
         self.minus.disabled = is_further or len(self.minus.options) < 2
 
     def _has_dates(self) -> bool:
-        """Whether the further quantity that is chosen has several dates."""
+        """Test whether the further quantity that is chosen has several dates."""
         return False
 
     @contextmanager

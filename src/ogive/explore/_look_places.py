@@ -45,7 +45,7 @@ _TABLES = {"discharge": (DISCHARGE, plot_discharge), "front": (POSITIONS, plot_f
 
 
 def _format_degrees(x: float, y: float, geobox: GeoBox) -> str:
-    """Longitude and latitude in brackets, to about 10 m; pictures without a georeference have none."""
+    """Return longitude and latitude in brackets, to about 10 m; pictures without a georeference have none."""
     if ground.is_picture_grid(geobox):
         return ""
     lon, lat = geom.point(x, y, geobox.crs).to_crs("EPSG:4326").coords[0]
@@ -80,7 +80,7 @@ class Places(Controls):
         self._show_quantities(bool(variables))
 
     def open_further(self, variable: str) -> FurtherMap:
-        """A further map of the run, opened once."""
+        """Return a further map of the run, which is opened only once."""
         assert self.source is not None
         assert self._folder is not None
         if variable not in self._further:
@@ -89,7 +89,10 @@ class Places(Controls):
 
     @property
     def further(self) -> FurtherMap | None:
-        """What the map shows in place of the velocity. A store that cannot be opened is reported and given up."""
+        """The map that is shown in place of the velocity, if any.
+
+        A store that cannot be opened is reported and given up.
+        """
         try:
             if self.quantity.value == VELOCITY[1]:
                 return None
@@ -112,7 +115,7 @@ class Places(Controls):
         return None if self.when is None or self.source is None else np.datetime64(self.source.dates[self.when])
 
     def _draw_traces(self) -> None:
-        """Fronts and rifts over every map, and the mapped outlines over the ice cover."""
+        """Draw fronts and rifts over every map, and the mapped outlines over the ice cover."""
         try:
             day = None if self.time.disabled else self._day
             self.map.draw_traces(self._traces.select(day, outlines=self.quantity.value == "ice"))
@@ -120,7 +123,7 @@ class Places(Controls):
             self.notice.error("The map lacks lines. " + get_message(error))
 
     def open_store(self, name: str) -> Source:
-        """A store of the session, opened once."""
+        """Return a store of the session, which is opened only once."""
         if name not in self.sources:
             self.sources[name] = open_source(name, self.session.stores[name])
         return self.sources[name]
@@ -147,7 +150,7 @@ class Places(Controls):
 
     @show_errors
     def place(self) -> None:
-        """The session's point has changed: a stake next to it, or the place itself."""
+        """Follow a change of the session's point: select a stake next to it, or the place itself."""
         point = self.session.point
         if self.source is None or point is None:
             return
@@ -160,7 +163,7 @@ class Places(Controls):
         self._draw_figure()
 
     def _stake_near(self, point: tuple[float, float]) -> tuple[str, tuple[float, float]]:
-        """The stake within a hundredth of the map, or the place itself."""
+        """Return the stake within a hundredth of the map, or the place itself."""
         if self.stakes is None or self.source is None:
             return HERE, point
         box = grid.geobox_of(self.source.full).boundingbox
@@ -172,7 +175,7 @@ class Places(Controls):
 
     @show_errors
     def on_type(self) -> None:
-        """Coordinates were typed."""
+        """Go to the coordinates that were typed."""
         parts = self.at.value.replace(";", ",").split(",")
         try:
             x, y = (float(part) for part in parts)
@@ -218,7 +221,7 @@ class Places(Controls):
         self.map.draw_pins(pins)
 
     def draw_words(self) -> None:
-        """Why there is no value at the last place, or how good it is."""
+        """Show why there is no value at the last place, or how good the value is."""
         if not self.points or self.source is None:
             return
         name, (x, y) = self.last
@@ -240,7 +243,7 @@ class Places(Controls):
             return ", ".join(f"{n} {text}" for text, n in counts.items()) or "every value is valid"
 
     def _velocity(self) -> xr.Dataset | None:
-        """The pairs behind a series, if they can be looked at and are wanted."""
+        """Return the pairs behind a series, if they can be looked at and are wanted."""
         wanted = self.pairs.value and "velocity" in self.session.stores
         if self.source is None or "time" not in self._open_dated(self.source).full.dims or not wanted:
             return None
@@ -280,7 +283,7 @@ class Places(Controls):
         self._tell()
 
     def _open_dated(self, source: Source) -> Source:
-        """The store that charts through time show."""
+        """Open the store that charts through time show."""
         return self.open_store(name_dated_store(source.name, self.session.stores))
 
     def _series(self, source: Source) -> Figure:
@@ -291,7 +294,7 @@ class Places(Controls):
         return plot_series(sources, self.points, pairs=self._velocity(), stakes=stakes, together=together)
 
     def _trace_flowline(self, source: Source) -> pd.DataFrame:
-        """The flow line through the last place, in the median of all dates."""
+        """Return the flow line through the last place, in the median of all dates."""
         if source.maps is None:
             raise ParameterError("flow line", rule="needs the overview", fix="wait until it is made")
         if self.line is None:
@@ -319,7 +322,7 @@ class Places(Controls):
         return hovmoller(self._open_dated(source).coarse(), line, anomaly=self.anomaly.value, scale=self.scale.value)
 
     def _network(self, source: Source) -> Figure:
-        """The pairs that are valid at the last place."""
+        """Return the pairs that are valid at the last place."""
         dated = self._open_dated(source).full
         pairs = dated if "mid_date" in dated.dims else self._velocity()
         if pairs is None:
@@ -331,7 +334,7 @@ class Places(Controls):
 
     @show_errors
     def on_upload(self) -> None:
-        """A table of stakes was uploaded."""
+        """Load a table of stakes that was uploaded."""
         if self.upload.value:
             with tempfile.TemporaryDirectory() as folder:
                 path = Path(folder) / "stakes.csv"

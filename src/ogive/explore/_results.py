@@ -21,7 +21,7 @@ from ..scenes._places.files import names_file
 _SETTINGS = "run.json"
 _STORES = {"matches": MATCHES, "velocity": VELOCITY, "mean": MAP, "series": SERIES}
 _FILE_SUFFIXES = (".nc", ".tif", ".tiff", ".csv", ".h5")
-"""Such a name is no output of a region, and a server is not asked for objects below it."""
+"""Suffixes of single files. A path with one is no output of a region, so a server is not asked for objects below it."""
 
 
 def is_run(folder: Any) -> bool:
@@ -32,7 +32,7 @@ def is_run(folder: Any) -> bool:
 
 
 def find_mosaic(source: Any) -> tuple[str, str] | None:
-    """The mosaic of a region and the output that holds it, from the path or URL of either; None for any other source.
+    """Find the mosaic of a region and its output, from the path or URL of either; None for any other source.
 
     Raises
     ------
@@ -60,26 +60,26 @@ def find_mosaic(source: Any) -> tuple[str, str] | None:
 
 
 def _is_region(output: str | Path) -> bool:
-    """Whether the settings in an output name a region; `config_in` reports those that cannot be read."""
+    """Test whether the settings in an output name a region; `config_in` reports those that cannot be read."""
     with suppress(FileNotFoundError, ValueError, KeyError, TypeError):
         return bool(json.loads(storage_of(output).get(_SETTINGS))["region"]["outlines"])
     return False
 
 
 def run_of(store: Any) -> AnyPath | None:
-    """The folder of the run that made a store, if the store still lies in it."""
+    """Return the folder of the run that made a store, if the store still lies in it."""
     if isinstance(store, str | Path) and Path(store).name in _STORES.values():
         return folder if is_run(folder := as_path(store).parent) else None
     return None
 
 
 def stores_in(folder: AnyPath) -> dict[str, str]:
-    """The stores of a run by name."""
+    """Return the stores of a run by name."""
     return {name: str(path) for name, store in _STORES.items() if (path := folder / store).exists()}
 
 
 def config_in(folder: AnyPath) -> RunConfig:
-    """The settings of a run, with the folder where it lies now.
+    """Read the settings of a run, with the folder where it lies now.
 
     Raises
     ------
@@ -96,5 +96,5 @@ def config_in(folder: AnyPath) -> RunConfig:
 
 
 def outlines_of(config: RunConfig) -> str | None:
-    """The glacier outlines that a run names, if they are a file on this machine."""
+    """Read the glacier outlines that a run names, if they are a file on this machine."""
     return next((path for path in (config.search.outlines, config.stable.ice) if names_file(path)), None)

@@ -16,7 +16,7 @@ MATCHING = ("search", "cube", "pairs", "kernel", "stack", "stable")
 
 
 class Session(traitlets.HasTraits):
-    """What the user has chosen so far. A step sets what it is about and observes what it needs.
+    """The user's choices so far. Each step sets its own choices and observes those that it needs.
 
     Attributes
     ----------
@@ -98,7 +98,7 @@ class Session(traitlets.HasTraits):
         self.progress = {**self.progress, step: (state, text)}
 
     def settings(self, *sections: str) -> list[Any]:
-        """These sections of `config`, and the scenes: what was computed from them is outdated once they differ."""
+        """Return the scenes and the named sections of `config`; results are outdated once these differ."""
         return [self.chosen, *(getattr(self.config, name, None) for name in sections)]
 
     def configure(self, **sections: Any) -> None:

@@ -50,24 +50,24 @@ class Source:
     _medians: dict[str, Layer] = field(default_factory=dict)
 
     def median(self, name: str) -> Layer:
-        """A layer over all dates, computed once."""
+        """Return a layer over all dates, computed once."""
         if name not in self._medians:
             self._medians[name] = layer(self.coarse(), name)
         return self._medians[name]
 
     def median_is_quick(self, name: str) -> bool:
-        """Whether a user can be left waiting for `median`."""
+        """Test whether a user can be left waiting for `median`."""
         return name in self._medians or self.coarse()["vx"].size <= _QUICK_MEDIAN
 
     def is_current(self, path: Any) -> bool:
-        """Whether this is the store of that path, and it has not been written again since."""
+        """Test whether this is the store of that path, and it has not been written again since."""
         if isinstance(self.path, xr.Dataset) or isinstance(path, xr.Dataset):
             return self.path is path
         return str(self.path) == str(path) and self.state == state(path)
 
     @property
     def dates(self) -> NDArray[np.datetime64]:
-        """Of every position in time; one that says nothing where there is none."""
+        """The date of every position in time; one placeholder if the store has no time axis."""
         time = time_dimension(self.full)
         return self.full[time].values if time else np.zeros(1, "datetime64[ns]")
 
@@ -77,11 +77,14 @@ class Source:
         return np.argsort(self.dates, kind="stable")
 
     def nearest(self, moment: np.datetime64) -> int:
-        """The position whose date is next to a moment."""
+        """Return the position whose date is next to a moment."""
         return int(np.abs(self.dates - moment).argmin())
 
     def part(self, south: float, west: float, north: float, east: float) -> xr.Dataset | None:
-        """What lies within these bounds [m], lazily and in full; None if the overview is as fine, or it is too much."""
+        """Return the cells within these bounds [m], lazily and in full.
+
+        Return None if the overview is as fine, or if they are too many.
+        """
         if self.maps is None or self.maps.sizes["x"] >= self.full.sizes["x"]:
             return None
         y, x = self.full["y"].values, self.full["x"].values
@@ -103,7 +106,7 @@ class Source:
         self.maps = open_velocity(overview(self.path, place, progress=False))
 
     def coarse(self) -> xr.Dataset:
-        """The overview, made now if there is none."""
+        """Return the overview, made now if there is none."""
         if self.maps is None:
             self.make_overview()
         assert self.maps is not None

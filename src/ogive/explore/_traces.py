@@ -14,7 +14,7 @@ from ..view.fronts import DATE_COLOURS, format_day, read_lines
 
 FRONTS, POSITIONS, RIFTS, OUTLINES = "fronts.gpkg", "fronts.csv", "rifts.gpkg", "mapped_outlines.gpkg"
 _MOST_DATES = 24
-"""Of each file at once; more could not be told apart, and each is a widget."""
+"""The most dates of one file that are drawn at once; more could not be told apart, and each is a widget."""
 _OUTLINE_COLOUR = "#00e676"
 
 
@@ -51,7 +51,7 @@ class Traces:
         return traces
 
     def _read(self, name: str) -> gpd.GeoDataFrame | None:
-        """The rows that have a shape; None if there are none."""
+        """Read the rows that have a shape; None if there are none."""
         if name not in self._tables:
             self._tables[name] = None
             if self._folder is not None and (path := self._folder / name).is_file():

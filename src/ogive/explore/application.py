@@ -13,7 +13,7 @@ from ..core._runtime.extras import assert_installed
 UNFIT = ("@jupyter-notebook/lab-extension", "@jupyterhub/jupyter-server-proxy", "dask-labextension")
 """Extensions of JupyterLab that Voila would load, if they are installed, and cannot."""
 SETTINGS = (*(f"--VoilaConfiguration.extension_denylist={name}" for name in UNFIT), "--VoilaExecutor.iopub_timeout=300")
-"""Of Voila. By itself it waits 4 s for what a cell shows, and on a busy machine the page stays white."""
+"""Voila's settings. By default it waits 4 s for a cell's output, and on a busy machine the page stays white."""
 
 
 @contextmanager

@@ -51,10 +51,10 @@ _RESULTS = {"mean": "mean map", "series": "time series", "velocity": "filtered p
 _REPORT = "report.html"
 _NONE = "nothing"
 _FIRST = ("series", "velocity", "matches")
-"""Which store is shown first."""
+"""The stores in order of preference; the first that exists is shown at the start."""
 
 _MAX_BACKDROP_PIXELS = 1400
-"""Along the longer side of the image."""
+"""The most pixels along the longer side of the background image."""
 _BACKDROP_PIXELS_PER_CELL = 8
 
 
@@ -134,7 +134,7 @@ class Look(Places):
             self.notice.error(complaint(error, "Look.refresh"))
 
     def _follow_stores(self) -> None:
-        """The stores have changed: offer them, keep what is shown if it is still there."""
+        """Offer the session's stores after they have changed; keep the one that is shown if it is still there."""
         names = list(self.session.stores)
         self.sources = {n: s for n, s in self.sources.items() if n in names and s.is_current(self.session.stores[n])}
         shown = self.source.name if self.source else self._wanted.get("store")
@@ -234,7 +234,7 @@ class Look(Places):
         self.map.set_backdrop(self.session.backdrop)
 
     def _read_outlines(self, source: Source, folder: AnyPath | None) -> None:
-        """The outlines on the grid of a store; the map is shown even if they cannot be read."""
+        """Read the outlines onto the grid of a store; the map is shown even if they cannot be read."""
         self.outlines, self._outlines_file, geobox = None, None, grid.geobox_of(source.full)
         try:
             path = self._outlines_given or (folder and _results.outlines_of(_results.config_in(folder)))
@@ -268,7 +268,10 @@ class Look(Places):
             self.session.mark("look", "done", "Click on the map for the series of a place.")
 
     def _on_move(self) -> None:
-        """Another part is in view. The first time, chart a place on fast ice: only now, so that the map comes first."""
+        """Update the view after the map has moved.
+
+        The first time, chart a place on fast ice: only now, so that the map comes first.
+        """
         self.sharpen()
         self._fit_chart()
         self._tell()
@@ -302,7 +305,7 @@ class Look(Places):
 
     @show_errors
     def _on_date(self) -> None:
-        """A date was typed: show the time next to it."""
+        """Show the time next to a date that was typed."""
         if self.source is None or not self.date.value.strip():
             return
         day = parse_timestamp(self.date.value, "date")
@@ -311,7 +314,7 @@ class Look(Places):
         self._other_time()
 
     def _within_limits(self, shown: Layer) -> Layer:
-        """A layer with the ends of its colours as they were typed; an empty field keeps the automatic end."""
+        """Return a layer with the ends of its colours as they were typed; an empty field keeps the automatic end."""
         self.low.disabled = self.high.disabled = shown.name == "flag"
         limits = parse_limit(self.low, shown.norm.vmin), parse_limit(self.high, shown.norm.vmax)
         scale = "log" if isinstance(shown.norm, LogNorm) else "linear"
@@ -409,7 +412,7 @@ class Look(Places):
             self.notice.error(complaint(error, "Look._show_further_part"))
 
     def _difference(self, first: Source, second: Source) -> Any:
-        """Speed of one less that of the other, at the dates next to each other."""
+        """Return the speed of one store less that of the other, at the dates next to each other."""
         other = None if self.when is None else second.nearest(first.dates[self.when])
         speed = map_at(first.coarse(), ["v"], when=self.when)
         return difference(speed, regrid(second.coarse(), first.coarse(), when=other))

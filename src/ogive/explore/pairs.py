@@ -101,7 +101,7 @@ class Pairs:
         self.scenes_changed()
 
     def _day_field(self, end: int) -> Any:
-        """One end of the slider as a number: a pixel of the slider is several days."""
+        """Return one end of the slider as a number: a pixel of the slider is several days."""
         slider = self.controls["days"]
         field = ipywidgets.BoundedIntText(slider.value[end], min=0, max=_CENTURY, layout={"width": "100px"})
 
@@ -115,7 +115,7 @@ class Pairs:
         return set_aria_label(field, f"{('shortest', 'longest')[end]} pair in days")
 
     def rules(self) -> dict[str, Any]:
-        """What the controls say, as `config.pairs`: the fields that are not at their defaults."""
+        """Return the controls' values as `config.pairs`: the fields that are not at their defaults."""
         c = self.controls
         first, last = (part.value for part in c["season"].children)
         rules = {
@@ -205,7 +205,7 @@ class Pairs:
             self.count.value, self._priced = f"<b>{format_count(len(self.session.pairs), 'pair')}</b>", []
 
     def refresh(self) -> None:
-        """The step is opened: compute the cost anew if another step has changed it."""
+        """Compute the cost again when the step is opened, if another step has changed it."""
         if self.session.pairs is not None and not self._priced:
             show_errors(Pairs._price)(self)
 

@@ -125,7 +125,7 @@ class Parameters:
         return accordion.add_class("ogive-parameters")
 
     def _follow_sensor(self, _: Any = None) -> None:
-        """A run takes `speckle` on radar scenes, so the form and the trial do, too."""
+        """Choose `speckle` for radar scenes in the form and the trial, as a run does."""
         if self.session.chosen and self.session.is_radar != self._was_radar:
             self._was_radar = self.session.is_radar
             if self.choice.value in _NOT_FOR_RADAR:
@@ -144,7 +144,7 @@ class Parameters:
             box.observe(self.on_change, "value")
 
     def form(self, name: str) -> Form:
-        """The form of a kernel or filter, made when it is first needed: hundreds of controls take a second."""
+        """Return the form of a kernel or filter, made when it is first needed: hundreds of controls take a second."""
         if name not in self.forms:
             what = KERNELS[name] if name in KERNELS else getattr(filters, name)
             self.forms[name] = Form(what, self.given.get(name), ("velocity", *_SET_BY_TRACK))
@@ -152,7 +152,7 @@ class Parameters:
         return self.forms[name]
 
     def kernel(self) -> Kernel:
-        """The kernel with the parameters of the form.
+        """Return the kernel with the parameters of the form.
 
         Raises
         ------

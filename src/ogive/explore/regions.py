@@ -40,7 +40,7 @@ from ._widgets.notice import Notice, show_errors
 from ._widgets.page import columns, format_guide, height, line, set_aria_label
 
 MOST_PLACES = 4
-"""In the chart and on the map; the table of glaciers has no limit."""
+"""The most places in the chart and on the map; the table of glaciers has no limit."""
 _EVERY = [("each window or pair", None), ("month", "month"), ("year", "year")]
 _CHARTS = ("mean speed", "profile", "profile through time")
 _HOW = "Draw a polygon or a line on the map, click on a glacier, or type its name."
@@ -133,13 +133,13 @@ class Areas:
         self._show_guide()
 
     def _show_guide(self) -> None:
-        """Without places, instructions replace the chart's controls."""
+        """Show instructions in place of the chart's controls while there are no places."""
         self._guide.layout.display = "none" if self.places else None
         self.what.layout.display = self.downloads.widget.layout.display = None if self.places else "none"
 
     @show_errors
     def refresh(self) -> None:
-        """The step is opened: follow the store that Look shows. Places on its grid stay."""
+        """Follow the store that Look shows when the step is opened. Places on its grid stay."""
         if self.session.shown is None:
             raise ParameterError("store", rule="there is none to look at yet", fix="run step 5, or wait for step 6")
         source, glaciers, path = self.session.shown
@@ -157,7 +157,7 @@ class Areas:
         self._take(self.places)
 
     def _suggest_periods(self, dataset: xr.Dataset) -> None:
-        """The two halves of the data, to show how a period is written."""
+        """Suggest the two halves of the data as periods, to show how a period is written."""
         bounds = bounds_of(dataset)
         if bounds is not None:
             ends = bounds[:, 1]
@@ -176,7 +176,7 @@ class Areas:
 
     @show_errors
     def on_draw(self, _: Any = None, *, action: str, geo_json: dict[str, Any]) -> None:
-        """A polygon or a line was drawn."""
+        """Add a polygon or a line that was drawn."""
         if action == "created":
             self.draw.clear()
             self._add_shape(shape(geo_json["geometry"]))
@@ -235,7 +235,7 @@ class Areas:
 
     @show_errors
     def recompute(self, *, periods: bool = False) -> None:
-        """The windows or the least cover have changed; the latter changes the map of `periods`, too."""
+        """Compute again after a change of the windows, or of the least cover, which also affects `periods`."""
         if periods and self._periods:
             self._compare(self._periods)
         self._take(self.places)
@@ -351,7 +351,7 @@ class Areas:
 
 
 def _find_glaciers(glaciers: gpd.GeoDataFrame, text: str) -> gpd.GeoDataFrame:
-    """The glaciers with this name or id in any case, or else those with it as a part of theirs."""
+    """Return the glaciers with this name or id in any case, or else those with it as a part of theirs."""
     labels = [
         glaciers[name].astype("string").str.casefold() for name in (*ID_COLUMNS, *NAME_COLUMNS) if name in glaciers
     ]
@@ -363,14 +363,14 @@ def _find_glaciers(glaciers: gpd.GeoDataFrame, text: str) -> gpd.GeoDataFrame:
 
 
 def _plain(place: Any) -> Any:
-    """A geometry as a run file writes it: its points, or GeoJSON where it has holes or parts."""
+    """Return a geometry as a run file writes it: its points, or GeoJSON where it has holes or parts."""
     if place.geom_type == "LineString" or (place.geom_type == "Polygon" and not place.interiors):
         return shapely.get_coordinates(place).tolist()
     return json.loads(json.dumps(mapping(place)))
 
 
 def _as_html(table: pd.DataFrame) -> str:
-    """A column for each place, since there are few."""
+    """Return an HTML table with a column for each place, since there are few."""
     cells = zip(headings(table), zip(*rows(table), strict=True), strict=True)
     lines = (
         f"<tr><th>{html.escape(heading)}</th>{''.join(f'<td>{html.escape(cell)}</td>' for cell in row)}</tr>"

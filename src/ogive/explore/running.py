@@ -39,7 +39,7 @@ _PLACES: dict[str | None, tuple[str, str]] = {
     "local": ("this machine, in several processes", "one for each core"),
     "gateway": ("a cluster of the Dask Gateway", "two"),
 }
-"""By `cluster` of the run file: what it is, and how many workers there are unless it is said."""
+"""The description of each `cluster` of the run file, and of its default number of workers."""
 _RESULT = (*MATCHING, "filters", "correct", "invert", "areas", "change", "points", "profile", "background")
 _STAGES = {runs.MATCHES: "matching", runs.VELOCITY: "correcting and filtering", runs.SERIES: "time series"}
 
@@ -115,7 +115,7 @@ class Running:
         self._show_file()
 
     def refresh(self) -> None:
-        """The step is opened: show the area, and what the run costs now."""
+        """Show the area and the present cost of the run when the step is opened."""
         self.map.drop("scene")
         if self.session.scene is not None:
             self.map.put(self.session.scene)

@@ -229,7 +229,7 @@ class Scenes:
         self.shown.value = f"<b>{html.escape(item.id)}</b><br>Click on a date to see another scene."
 
     def _on_move(self, _: Any) -> None:
-        """The scenes of another area must not reach a run."""
+        """Forget the scenes when the area changes: those of another area must not reach a run."""
         if self.session.items is not None:
             self.session.items = self.session.scene = None
             self.frame, self.shown.value = self.frame.iloc[:0], ""
@@ -251,7 +251,7 @@ class Scenes:
 
 
 def get_chosen_items(session: Session) -> pystac.ItemCollection:
-    """The ticked scenes.
+    """Return the ticked scenes.
 
     Raises
     ------
@@ -265,5 +265,5 @@ def get_chosen_items(session: Session) -> pystac.ItemCollection:
 
 
 def prepare_scenes(session: Session) -> tuple[xr.Dataset, xr.Dataset]:
-    """Cube and lazy velocity of the ticked scenes, as `run.prepare` gives them."""
+    """Return the cube and lazy velocity of the ticked scenes, as `run.prepare` gives them."""
     return prepare(session.config, check=False, items=get_chosen_items(session), kernel=session.kernel)

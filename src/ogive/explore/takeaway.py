@@ -126,7 +126,7 @@ class TakeAway:
 
     @show_errors
     def refresh(self) -> None:
-        """The step is opened: preview the map, if its overview gives it quickly."""
+        """Preview the map when the step is opened, if its overview gives it quickly."""
         self.preview.value = ""
         if self._view() is None:
             return
@@ -227,7 +227,7 @@ class TakeAway:
         export.to_points(source.full, path, view.points, overwrite=self.replace.value)
 
     def _regions(self, *, change: bool) -> tuple[Regions, xr.Dataset]:
-        """The choices of the step Areas and their store; without any, the glaciers in the store that Look shows."""
+        """Return the choices of the step Areas and their store; without any, the glaciers in Look's store."""
         regions = self.session.regions
         if regions is None or regions.store not in self.session.stores:
             outlines = None if self.session.shown is None else self.session.shown[2]
@@ -263,7 +263,7 @@ class TakeAway:
         export.to_geotiff(change, path, variable=CHANGE_BANDS, overwrite=self.replace.value)
 
     def _get_regions(self) -> Regions | None:
-        """The choices of the step Areas, if any were made; else those of the run stay."""
+        """Return the choices of the step Areas, if any were made; else those of the run stay."""
         regions: Regions | None = self.session.regions
         if regions is None or regions.store not in self.session.stores:
             return None

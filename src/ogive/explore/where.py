@@ -268,7 +268,7 @@ class Where:
 
 
 def _caption(feature: dict[str, Any]) -> str:
-    """The name and the id of a glacier, as far as it has them."""
+    """Return the name and the id of a glacier, as far as it has them."""
     parts = (str(feature.get("properties", {}).get(column) or "").strip() for column in (*NAME_COLUMNS, *ID_COLUMNS))
     return ", ".join(filter(None, parts)) or "Glacier without a name"
 

@@ -22,7 +22,7 @@ RADAR = {
     "vr": "velocity in slant range, away from the radar; not filtered or corrected",
     "va": "velocity along the flight of the radar; not filtered or corrected",
 }
-"""What a radar measures; `vx` and `vy` follow from it only with an assumption about vertical motion."""
+"""The variables that a radar measures; `vx` and `vy` follow from them only with an assumption about vertical motion."""
 INTEGERS = {"chip_size_width": (np.uint16, 0), "chip_size_height": (np.uint16, 0), "interp_mask": (np.uint8, 255)}
 """Type and missing value of the maps that are not velocities."""
 CODES = tuple(f"{kind}_img{k}" for kind in ("mission", "satellite", "sensor") for k in (1, 2))
@@ -32,7 +32,7 @@ PER_PAIR = re.compile(r"v[xy]_(error|stable_shift)(_\w+)?|v[ra]_error|stable_(sh
 def assemble(
     maps: Mapping[str, Any], pairs: Mapping[str, Any], box: GeoBox, source: NDArray[Any], **origin: Any
 ) -> xr.Dataset:
-    """A velocity Dataset from its maps (pairs, y, x), its values for each pair and its grid.
+    """Make a velocity Dataset from its maps (pairs, y, x), its values for each pair and its grid.
 
     Parameters
     ----------
@@ -95,12 +95,12 @@ def assemble(
 
 
 def _get_long_name(name: str) -> dict[str, str]:
-    """The long name of what a pair has one of; how others made it, only they know."""
+    """Return the long name of a variable with one value for each pair, without saying how others made it."""
     return {"long_name": ATTRIBUTES.get(name, {}).get("long_name", name.replace("_", " "))}
 
 
 def attributes(kind: str) -> dict[str, Any]:
-    """Global attributes of a velocity or a series that others made."""
+    """Return the global attributes of a velocity or a series that others made."""
     return {
         "Conventions": "CF-1.11",
         "kind": kind,
@@ -111,7 +111,7 @@ def attributes(kind: str) -> dict[str, Any]:
 
 
 def _normalise_pairs(pairs: dict[str, Any]) -> dict[str, Any]:
-    """Dates exact to a microsecond, image 1 before image 2, codes as texts.
+    """Return the pairs with dates exact to a microsecond, image 1 before image 2, and codes as texts.
 
     Where the file has the later image first its velocity still counts from the earlier to the later image: in such a
     pair over Pine Island Glacier the ice flows to the sea.
@@ -128,7 +128,7 @@ def _normalise_pairs(pairs: dict[str, Any]) -> dict[str, Any]:
 
 
 def code_of(value: Any) -> str:
-    """A code as text; version 1 files have numbers.
+    """Return a code as text; version 1 files have numbers.
 
     Examples
     --------
@@ -139,5 +139,5 @@ def code_of(value: Any) -> str:
 
 
 def microseconds(dates: NDArray[Any]) -> NDArray[Any]:
-    """Dates rounded to microseconds: float64 days carry some hundred nanoseconds of noise."""
+    """Return dates rounded to microseconds: float64 days carry some hundred nanoseconds of noise."""
     return np.asarray(pd.DatetimeIndex(dates).as_unit("ns").round("us").values, "M8[ns]")

@@ -28,7 +28,7 @@ def name_axes(raw: xr.Dataset) -> xr.Dataset:
 
 
 def is_geographic(attrs: Mapping[Any, Any]) -> bool:
-    """Whether a component points to true east or north, and not along an axis of the map.
+    """Test whether a component points to true east or north, and not along an axis of the map.
 
     Examples
     --------

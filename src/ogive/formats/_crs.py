@@ -62,7 +62,7 @@ def read_epsg_code(raw: xr.Dataset) -> int | None:
 
 
 def is_in_kilometres(axis: xr.DataArray) -> bool:
-    """Whether a coordinate says that it is in kilometres."""
+    """Test whether a coordinate says that it is in kilometres."""
     return re.fullmatch(r"km|kilomet(er|re)s?", str(axis.attrs.get("units", "")).strip().lower()) is not None
 
 

@@ -29,13 +29,13 @@ _MASKS = {"landice": "ice on land", "floatingice": "floating ice"}
 
 
 def is_cube(raw: xr.Dataset) -> bool:
-    """Whether a file holds velocities of image pairs, with their dates."""
+    """Test whether a file holds velocities of image pairs, with their dates."""
     dated = {"acquisition_date_img1", "acquisition_date_img2"} <= {NAMES.get(str(n), str(n)) for n in raw.variables}
     return dated and {"vx", "vy"} <= set(raw.variables) and len({"mid_date", "time"} & set(raw["vx"].dims)) == 1
 
 
 def open_cube(raw: xr.Dataset, name: str, given: Given) -> xr.Dataset:
-    """ITS_LIVE cubes, version 2 (`mid_date`) and 2.2 (`time`), and pair cubes in TICOI's generic layout."""
+    """Open ITS_LIVE cubes, version 2 (`mid_date`) and 2.2 (`time`), and pair cubes in TICOI's generic layout."""
     # 1. The names of ITS_LIVE, version 2.
     generic = "date1" in raw.variables and "acquisition_date_img1" not in raw.variables
     itslive = not generic and "ITS_LIVE" in str(raw.attrs.get("author", "")) + str(raw.attrs.get("url", ""))
@@ -102,14 +102,14 @@ def open_cube(raw: xr.Dataset, name: str, given: Given) -> xr.Dataset:
 
 
 def _image_id(urls: NDArray[Any], k: int) -> NDArray[Any]:
-    """Product name of image k from the URL of a granule, empty where there is none."""
+    """Return the product name of image k from the URL of a granule, empty where there is none."""
     names = [str(u).rsplit("/", 1)[-1].split("_X_") for u in urls.tolist()]
     ids = [re.sub(r"_G\d{4}V\d\d_P\d+\.nc$", "", n[k - 1]) if len(n) == 2 else "" for n in names]
     return np.array(ids, object)
 
 
 def _generic_codes(sensors: NDArray[Any]) -> dict[str, Any]:
-    """Mission and satellite from names such as "L8", "S2A", "Landsat-8", "Sentinel-2"."""
+    """Return the mission and satellite from names such as "L8", "S2A", "Landsat-8", "Sentinel-2"."""
     short = np.array(
         [re.sub(r"^(Landsat|Sentinel)-?", lambda m: _MISSIONS[m[1]], str(s).strip()) for s in sensors.tolist()]
     )
@@ -119,7 +119,7 @@ def _generic_codes(sensors: NDArray[Any]) -> dict[str, Any]:
 
 
 def _assert_whole(raw: xr.Dataset, name: str) -> None:
-    """A chunk that is not there must read as missing; where it would read as 0 m/yr all chunks must be there."""
+    """Refuse a cube that lacks chunks if a missing chunk would read as 0 m/yr and not as missing."""
     if is_url(name) or Path(name).is_file():
         return
     group = zarr.open_group(name, mode="r")

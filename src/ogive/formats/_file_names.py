@@ -38,9 +38,9 @@ class Product(NamedTuple):
 
     name: str
     files: re.Pattern[str]
-    """How its files are called."""
+    """The pattern of the product's file names."""
     unit: str
-    """The one that its documents name."""
+    """The unit that the product's documents name."""
 
 
 PRODUCTS = (
@@ -66,11 +66,11 @@ class Component(NamedTuple):
 
     name: str
     span: tuple[int, int]
-    """Where it stands."""
+    """The start and end of the component within the name."""
 
 
 def component_of(name: str) -> str | None:
-    """Which variable a band or a variable of a file holds: `vx`, `vy`, `vx_error`, `vy_error`, or None.
+    """Return the variable that a band or a variable of a file holds: `vx`, `vy`, `vx_error`, `vy_error`, or None.
 
     Examples
     --------
@@ -82,7 +82,7 @@ def component_of(name: str) -> str | None:
 
 
 def component_in(stem: str) -> Component | None:
-    """The component that the name of a file tells; the last one if there are several.
+    """Return the component that the name of a file tells; the last one if there are several.
 
     Examples
     --------
@@ -94,7 +94,7 @@ def component_in(stem: str) -> Component | None:
 
 
 def dates_in(name: str) -> list[np.datetime64]:
-    """All dates in the name of a file, each once, in their order; two are the dates of a pair.
+    """Return all dates in the name of a file, each once, in their order; two are the dates of a pair.
 
     Their times of day count if all have one.
 
@@ -116,7 +116,7 @@ def dates_in(name: str) -> list[np.datetime64]:
 
 
 def _each_once(spans: list[Span]) -> list[np.datetime64]:
-    """One date for each day, or two instants of the same day."""
+    """Return one date for each day, or two instants of the same day."""
     starts = np.array([span.start for span in spans], "M8[ns]")
     days = starts.astype("M8[D]")
     if any(span.start != span.end for span in spans):
@@ -126,7 +126,7 @@ def _each_once(spans: list[Span]) -> list[np.datetime64]:
 
 
 def product_of(name: str) -> Product | None:
-    """The product that calls its files so.
+    """Return the product that calls its files so.
 
     Examples
     --------

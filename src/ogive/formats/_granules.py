@@ -45,7 +45,7 @@ def open_granules(paths: list[str], given: Given) -> xr.Dataset:
 
 
 def _pair(raw: xr.Dataset, path: str, readings: dict[str, Reading]) -> dict[str, Any]:
-    """Dates, codes, ids and errors of one file."""
+    """Return the dates, codes, ids and errors of one file."""
     info = raw["img_pair_info"].attrs
     parts = Path(path).stem.split("_X_")
     out: dict[str, Any] = {}

@@ -38,15 +38,15 @@ class Sheet(NamedTuple):
     """The maps of one pair, still in their files, and the grid of all of them."""
 
     maps: Mapping[str, xr.Variable]
-    """By name, (y, x): velocities and errors as xarray decodes them, all others as they are."""
+    """The maps (y, x) by name: velocities and errors as xarray decodes them, all others as they are stored."""
     readings: Mapping[str, Reading]
-    """How the velocities and errors among them are read."""
+    """The conversion of each map that holds a velocity or an error."""
     box: GeoBox
     path: str
     dates: tuple[str, ...] = ()
     """First and last date, where the tags of the file say them."""
     period: tuple[np.datetime64, ...] = ()
-    """The same from its time bounds."""
+    """First and last date from the time bounds of the file."""
     projection: str = ""
     """EPSG code of the map along whose axes the file's components point, where it records one."""
     geographic: bool = False
@@ -69,7 +69,7 @@ sizeof.register(Placed, sys.getsizeof)
 
 
 def on_grid(raw: xr.Dataset, path: str, crs: Any = None) -> tuple[GeoBox, xr.Dataset]:
-    """The grid of a file, and the file with y descending and x ascending.
+    """Return the grid of a file, and the file with y descending and x ascending.
 
     Parameters
     ----------
@@ -102,7 +102,7 @@ def on_grid(raw: xr.Dataset, path: str, crs: Any = None) -> tuple[GeoBox, xr.Dat
 
 
 def upright(raw: xr.Dataset) -> xr.Dataset:
-    """The same with y descending and x ascending."""
+    """Return the dataset with y descending and x ascending."""
     for name, wrong in (("y", 1), ("x", -1)):
         values = raw[name].values if name in raw.coords else np.empty(0)
         if values.size > 1 and np.sign(values[-1] - values[0]) == wrong:
@@ -111,7 +111,7 @@ def upright(raw: xr.Dataset) -> xr.Dataset:
 
 
 def _even(values: NDArray[np.float64]) -> NDArray[np.float64]:
-    """Coordinates without the rounding of float32 files: within 1 % of a cell they are what was meant."""
+    """Return coordinates without the rounding of float32 files: within 1 % of a cell they are what was meant."""
     if values.size < 2:
         return values
     even = np.linspace(values[0], values[-1], values.size)
@@ -120,19 +120,19 @@ def _even(values: NDArray[np.float64]) -> NDArray[np.float64]:
 
 
 def projection_of(raw: xr.Dataset, crs: Any = None) -> dict[str, str]:
-    """The attribute `projection` of a file, which outlasts a reprojection; none where the caller names the system."""
+    """Return a file's attribute `projection`, which outlasts a reprojection; none if the caller names the system."""
     code = read_epsg_code(raw) if crs is None else None
     return {"projection": str(code)} if code else {}
 
 
 def common_projection(sheets: Sequence[Sheet]) -> dict[str, str]:
-    """The same for several files: that of a reprojected one, if there is any."""
+    """Return the attribute `projection` for several files: that of a reprojected one, if there is any."""
     current = str(sheets[0].box.crs and sheets[0].box.crs.epsg)
     return next(({"projection": s.projection} for s in sheets if s.projection not in ("", current)), {})
 
 
 def common_lengths(sheets: Sequence[Sheet]) -> dict[str, str]:
-    """The attribute `lengths` of several files; none unless all declare it.
+    """Return the attribute `lengths` of several files; none unless all declare it.
 
     Raises
     ------
@@ -148,7 +148,7 @@ def common_lengths(sheets: Sequence[Sheet]) -> dict[str, str]:
 
 
 def blocks(vx: xr.DataArray) -> dict[str, int]:
-    """Chunks of a lazy cube: all pairs or times of some cells, whole chunks of the file where these are not huge."""
+    """Return the chunks of a lazy cube: all pairs or times of some cells, in whole file chunks unless huge."""
     native = vx.encoding.get("preferred_chunks", {})
     others = {str(d): n for d, n in vx.sizes.items() if d not in ("y", "x")}
     pairs = prod(others.values())
@@ -160,7 +160,7 @@ def blocks(vx: xr.DataArray) -> dict[str, int]:
 
 
 def stack_maps(sheets: Sequence[Sheet], types: Mapping[str, tuple[Any, Any]]) -> tuple[dict[str, xr.DataArray], GeoBox]:
-    """The maps of all pairs, (mid_date, y, x), and their grid.
+    """Return the maps of all pairs, (mid_date, y, x), and their grid.
 
     Parameters
     ----------
@@ -194,7 +194,7 @@ def stack_maps(sheets: Sequence[Sheet], types: Mapping[str, tuple[Any, Any]]) ->
 
 
 def _read(*, stack: list[Placed | None], fill: Any, block_info: Any = None) -> NDArray[Any]:
-    """One block: the windows of all files; `fill` where a file has no cell."""
+    """Read one block from the windows of all files, with `fill` where a file has no cell."""
     (first, last), *window = block_info[None]["array-location"]
     shape = (last - first, *(stop - start for start, stop in window))
     out = np.full(shape, fill)
@@ -209,7 +209,7 @@ def _read(*, stack: list[Placed | None], fill: Any, block_info: Any = None) -> N
 def overlap(
     window: Sequence[tuple[int, int]], corner: tuple[int, int], shape: Sequence[int]
 ) -> tuple[tuple[slice, ...], tuple[slice, ...]] | None:
-    """The cells that a window of the common grid shares with a file: where they lie in the file, and in the window."""
+    """Return where the cells shared by a file and a window of the common grid lie in the file, and in the window."""
     in_file, in_window = [], []
     for (start, stop), origin, size in zip(window, corner, shape, strict=True):
         low, high = max(start, origin), min(stop, origin + size)
@@ -221,7 +221,7 @@ def overlap(
 
 
 def union(sheets: Sequence[Sheet]) -> tuple[GeoBox, list[tuple[int, int]]]:
-    """The grid that covers all, and row and column of each one's first cell."""
+    """Return the grid that covers all, and row and column of each one's first cell."""
     first = sheets[0]
     across, down = first.box.affine.a, first.box.affine.e
     left, top = min(s.box.affine.c for s in sheets), max(s.box.affine.f for s in sheets)

@@ -27,7 +27,7 @@ from ..errors import ParameterError
 
 MISSING = -32767
 DAYS = {"dtype": "float64", "units": "days since 1970-01-01", "calendar": "proleptic_gregorian"}
-"""How dates are written."""
+"""The encoding of dates."""
 _CHUNK = (20000, 10, 10)
 _BLOCK_BYTES = 64 * 2**20
 """One variable of a block in memory; about ten times that at the peak."""
@@ -66,7 +66,7 @@ _WIDTHS = {"mission": 1, "satellite": 2, "sensor": 3}
 
 
 def token_date(center: NDArray[Any], first: NDArray[Any]) -> NDArray[Any]:
-    """Middle date with the date of image 1 (YYMMDD) added as microseconds, as ITS_LIVE labels its pairs.
+    """Return the middle date with the date of image 1 (YYMMDD) added as microseconds, as ITS_LIVE labels its pairs.
 
     Parameters
     ----------

@@ -89,7 +89,7 @@ def _open(paths: list[str], given: Given, partial: bool) -> xr.Dataset:
 
 
 def _not_understood(raw: xr.Dataset, paths: list[str]) -> StoreError:
-    """What a file lacks to be a velocity."""
+    """Return the error that says what a file lacks to be a velocity."""
     names = sorted(map(str, raw.data_vars))
     contents = f"dimensions {dict(raw.sizes)}, variables {', '.join(names[:12]) or 'none'}"
     lost = [n for n in ("vx", "vy") if n not in names]
@@ -113,7 +113,7 @@ def _not_understood(raw: xr.Dataset, paths: list[str]) -> StoreError:
 
 
 def _is_pair(raw: xr.Dataset, name: str, given: Given) -> bool:
-    """Whether a saved map is that of a pair, because the caller or the name of the file says its dates."""
+    """Test whether a saved map is that of a pair, because the caller or the name of the file says its dates."""
     if "vx" not in raw or raw["vx"].ndim != 2 or not is_map(raw):
         return False
     timed = {"mid_date", "time"} & set(raw.variables)
@@ -125,4 +125,4 @@ _LAYOUTS: dict[Callable[[xr.Dataset], bool], Callable[[xr.Dataset, str, Given], 
     _ticoi_files.is_displacement: _ticoi_files.open_displacement,
     is_cube: open_cube,
 }
-"""Of single files: who knows a layout, and who opens it."""
+"""The layouts of single files: a function that recognises each, and the function that opens it."""

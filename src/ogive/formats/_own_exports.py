@@ -36,11 +36,11 @@ _DATES = ("acquisition_date_img1", "acquisition_date_img2")
 _WHOLE = {"flag", *INTEGERS}
 """Variables of whole numbers."""
 _MICROSECONDS = {"units": "microseconds since 1970-01-01", "calendar": "proleptic_gregorian", "dtype": "int64"}
-"""How dates are saved the next time; xarray would choose a unit for each."""
+"""The encoding of dates when the dataset is saved again; xarray would choose a unit for each."""
 
 
 def is_saved(raw: xr.Dataset) -> bool:
-    """Whether a dataset is one of ogive, by its global attributes or, where these are lost, by its coordinates."""
+    """Test whether a dataset is one of ogive, by its global attributes or, where these are lost, by its coordinates."""
     if is_marked(raw):
         return True
     is_series = "time" in raw.dims and raw["time"].attrs.get("bounds") == "time_bnds" and "vx" in raw.variables
@@ -49,17 +49,17 @@ def is_saved(raw: xr.Dataset) -> bool:
 
 
 def is_marked(raw: xr.Dataset) -> bool:
-    """Whether a dataset still has attributes or variables that only ogive writes."""
+    """Test whether a dataset still has attributes or variables that only ogive writes."""
     return {"kind", "schema_version"} <= raw.attrs.keys() or "pair_id" in raw.variables
 
 
 def is_other_result(raw: xr.Dataset) -> bool:
-    """Whether a dataset is a result of ogive without velocities, such as thickness, dh/dt or strain."""
+    """Test whether a dataset is a result of ogive without velocities, such as thickness, dh/dt or strain."""
     return str(raw.attrs.get("kind")).startswith("ogive.") and "vx" not in raw.variables
 
 
 def open_other_result(raw: xr.Dataset, name: str, *, partial: bool = False) -> xr.Dataset:
-    """Such a result with lazy maps; the arguments are those of `open_saved`."""
+    """Open a saved result that is not a velocity, with lazy maps; the arguments are those of `open_saved`."""
     _assert_readable(raw, name, partial)
     out = upright(name_mapping(_decode(raw)))
     out = out.assign({n: out[n].variable.chunk({"y": 512, "x": 512}) for n in out if {"y", "x"} <= set(out[n].dims)})
@@ -72,7 +72,7 @@ def _own_attributes(saved: xr.Dataset) -> dict[Any, Any]:
 
 
 def open_saved(raw: xr.Dataset, name: str, given: Given, *, partial: bool = False) -> xr.Dataset:
-    """A dataset of ogive as `open_velocity` gives it.
+    """Open a dataset of ogive as `open_velocity` gives it.
 
     Parameters
     ----------
@@ -140,7 +140,7 @@ def _assert_readable(raw: xr.Dataset, name: str, partial: bool) -> None:
 
 
 def _decode(raw: xr.Dataset) -> xr.Dataset:
-    """The dataset with its dates, texts and numbers; what is counted stays as it is: each value is a statement."""
+    """Decode the dates, texts and numbers of a dataset; counts stay as they are, since each value has a meaning."""
     raw = raw.copy()
     for name in _WHOLE & set(raw.data_vars):
         if raw[name].dtype.kind in "iu":
@@ -187,7 +187,7 @@ def _is_placed(out: xr.Dataset) -> bool:
 
 
 def _chunk_maps(out: xr.Dataset) -> xr.Dataset:
-    """Maps lazy, in whole chunks of the file; all else in memory, its dates exact to a microsecond."""
+    """Make the maps lazy, in whole chunks of the file; load all else, with dates exact to a microsecond."""
     lazy = [str(n) for n, v in out.data_vars.items() if v.ndim > 1 or n in _maps(out)]
     rest = [out.variables[n] for n in out.variables.keys() - set(lazy)]
     # At once: each takes a round trip or more.
@@ -205,19 +205,19 @@ def _chunk_maps(out: xr.Dataset) -> xr.Dataset:
 
 
 def _exact(dates: Any) -> Any:
-    """Dates of any shape, lazy or not, without the noise of float days."""
+    """Return dates of any shape, lazy or not, without the noise of float days."""
     if isinstance(dates, np.ndarray):
         return microseconds(dates.ravel()).reshape(dates.shape)
     return dates.map_blocks(_exact, dtype="M8[ns]")
 
 
 def _maps(out: xr.Dataset) -> set[Any]:
-    """Variables that have, or had, a value for each cell."""
+    """Return variables that have, or had, a value for each cell."""
     return {n for n, v in out.data_vars.items() if "grid_mapping" in v.attrs or n in ("vx", "vy", "v", "flag")}
 
 
 def _with_axis(out: xr.Dataset, axis: str) -> xr.Dataset:
-    """The dataset with an axis of one entry, where a selection left a single value of it."""
+    """Return the dataset with an axis of one entry, where a selection left a single value of it."""
     if axis in ("y", "x"):
         names = _maps(out)
     else:
@@ -236,7 +236,7 @@ def _with_axis(out: xr.Dataset, axis: str) -> xr.Dataset:
 
 
 def _in_metres_a_year(out: xr.Dataset, path: str, given: Given, default: str) -> xr.Dataset:
-    """The dataset with its velocities in the unit, and along the axes, of ogive."""
+    """Return the dataset with its velocities in the unit, and along the axes, of ogive."""
     default, converted = unit_of(out["vx"].attrs, default), {}
     for name in map(str, out.data_vars):
         variable, is_named = out.variables[name], SPEED_NAMES.fullmatch(name)

@@ -41,7 +41,7 @@ _OWN_TEXTS = (*_ACQUISITIONS, *PERIOD, "time", "velocity_unit", "crs", ground.LE
 _TEXTS = ("mid_date", "mission", "satellite", *_OWN_TEXTS)
 _COLUMNS = frozenset((*_NEEDED, *_OWN_NEEDED, *_TEXTS, *_RATES, "pair_id", "count", "flag"))
 _MAX_SIDE_CELLS = 200_000
-"""More than Antarctica in cells of 30 m."""
+"""The most cells along a side of the grid: more than Antarctica has in cells of 30 m."""
 
 
 def describe_table(rows: pd.DataFrame, dataset: xr.Dataset) -> pd.DataFrame:
@@ -73,7 +73,7 @@ def open_point(name: str, given: Given = NOTHING) -> xr.Dataset:
 
 
 def _open_own(table: Table, name: str, given: Given) -> xr.Dataset:
-    """A table of `export.to_points` as pairs, a series or a map. Cells without a row have no data."""
+    """Open a table of `export.to_points` as pairs, a series or a map. Cells without a row have no data."""
     given.assert_unneeded(name)
     dates = _ACQUISITIONS if "mid_date" in table.names else PERIOD if "time" in table.names else ()
     missing = [column for column in (*_OWN_NEEDED, *dates) if column not in table.names]
@@ -173,7 +173,7 @@ def _fill_block(block: NDArray[Any], values: NDArray[Any], cells: NDArray[np.int
 
 
 def _open_itslive(table: Table, name: str, given: Given) -> xr.Dataset:
-    """A point table of ITS_LIVE (CSV) as a velocity of one cell, the cell centred on the point.
+    """Open a point table of ITS_LIVE (CSV) as a velocity of one cell, the cell centred on the point.
 
     The tables have no acquisition dates; `point_dates` finds them, as whole days.
     """
@@ -215,7 +215,7 @@ def _open_itslive(table: Table, name: str, given: Given) -> xr.Dataset:
 def point_dates(
     middle: NDArray[Any], days: NDArray[np.float64], longitude: float, radar: NDArray[np.bool_]
 ) -> tuple[NDArray[Any], NDArray[Any]]:
-    """Acquisition dates (whole days) from the middle date and the baseline truncated to whole days.
+    """Return the acquisition dates (whole days) from the middle date and the baseline truncated to whole days.
 
     Orbits repeat at the same time of day, so the true baseline is a whole number of days, as given or one more: the one
     that puts optical images into daylight, or that is a multiple of 6 days for Sentinel-1. Where the microseconds of

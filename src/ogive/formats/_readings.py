@@ -39,7 +39,7 @@ class Given(NamedTuple):
     """Arguments of `open_velocity` that a file which says these things itself does not need."""
 
     units: str | None = None
-    """Of vx, vy and their errors, as "m/day"."""
+    """The unit of vx, vy and their errors, such as "m/day"."""
     dates: Any = None
     """First and last day of each velocity map."""
     crs: Any = None
@@ -62,7 +62,7 @@ NOTHING = Given()
 
 
 def periods(dates: Any, count: int) -> NDArray[np.datetime64]:
-    """The argument `dates` as an array (maps, 2).
+    """Return the argument `dates` as an array (maps, 2).
 
     Parameters
     ----------
@@ -104,7 +104,7 @@ def reading_of(
     attrs: Mapping[Any, Any] | None = None,
     default: str = "",
 ) -> Reading:
-    """How to read a variable.
+    """Return the conversion of a variable's stored numbers to velocities.
 
     Parameters
     ----------
@@ -126,7 +126,7 @@ def reading_of(
 
 
 def read_lengths(raw: xr.Dataset) -> dict[str, str]:
-    """The attribute `lengths` of a file; none if it is not known whether its metres are those of the map.
+    """Return the attribute `lengths` of a file; none if it is not known whether its metres are those of the map.
 
     ITS_LIVE corrected version 1 for the scale of the map, and says so. Version 2 is as autoRIFT gives it, on the map.
     """
@@ -142,7 +142,7 @@ def read_lengths(raw: xr.Dataset) -> dict[str, str]:
 
 
 def open_raw(name: str) -> xr.Dataset:
-    """A netCDF file or a Zarr store, nothing decoded."""
+    """Open a netCDF file or a Zarr store, nothing decoded."""
     try:
         if Path(name).suffix.lower() in _NETCDF:
             raw: xr.Dataset = xr.open_dataset(name, decode_cf=False, chunks=None)
@@ -167,13 +167,13 @@ def open_raw(name: str) -> xr.Dataset:
 
 
 def _is_known(url: str) -> bool:
-    """Whether the package is here with which zarr's own client reads there: a plain installation has none."""
+    """Test whether the package that zarr's own client needs for an address is there: a plain installation has none."""
     package = _CLIENTS.get(url.partition("://")[0])
     return package is not None and importlib.util.find_spec(package) is not None
 
 
 def open_geotiff(path: str) -> xr.Dataset:
-    """A GeoTIFF, one variable for each band, its missing values NaN; `long_name` is what the band is called."""
+    """Open a GeoTIFF, one variable for each band, its missing values NaN; `long_name` is what the band is called."""
     try:
         assert_image(path)
         with warnings.catch_warnings():  # each variable gets those of its own band

@@ -25,13 +25,13 @@ _EPOCH, _DAY = np.datetime64("1970-01-01", "ns"), np.timedelta64(86400 * 10**9, 
 
 
 def is_velocity(raw: xr.Dataset) -> bool:
-    """Whether a file holds velocities that TICOI made rather than image pairs."""
+    """Test whether a file holds velocities that TICOI made rather than image pairs."""
     made = "xcount_x" in raw.variables or str(raw.attrs.get("source", "")).startswith("Temporal inversion")
     return made and {"vx", "vy", "date1", "date2"} <= set(raw.variables)
 
 
 def is_displacement(raw: xr.Dataset) -> bool:
-    """Whether a file holds displacements since a first date."""
+    """Test whether a file holds displacements since a first date."""
     return {"dx", "dy", "reference_date"} <= set(raw.variables) and len(_time(raw["dx"])) == 1
 
 
@@ -40,7 +40,7 @@ def _time(array: xr.DataArray) -> list[str]:
 
 
 def open_velocity(raw: xr.Dataset, name: str, given: Given) -> xr.Dataset:
-    """Window means with `count` (mean of both components), errors where the file has them."""
+    """Open TICOI's window means, with `count` (the mean of both components), and errors where the file has them."""
     box, raw = on_grid(raw, name, given.crs)
     (dim,) = _time(raw["vx"])
     # Every date counts from an epoch of its own, which is in `units`; the unit of the others is in `unit`.
@@ -67,7 +67,7 @@ def open_velocity(raw: xr.Dataset, name: str, given: Given) -> xr.Dataset:
 
 
 def open_displacement(raw: xr.Dataset, name: str, given: Given) -> xr.Dataset:
-    """Displacements since a first date as the velocities between their dates.
+    """Open displacements since a first date as the velocities between their dates.
 
     Each cell has dates of its own. Where a date of another cell lies between two of them, the velocity is the mean over
     the whole interval and has the flag INTERPOLATED. `dx`, `dy` come along if all cells count from the same date.
@@ -111,7 +111,7 @@ def open_displacement(raw: xr.Dataset, name: str, given: Given) -> xr.Dataset:
 def _between(
     dx: NDArray[Any], dy: NDArray[Any], since: NDArray[Any], *, ends: NDArray[Any], nodes: NDArray[Any]
 ) -> tuple[NDArray[Any], ...]:
-    """Velocities, displacements and flags of the windows between all dates.
+    """Return the velocities, displacements and flags of the windows between all dates.
 
     Parameters
     ----------
@@ -148,14 +148,14 @@ def _between(
 
 
 def _lazy(plain: xr.Dataset, dim: str) -> dict[str, xr.DataArray]:
-    """The variables (time, y, x), all times of some cells in a block."""
+    """Return the variables (time, y, x), all times of some cells in a block."""
     cells = {d: min(_CELLS, plain.sizes[d]) for d in ("y", "x")}
     lazy = plain.chunk({dim: -1, **cells}).rename({dim: "time"}).transpose("time", "y", "x")
     return {str(name): array for name, array in lazy.data_vars.items()}
 
 
 def _series(maps: dict[str, xr.DataArray], bounds: NDArray[Any], box: GeoBox, **origin: Any) -> xr.Dataset:
-    """A series of ogive from its maps and the limits (time, 2) of its windows."""
+    """Make a series of ogive from its maps and the limits (time, 2) of its windows."""
     maps["v"] = (maps["vx"] ** 2 + maps["vy"] ** 2) ** 0.5
     maps.setdefault("flag", (maps["vx"].isnull() | maps["vy"].isnull()) * np.uint16(flags.GAP))
     others: dict[str, dict[str, Any]] = {

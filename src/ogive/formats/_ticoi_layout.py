@@ -18,7 +18,7 @@ from ..errors import ParameterError
 from ._itslive import DAYS
 
 AT_REST = np.float32(1e-3)
-"""Stands for a component of 0 [meter/year]."""
+"""The value that is written in place of a component of 0 [meter/year]."""
 CHUNK = (20000, 10, 10)
 _BLOCK_BYTES = 64 * 2**20
 NAMES = {"date1": "acquisition_date_img1", "date2": "acquisition_date_img2", "errorx": "vx_error", "errory": "vy_error"}
@@ -33,7 +33,7 @@ _LONG_NAMES = {
 
 
 def layout(dataset: xr.Dataset, author: str) -> tuple[xr.Dataset, dict[str, dict[str, Any]]]:
-    """A velocity or a series under TICOI's names, lazy, and chunk sizes for `to_zarr` and `to_netcdf`.
+    """Return a velocity or a series under TICOI's names, lazy, and chunk sizes for `to_zarr` and `to_netcdf`.
 
     Raises
     ------

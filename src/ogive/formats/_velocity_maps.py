@@ -42,17 +42,17 @@ _TYPES = dict.fromkeys(("vx", "vy", *ERRORS), (np.float32, np.nan))
 
 
 def is_geotiff(path: str) -> bool:
-    """Whether the path is that of a GeoTIFF, also in a URL that is signed."""
+    """Test whether the path is that of a GeoTIFF, also in a URL that is signed."""
     return path.split("?")[0].lower().endswith(GEOTIFF)
 
 
 def is_map(raw: xr.Dataset) -> bool:
-    """Whether a netCDF file holds one map of a velocity, or one component of it."""
+    """Test whether a netCDF file holds one map of a velocity, or one component of it."""
     return any(not other_dimensions(array) for array in _components(raw))
 
 
 def has_maps(raw: xr.Dataset, given: Given) -> bool:
-    """Whether a netCDF file holds such maps along time.
+    """Test whether a netCDF file holds such maps along time.
 
     Maps called `vx` and `vy` count only with their periods: without, they are a cube that has lost its dates.
     """
@@ -70,7 +70,7 @@ def _components(raw: xr.Dataset) -> list[xr.DataArray]:
 
 
 def open_maps(paths: Sequence[str], given: Given) -> xr.Dataset:
-    """Velocity maps, from single files or from files whose names differ in the component alone; a pair for each map.
+    """Open velocity maps as a pair each, from single files or files whose names differ in the component alone.
 
     Raises
     ------
@@ -113,7 +113,7 @@ def _along_axes(maps: dict[str, xr.DataArray], box: GeoBox, geographic: list[boo
 
 
 def _convergence(y: NDArray[Any], x: NDArray[Any], crs: str) -> NDArray[Any]:
-    """The angle from the y axis of a map to true north, anticlockwise [radian]."""
+    """Return the angle from the y axis of a map to true north, anticlockwise [radian]."""
     projection = pyproj.Proj(crs)
     x, y = np.meshgrid(x, y)
     factors = projection.get_factors(*projection(x, y, inverse=True))
@@ -121,7 +121,7 @@ def _convergence(y: NDArray[Any], x: NDArray[Any], crs: str) -> NDArray[Any]:
 
 
 def _group_files(paths: Sequence[str]) -> list[list[str]]:
-    """The files of each map: the given ones, and those beside them that hold its other components."""
+    """Return the files of each map: the given ones, and those beside them that hold its other components."""
     groups: dict[str, list[str]] = defaultdict(list)
     for path in paths:
         groups[_common_name(path)].append(path)
@@ -129,7 +129,7 @@ def _group_files(paths: Sequence[str]) -> list[list[str]]:
 
 
 def _common_name(path: str) -> str:
-    """The path without the component that it names: the same for all files of a map."""
+    """Return the path with `*` for the component that it names, which all files of one map share."""
     stem, suffix = Path(path).stem, Path(path).suffix
     component = component_in(stem)
     if component is None:
@@ -139,7 +139,7 @@ def _common_name(path: str) -> str:
 
 
 def _beside(common: str, given: list[str]) -> list[str]:
-    """Other files of the same map."""
+    """List the files of the same map that lie next to the given ones."""
     if common in given or not Path(given[0]).is_file():
         return []
     pattern = "*".join(map(glob.escape, Path(common).name.split("*")))
@@ -151,7 +151,7 @@ def _beside(common: str, given: list[str]) -> list[str]:
 
 
 def _parts(path: str, given: Given) -> list[Sheet]:
-    """The components in one file, lazily: a sheet for each of its times."""
+    """Read the components in one file, lazily: a sheet for each of its times."""
     if not is_geotiff(path):
         return _read_sheets(
             xr.decode_cf(name_axes(open_raw(path)), decode_times=False, decode_coords=False), path, given
@@ -163,7 +163,7 @@ def _parts(path: str, given: Given) -> list[Sheet]:
 
 
 def _read_sheets(raw: xr.Dataset, path: str, given: Given) -> list[Sheet]:
-    """The components among the variables or bands of a file."""
+    """Read the components among the variables or bands of a file."""
     # 1. Which variable or band holds which component, by its own name or else by that of the file.
     arrays = {str(name): array for name, array in raw.data_vars.items() if {"y", "x"} <= set(array.dims)}
     kept = choose_components(arrays, path)
@@ -212,7 +212,7 @@ def _read_sheets(raw: xr.Dataset, path: str, given: Given) -> list[Sheet]:
 
 
 def _sheets(files: Sequence[Sequence[Sheet]]) -> list[Sheet]:
-    """The maps of files that hold the components of one velocity."""
+    """Return the maps of files that hold the components of one velocity."""
     first = files[0]
     for parts in files:
         if len(parts) != len(first) or any(
@@ -223,7 +223,7 @@ def _sheets(files: Sequence[Sequence[Sheet]]) -> list[Sheet]:
 
 
 def _sheet(parts: Sequence[Sheet]) -> Sheet:
-    """The files of one map together; of two that hold one component the first."""
+    """Join the files of one map; if two hold one component, the first counts."""
     first = parts[0]
     for part in parts:
         if part.box != first.box:
@@ -243,7 +243,7 @@ def _sheet(parts: Sequence[Sheet]) -> Sheet:
 
 
 def _dates(paths: Sequence[str], sheet: Sheet, count: int) -> NDArray[np.datetime64]:
-    """First and last date of one of `count` maps: from its time bounds, else its files' names, else their tags."""
+    """Return the first and last date of one of `count` maps: from time bounds, else file names, else tags."""
     if sheet.period:
         return np.array(sheet.period, "M8[ns]")
     if count > 1:

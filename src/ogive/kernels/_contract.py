@@ -84,7 +84,7 @@ class Multiband(Kernel, Protocol):
 
     @property
     def multiband(self) -> bool:
-        """Always True."""
+        """Whether the kernel takes several bands, which is always true here."""
 
     def memory(self, cells: tuple[int, int], pairs: int = 1, bands: int = 1) -> Footprint:
         """Return an upper bound of the memory of a block, as in `Kernel`, for images of `bands` bands."""

@@ -10,11 +10,14 @@ from ..core._jit.simd import LEAN, WIDTH, absolute, allocate_padded, load, round
 
 Image = NDArray[np.float32]
 TOTAL, WEIGHT, FINE_TOTAL, FINE_WEIGHT, COLUMNS = range(5)
-"""Rows to work in."""
+"""The scratch rows of the filter."""
 
 
 def less_mean(image: Image, valid: NDArray[np.bool_], taps: Image, fine: Image) -> tuple[Image, NDArray[np.bool_]]:
-    """The image, or its narrow mean with the taps `fine`, minus its mean with `taps`; taps go from the centre out."""
+    """Return the image, or its narrow mean with the taps `fine`, minus its mean with `taps`.
+
+    Taps go from the centre outwards.
+    """
     reach = taps.size - 1
     line = round_to_vectors(round_to_vectors(image.shape[1]) + 2 * reach)
     ring, out = allocate_padded((2, 2 * reach + 1, line)), allocate_padded(image.shape, blank=False)
@@ -26,7 +29,10 @@ def less_mean(image: Image, valid: NDArray[np.bool_], taps: Image, fine: Image) 
 
 @njit(**LEAN)
 def _less_mean(image: Any, valid: Any, taps: Any, fine: Any, ring: Any, slots: Any, rows: Any, out: Any) -> Any:
-    """`ring` holds the rows in reach, and their weights; `slots` says where, from the upmost on."""
+    """Subtract the mean row by row.
+
+    `ring` holds the rows in reach and their weights; `slots` says where, from the upmost on.
+    """
     (height, width), (_, depth, line), reach = image.shape, ring.shape, taps.size - 1
     changed = 0  # the last row whose mask is not that of the row before; what is outside the window is masked
     for new in range(height + reach):
@@ -63,7 +69,7 @@ def _less_mean(image: Any, valid: Any, taps: Any, fine: Any, ring: Any, slots: A
 
 @njit(**LEAN)
 def _convolve(ring: Any, slots: Any, taps: Any, width: Any, rows: Any, row: Any) -> Any:
-    """One row of the convolution with taps x taps: down the columns, then along the row; two vectors at a time."""
+    """Convolve one row with taps x taps: down the columns, then along the row, two vectors at a time."""
     line, reach = rows.shape[1], slots.size // 2
     for along in range(2):
         source, to = (rows, row * line) if along else (ring, COLUMNS * line)

@@ -20,7 +20,8 @@ from ._correlation.sweep import plan_layout
 PREPARE = 24
 """Bytes a pixel while a window is read, decoded and filtered."""
 _AS_READ = 5
-"""Those of them that hold image and mask as read. The block counts these itself; NCC's filters take up to 15 more."""
+"""The bytes of `PREPARE` that hold image and mask as read. The block counts these itself; NCC's filters take up to 15
+more."""
 FOUND, JUDGED = 64, 100
 """Bytes a cell and chip size: two copies of what a search returns; what it returned, and what is judged of it."""
 CHOSEN = 240
@@ -30,8 +31,8 @@ REFINED = 1050
 GUIDED = 48
 """Bytes a cell: its prior as given, in pixels, and rounded."""
 _MOVED = 1.4
-"""Memory that the caches of a search take, per their size: each pair makes them anew, and smaller arrays have
-meanwhile settled in a part of their old place."""
+"""The memory that the caches of a search take, per their size: each pair allocates them again, and smaller arrays have
+meanwhile taken a part of their old place."""
 Shape = tuple[int, int]
 
 
@@ -66,7 +67,7 @@ class Footprint:
     freed: float = 0
 
     def __add__(self, other: "Footprint") -> "Footprint":
-        """One stage of a match and another one after it: what is kept adds up, what is in the making does not."""
+        """Combine two consecutive stages of a match: memory that is kept adds up, and working memory does not."""
         return Footprint(
             self.scene + other.scene,
             self.first + other.first,
@@ -80,7 +81,7 @@ class Footprint:
 def estimate_search(
     geometry: Geometry, window: Shape, cells: Shape, pairs: int, limit: int, guided: bool, precise: bool
 ) -> Footprint:
-    """The search of whole pixels, of one pair or of the mean of `pairs` surfaces.
+    """Estimate the memory of the whole-pixel search, of one pair or of the mean of `pairs` surfaces.
 
     Kept are image, mask and the mask's integral image. The tables of image 2 last only as long as a search. `limit` is
     half the width of a point's window, which lies around a prior if `guided`; `precise` sums are in float64.
@@ -96,7 +97,7 @@ def estimate_search(
 
 
 def _work(geometry: Geometry, window: Shape, cells: Shape, pairs: int, limit: int, guided: bool) -> float:
-    """What the engines of one pass work in."""
+    """Return the working memory of the engines of one pass [bytes]."""
     if pairs > 1:
         return pairs * max(block_sums(size, limit, cells[1], 6) for size in geometry.sizes) + search.STACK_BYTES
     if search.shares_blocks(geometry):
@@ -113,34 +114,34 @@ def _work(geometry: Geometry, window: Shape, cells: Shape, pairs: int, limit: in
 def block_sums(
     geometry: Geometry, limit: int, columns: int, products: int, guided: bool = False, reaches: Sequence[int] = (0,)
 ) -> float:
-    """The caches of blocks and of their columns, for so many columns of cells."""
+    """Estimate the memory of the caches of blocks and of their columns, for a number of columns of cells."""
     layout = plan_layout(geometry, limit, guided, columns, reaches)
     surfaces = math.prod(layout.blocks) + layout.blocks[0] + 2
     return 4 * products * surfaces * (layout.window[0] * round_to_vectors(layout.window[1]) + WIDTH)
 
 
 def _dense(geometry: Geometry, cells: Shape) -> float:
-    """All correlations of a tile of the dense engine."""
+    """Estimate the memory of all correlations of a tile of the dense engine."""
     points = min(dense._TILE_POINTS, cells[1]) + 3 * LANES
     size = 2 * geometry.search + 1
     return max(dense._TILE_BYTES, 4 * 16 * size * size * points)
 
 
 def _transforms(geometry: Geometry) -> float:
-    """A batch of windows, their transforms and their surfaces."""
+    """Estimate the memory of a batch of windows, their transforms and their surfaces."""
     window = geometry.chips[-1] + 2 * geometry.search
     n = fft.next_fast_len(window, real=True)
     return _ncc_fft._BATCH * (20 * window * window + 20 * n * n + 12 * (2 * geometry.search + 1) ** 2)
 
 
 def estimate_filter(window: Shape) -> Footprint:
-    """A second filtered image with its mask."""
+    """Estimate the memory of a second filtered image with its mask."""
     n = window[0] * window[1]
     return Footprint(scene=5 * n, prepare=5 * n)
 
 
 def estimate_refinement(window: Shape, cells: Shape, guided: bool) -> Footprint:
-    """The refinement: usable pixels and their integral image; gradients of image 1; spline of image 2."""
+    """Estimate the memory of refinement: usable pixels, their integral image, image 1's gradients, image 2's spline."""
     n = window[0] * window[1]
     match = 2 * n + (JUDGED + REFINED + GUIDED * guided) * cells[0] * cells[1]
     return Footprint(scene=5 * n, first=8 * n, second=4 * n, match=match)

@@ -22,7 +22,7 @@ Fine = tuple[_refine_scene.Scene, _refine_scene.Scene]
 
 
 def match(pairs: Pairs, passes: Sequence[Pass], rules: Rules, fine: Fine | None, slow: bool = False) -> Displacements:
-    """All cells of a pair or a stack, those of the margin included; refined if the `fine` images are given."""
+    """Match all cells of a pair or a stack, the margin included; refine them if the `fine` images are given."""
     # 1. Each cell takes the smallest chip that passes.
     chosen = _choose_chips(_Searches(pairs, passes, rules, slow))
     chosen["chip"] = np.where(chosen["flag"] & (flags.NO_DATA | flags.FLAT) != 0, np.uint16(0), chosen["chip"])
@@ -72,7 +72,7 @@ def _choose_chips(searches: _Searches) -> Displacements:
 
 
 def _flag_matches(searches: _Searches, size: int, cells: Cells) -> Displacements:
-    """Displacements, quality and flags with one chip size, at these cells."""
+    """Return the displacements, quality and flags with one chip size, at these cells."""
     pairs, rules, g = searches.pairs, searches.rules, searches.pairs[0].first.geometry.sizes[size]
     (chip,), shape = g.chips, (cells.shape[0], cells.shape[1])
     masked = np.min([pair.first.count_masked(*g.corners(chip, shape), chip) / chip**2 for pair in pairs], axis=0)
@@ -96,7 +96,7 @@ def _flag_matches(searches: _Searches, size: int, cells: Cells) -> Displacements
 
 
 def _classes(first: Scene, second: Scene, g: Geometry, centre: NDArray[np.int64], reach: int) -> Kinds:
-    """CLEAN, MASKED or EMPTY for each cell, from its own chip and search window only."""
+    """Classify each cell as CLEAN, MASKED or EMPTY, from its own chip and search window only."""
     (chip,), shape = g.chips, (centre.shape[1], centre.shape[2])
     kind, (y, x) = np.full(shape, CLEAN, np.uint8), g.corners(chip, shape)
     in_chip = first.count_masked(y, x, chip)

@@ -21,9 +21,9 @@ from ..core._jit.simd import LEAN, WIDTH, larger, load, smaller, store
 PASSED, REJECTED, ALONE = 0, 1, 2
 """Verdicts: fits, or nothing to test; does not fit; passed because there are too few neighbours to ask."""
 AGREEMENT, NORMALISED, MAD, VECTOR = range(4)
-"""Tests."""
+"""The codes of the four neighbour tests."""
 MIN_NEIGHBOURS = 5
-"""A median of fewer is one vote."""
+"""The fewest neighbours for a test; a median of fewer is decided by one vote."""
 JIT: dict[str, Any] = {"error_model": "numpy", "boundscheck": False, "nogil": True, "cache": True}
 
 Field = NDArray[np.floating[Any]]
@@ -33,7 +33,7 @@ Verdict = NDArray[np.uint8]
 def agreement(
     dy: Field, dx: Field, stride: ArrayLike, tolerance: float, *, share: float = 0.32, few: int = MIN_NEIGHBOURS
 ) -> Verdict:
-    """Normalised displacement coherence: enough of the points around lie within a tolerance, in y *and* in x.
+    """Test the normalised displacement coherence: enough of the points around lie within a tolerance, in y *and* in x.
 
     Parameters
     ----------
@@ -65,7 +65,7 @@ def agreement(
 def find_median_outliers(
     dy: Field, dx: Field, stride: ArrayLike, threshold: float, noise: float, *, half: int = 2, few: int = MIN_NEIGHBOURS
 ) -> Verdict:
-    """Rejected where |d - median| > threshold * (MAD + noise) in either component, the centre excluded.
+    """Reject vectors where |d - median| > threshold * (MAD + noise) in either component, the centre excluded.
 
     Westerweel & Scarano (2005), doi:10.1007/s00348-005-0016-6. `half` is 2 for 5 x 5 points.
     """
@@ -75,14 +75,17 @@ def find_median_outliers(
 def mad(
     dy: Field, dx: Field, stride: ArrayLike, threshold: float, noise: float, *, half: int = 2, few: int = MIN_NEIGHBOURS
 ) -> Verdict:
-    """Rejected where |d - median| > max(threshold * MAD, noise) in either component; MAD unscaled, centre excluded."""
+    """Reject vectors where |d - median| > max(threshold * MAD, noise) in either component.
+
+    The MAD is unscaled, and the centre is excluded.
+    """
     return _verdicts(dy, dx, stride, half, MAD, threshold, noise, few)
 
 
 def vector_median(
     dy: Field, dx: Field, stride: ArrayLike, threshold: float, noise: float, *, half: int = 2, few: int = MIN_NEIGHBOURS
 ) -> Verdict:
-    """Rejected where the distance to the vector median exceeds threshold * (the neighbours' median distance) + noise.
+    """Reject vectors whose distance to the vector median exceeds threshold * (the neighbours' median distance) + noise.
 
     The vector median is the neighbour with the least sum of distances to the others (Astola, Haavisto & Neuvo, 1990,
     doi:10.1109/5.54807). It asks both components at once, so it knows no axes.
@@ -91,7 +94,7 @@ def vector_median(
 
 
 def medians(d: Field, other: Field, *, least: int = MIN_NEIGHBOURS, half: int = 1, own: bool = False) -> Field:
-    """Median of `d` over those of the points around that have both `d` and `other`; NaN with fewer than `least`.
+    """Return the median of `d` over the points around that have both `d` and `other`; NaN with fewer than `least`.
 
     `half` is 1 for the eight points around; with `own` the point itself counts, too.
 
@@ -133,7 +136,7 @@ def _verdicts(
 
 @njit(**LEAN)
 def _gather(field: Any, y: Any, stride: Any, half: Any, near: Any) -> Any:
-    """The neighbours of a row of points, near[neighbour, point]; infinite where there is none."""
+    """Gather the neighbours of a row of points into near[neighbour, point]; infinite where there is none."""
     (height, width), start = field.shape, 0
     # Points side by side with one stride have their neighbours side by side, too.
     for stop in range(1, width + 1):
@@ -155,14 +158,14 @@ def _gather(field: Any, y: Any, stride: Any, half: Any, near: Any) -> Any:
 
 @njit(**JIT)
 def _fill(row: Any, value: Any) -> Any:
-    """row[:] = value, which would be compiled anew at every place."""
+    """Fill a row with a value; `row[:] = value` would be compiled again at every place."""
     for x in range(row.size):
         row[x] = value
 
 
 @njit(**LEAN)
 def _count(near: Any, count: Any) -> Any:
-    """Number of neighbours of every point."""
+    """Count the neighbours of every point."""
     _fill(count, 0)
     for k in range(len(near)):
         for x in range(count.size):
@@ -205,7 +208,7 @@ def _sort(rows: Any) -> Any:
 
 @njit(**JIT)
 def _median(rows: Any, count: Any, out: Any) -> Any:
-    """Median over the rows of the `count` finite values of every point; sorts the rows."""
+    """Compute the median over the rows of the `count` finite values of every point; sorts the rows."""
     _sort(rows)
     for x in range(out.size):
         out[x] = (rows[(count[x] - 1) // 2, x] + rows[count[x] // 2, x]) / 2 if count[x] > 0 else np.inf
@@ -213,7 +216,7 @@ def _median(rows: Any, count: Any, out: Any) -> Any:
 
 @njit(**LEAN)
 def _agree(dy: Any, dx: Any, near: Any, tolerance: Any, agreeing: Any) -> Any:
-    """How many points lie within the tolerance, the point itself included."""
+    """Count the points that lie within the tolerance of each point, itself included."""
     _fill(agreeing, 1)
     for k in range(near.shape[1]):
         v, u = near[0, k], near[1, k]
@@ -223,7 +226,7 @@ def _agree(dy: Any, dx: Any, near: Any, tolerance: Any, agreeing: Any) -> Any:
 
 @njit(**LEAN)
 def _absolute(rows: Any, centre: Any) -> Any:
-    """rows = |rows - centre|."""
+    """Replace the rows by |rows - centre|."""
     for k in range(len(rows)):
         for x in range(centre.size):
             rows[k, x] = abs(rows[k, x] - centre[x])
@@ -231,7 +234,7 @@ def _absolute(rows: Any, centre: Any) -> Any:
 
 @njit(**JIT)
 def _distances(v: Any, u: Any, y: Any, x: Any, out: Any) -> Any:
-    """Distances of two rows of vectors; infinite where one is missing."""
+    """Compute the distances of two rows of vectors; infinite where one is missing."""
     for i in range(out.size):
         squared = (v[i] - y[i]) ** 2 + (u[i] - x[i]) ** 2
         # Two missing vectors differ by NaN.
@@ -240,7 +243,7 @@ def _distances(v: Any, u: Any, y: Any, x: Any, out: Any) -> Any:
 
 @njit(**JIT)
 def _beyond_agreement(dy: Any, dx: Any, near: Any, counts: Any, limits: Any, excess: Any) -> Any:
-    """How many points are lacking."""
+    """Write into `excess` how many agreeing points each point lacks."""
     (tolerance, share), count, agreeing = limits, counts[0], counts[1]
     _agree(dy, dx, near, tolerance, agreeing)
     for x in range(excess.size):
@@ -250,7 +253,7 @@ def _beyond_agreement(dy: Any, dx: Any, near: Any, counts: Any, limits: Any, exc
 
 @njit(**JIT)
 def _beyond_median(d: Any, near: Any, count: Any, limits: Any, rows: Any) -> Any:
-    """How far one component is beyond its limit, if that is more than the excess so far."""
+    """Raise the excess to one component's distance beyond the limit of the median test, where that is larger."""
     (scaled, threshold, noise), excess, middle, spread = limits, rows[0], rows[1], rows[2]
     _median(near, count, middle)
     _absolute(near, middle)
@@ -262,7 +265,7 @@ def _beyond_median(d: Any, near: Any, count: Any, limits: Any, rows: Any) -> Any
 
 @njit(**JIT)
 def _beyond_vector_median(dy: Any, dx: Any, near: Any, count: Any, limits: Any, rows: Any) -> Any:
-    """How far the vector is beyond its limit."""
+    """Compute each vector's distance beyond the limit of the vector median test."""
     (threshold, noise), total = limits, near[2]
     excess, apart, least, y, x = rows[0], rows[1], rows[2], rows[3], rows[4]
     for row in (least, y, x):
@@ -303,7 +306,7 @@ def _keep_least(v: Any, u: Any, total: Any, least: Any, y: Any, x: Any) -> Any:
 
 @njit(**JIT)
 def _judge(field: Any, half: Any, few: Any, room: Any, out: Any, agreeing: Any, median: Any, vector: Any) -> Any:
-    """One test of one field, row by row. The limits of the other two are None, so that they are not compiled.
+    """Apply one test to one field, row by row. The limits of the other two are None, so that they are not compiled.
 
     `room`: for the neighbours' dy, dx and distances; for two counts; for the excess and four more rows.
     """
@@ -332,7 +335,7 @@ def _judge(field: Any, half: Any, few: Any, room: Any, out: Any, agreeing: Any, 
 
 @njit(**JIT)
 def _smooth(field: Any, half: Any, own: Any, least: Any, out: Any) -> Any:
-    """Median of the points around each, and of itself if `own`; NaN where there are fewer than `least`."""
+    """Compute the median of the points around each, and of itself if `own`; NaN where there are fewer than `least`."""
     width, around = field.shape[1], (2 * half + 1) ** 2 - 1
     near, stride = np.empty((around + (1 if own else 0), width), field.dtype), np.ones(width, np.int64)
     count = np.empty(width, np.int64)

@@ -43,7 +43,7 @@ ORIENTATION_SIGMA = 0.7
 """Standard deviation of the Gaussian before the orientation filter [px]."""
 
 ALONG_X, ALONG_Y, SUM, MAGNITUDE, ORIENTATION = range(5)
-"""What a 3x3 stencil makes of its nine pixels."""
+"""The operations of a 3x3 stencil on its nine pixels."""
 _NO_SMOOTHING = np.ones(1, np.float32)
 U = np.uint64
 """Unsigned indices: signed ones would be checked for wrap-around, and the rows would not vectorise."""
@@ -60,12 +60,12 @@ class Filter:
 
 
 def none(image: Image, valid: Mask) -> tuple[Image, Mask]:
-    """The image itself, 0 where masked."""
+    """Return the image itself, 0 where masked."""
     return np.where(valid, image, np.float32(0)), valid
 
 
 def high_pass(image: Image, valid: Mask) -> tuple[Image, Mask]:
-    """Image minus its Gaussian mean (sigma 3 px, cut at 9 px).
+    """Return the image minus its Gaussian mean (sigma 3 px, cut at 9 px).
 
     Parameters
     ----------
@@ -89,7 +89,7 @@ def high_pass(image: Image, valid: Mask) -> tuple[Image, Mask]:
 
 
 def band_pass(image: Image, valid: Mask) -> tuple[Image, Mask]:
-    """Gaussian mean of sigma 0.5 px minus that of sigma 3 px (difference of Gaussians).
+    """Return the Gaussian mean of sigma 0.5 px minus that of sigma 3 px (difference of Gaussians).
 
     For noisy images: the narrow mean takes out what no sensor resolves. With white noise refined vectors have less
     error than with `high_pass` (tests/kernels/test_ncc.py); on real Landsat scenes, whose errors are shadows and melt
@@ -106,12 +106,12 @@ def band_pass(image: Image, valid: Mask) -> tuple[Image, Mask]:
 
 
 def box_high_pass(image: Image, valid: Mask) -> tuple[Image, Mask]:
-    """Image minus its mean in a 9 px box."""
+    """Return the image minus its mean in a 9 px box."""
     return _run(less_mean, image, valid, _box(BOX_WIDTH), _NO_SMOOTHING)
 
 
 def wallis(image: Image, valid: Mask) -> tuple[Image, Mask]:
-    """Local standardisation: (image - mean) / standard deviation in a 21 px box (Wallis, 1976).
+    """Standardise locally: (image - mean) / standard deviation in a 21 px box (Wallis, 1976).
 
     Pixels where the window has no contrast become invalid.
     """
@@ -119,12 +119,12 @@ def wallis(image: Image, valid: Mask) -> tuple[Image, Mask]:
 
 
 def sobel_x(image: Image, valid: Mask) -> tuple[Image, Mask]:
-    """Sobel derivative along x (columns)."""
+    """Return the Sobel derivative along x (columns)."""
     return _run(_stencil, image, valid, _box(1), ALONG_X)
 
 
 def sobel_y(image: Image, valid: Mask) -> tuple[Image, Mask]:
-    """Sobel derivative along y (rows)."""
+    """Return the Sobel derivative along y (rows)."""
     return _run(_stencil, image, valid, _box(1), ALONG_Y)
 
 
@@ -134,12 +134,12 @@ def sobel_sum(image: Image, valid: Mask) -> tuple[Image, Mask]:
 
 
 def sobel(image: Image, valid: Mask) -> tuple[Image, Mask]:
-    """Gradient magnitude of the two Sobel derivatives."""
+    """Return the gradient magnitude of the two Sobel derivatives."""
     return _run(_stencil, image, valid, _box(1), MAGNITUDE)
 
 
 def orientation(image: Image, valid: Mask) -> tuple[Image, Mask]:
-    """Near-anisotropic orientation filter (NAOF; Van Wyk de Vries & Wickert, 2021), after a Gaussian of 0.7 px.
+    """Apply the near-anisotropic orientation filter (NAOF; Van Wyk de Vries & Wickert, 2021) after a 0.7 px Gaussian.
 
     The cosine and sine of the local orientation in the axis and diagonal directions, summed: it keeps the direction of
     the gradient and drops its strength, so it matches through thin cloud and changed sunlight. Without the Gaussian it
@@ -163,7 +163,7 @@ FILTERS: dict[str, Filter] = {
 
 
 def get(name: str) -> Filter:
-    """The filter of that name, or several one after the other: `"wallis+sobel_x"`.
+    """Return the filter of that name, or several one after the other: `"wallis+sobel_x"`.
 
     Raises
     ------
@@ -183,14 +183,14 @@ def get(name: str) -> Filter:
 
 
 def _apply_in_turn(parts: list[Filter], image: Image, valid: Mask) -> tuple[Image, Mask]:
-    """One filter after the other; what one cannot answer is masked for the next."""
+    """Apply one filter after the other; pixels for which one has no value are masked for the next."""
     for part in parts:
         image, valid = part.apply(image, valid)
     return image, valid
 
 
 def fill_gaps(filtered: Image, valid: Mask, seed: int, origin: tuple[int, int]) -> Image:
-    """Standard normal noise in place of masked pixels.
+    """Put standard normal noise in place of masked pixels.
 
     After `wallis` this is the scan-line trick of other trackers. It is here to compare with them: noise lowers the
     correlation and leaves the bias of a gap's border, while the masked correlation of `ogive.kernels` needs no filling.
@@ -227,7 +227,7 @@ def fill_gaps(filtered: Image, valid: Mask, seed: int, origin: tuple[int, int]) 
 
 
 def _mix_bits(number: NDArray[np.uint64]) -> NDArray[np.uint64]:
-    """splitmix64 (Steele, Lea & Flood, 2014, doi:10.1145/2660193.2660195): a counter to independent bits."""
+    """Turn a counter into independent bits by splitmix64 (Steele, Lea & Flood, 2014, doi:10.1145/2660193.2660195)."""
     number = number + np.uint64(0x9E3779B97F4A7C15)
     number = (number ^ (number >> np.uint64(30))) * np.uint64(0xBF58476D1CE4E5B9)
     number = (number ^ (number >> np.uint64(27))) * np.uint64(0x94D049BB133111EB)
@@ -240,7 +240,10 @@ def _run(compiled: Callable[..., Any], image: Image, valid: Mask, *options: Any)
 
 
 def _gaussian(sigma: float) -> Image:
-    """Half a Gaussian from the centre outwards, cut at 3 sigma: multiples of 2^-23; the whole sums to 1 exactly."""
+    """Return half a Gaussian from the centre outwards, cut at 3 sigma.
+
+    The weights are multiples of 2^-23, and the whole Gaussian sums to 1 exactly.
+    """
     half = np.exp(-0.5 * (np.arange(int(3 * sigma + 0.5) + 1) / sigma) ** 2)
     taps = np.round(2.0**23 * half / (2 * half.sum() - half[0]))
     taps[0] = 2.0**23 - 2 * taps[1:].sum()
@@ -248,27 +251,30 @@ def _gaussian(sigma: float) -> Image:
 
 
 def _box(width: int) -> Image:
-    """Half a box from the centre outwards."""
+    """Return half a box from the centre outwards."""
     return np.ones(width // 2 + 1, np.float32)
 
 
 @njit(**JIT)
 def _scale_row(out: Any, tap: Any, row: Any) -> Any:
-    """out = tap * row; also to copy a row, as the compiler takes three seconds over how `out[:] = row` may fail."""
+    """Set out = tap * row.
+
+    It also copies rows, as the compiler takes three seconds over how `out[:] = row` may fail.
+    """
     for x in range(U(out.size)):
         out[x] = tap * row[x]
 
 
 @njit(**JIT)
 def _add_pair(out: Any, tap: Any, one: Any, two: Any) -> Any:
-    """out += tap * (one + two), as a function of its own so that the loop vectorises."""
+    """Add tap * (one + two) to `out`, in a function of its own so that the loop vectorises."""
     for x in range(U(out.size)):
         out[x] += tap * (one[x] + two[x])
 
 
 @njit(**JIT)
 def _convolve_row(ring: Any, y: Any, taps: Any, columns: Any, out: Any) -> Any:
-    """Row y of the convolution with taps x taps: down the columns, then along the row.
+    """Compute row y of the convolution with taps x taps: down the columns, then along the row.
 
     `ring` holds row y in its slot y modulo its depth; `columns` is scratch as long as its rows.
     """
@@ -298,14 +304,14 @@ def _enter(image: Any, valid: Any, y: Any, row: Any, keep: Any) -> Any:
 
 @njit(**JIT)
 def _square(row: Any, out: Any) -> Any:
-    """out = row squared."""
+    """Write the squares of a row into `out`."""
     for x in range(U(row.size)):
         out[x] = row[x] * row[x]
 
 
 @njit(**JIT)
 def _standard(centre: Any, keep: Any, total: Any, squares: Any, count: Any, n: Any, out: Any, ok: Any) -> Any:
-    """(pixel - mean) / standard deviation; not ok where the window has no contrast."""
+    """Compute (pixel - mean) / standard deviation; it is invalid where the window has no contrast."""
     for x in range(U(out.size)):
         mean, square = total[x] / count[x], squares[x] / count[x]
         variance = (square - mean * mean) * (n / (n - 1.0))
@@ -316,7 +322,7 @@ def _standard(centre: Any, keep: Any, total: Any, squares: Any, count: Any, n: A
 
 @njit(**JIT)
 def _standardise(image: Any, valid: Any, taps: Any) -> Any:
-    """Image in standard deviations from its mean over the valid pixels of the box.
+    """Return the image in standard deviations from its mean over the valid pixels of the box.
 
     In float32 the difference of the two means would leave little of a low contrast on bright snow.
     """
@@ -355,7 +361,7 @@ def _standardise(image: Any, valid: Any, taps: Any) -> Any:
 
 @njit(**JIT)
 def _along_x(up: Any, mid: Any, low: Any, out: Any) -> Any:
-    """Sobel derivative of three rows along x."""
+    """Compute the Sobel derivative of three rows along x."""
     for x in range(U(out.size)):
         right = up[x + U(2)] + low[x + U(2)] + np.float32(2) * mid[x + U(2)]
         out[x] = right - (up[x] + low[x] + np.float32(2) * mid[x])
@@ -363,7 +369,7 @@ def _along_x(up: Any, mid: Any, low: Any, out: Any) -> Any:
 
 @njit(**JIT)
 def _along_y(up: Any, low: Any, out: Any) -> Any:
-    """Sobel derivative of three rows along y."""
+    """Compute the Sobel derivative of three rows along y."""
     for x in range(U(out.size)):
         below = low[x] + low[x + U(2)] + np.float32(2) * low[x + U(1)]
         out[x] = below - (up[x] + up[x + U(2)] + np.float32(2) * up[x + U(1)])
@@ -371,7 +377,7 @@ def _along_y(up: Any, low: Any, out: Any) -> Any:
 
 @njit(**JIT)
 def _magnitude(out: Any, other: Any) -> Any:
-    """out = length of (out, other)."""
+    """Replace `out` by the length of (out, other)."""
     for x in range(U(out.size)):
         out[x] = np.sqrt(out[x] * out[x] + other[x] * other[x])
 
@@ -391,7 +397,7 @@ def _directions(up: Any, mid: Any, low: Any, out: Any) -> Any:
 
 @njit(**JIT)
 def _zero_invalid(out: Any, count: Any, full: Any, ok: Any) -> Any:
-    """What is not a number, or saw a masked pixel, becomes 0 and not ok."""
+    """Set values that are NaN, or that saw a masked pixel, to 0 and mark them as invalid."""
     for x in range(U(out.size)):
         ok[x] = count[x] == full and out[x] == out[x]
         out[x] = out[x] if ok[x] else np.float32(0)
@@ -399,7 +405,7 @@ def _zero_invalid(out: Any, count: Any, full: Any, ok: Any) -> Any:
 
 @njit(**JIT)
 def _stencil(image: Any, valid: Any, taps: Any, kind: Any) -> Any:
-    """A 3x3 stencil of the smoothed image, where all pixels it sees are valid; beyond the window its rim goes on.
+    """Apply a 3x3 stencil to the smoothed image where all its pixels are valid; the window's edge is repeated.
 
     Outside the window counts as valid: those pixels belong to the halo anyway.
     """

@@ -70,7 +70,7 @@ class Prepared(NamedTuple):
     start: Any
 
     def inner(self, margin: int) -> "Prepared":
-        """Its finest level without so many pixels on each side."""
+        """Return the finest level without `margin` pixels on each side."""
         cut = np.s_[..., margin : len(self.valid) - margin, margin : self.valid.shape[1] - margin]
         planes: list[Any] = [plane[cut].copy() for plane in self.levels[0]]
         level = Level(*planes)
@@ -175,7 +175,7 @@ class HornSchunck(KernelBase):
         return judge.WINDOW + (self.step - judge.WINDOW) % 2
 
     def halo(self) -> int:
-        """Pixels needed beyond the output cells: judgement, relaxation, and what its equations and start see."""
+        """Return the pixels needed beyond the output cells, for quality tests, relaxation, equations and start."""
         pixels = [2**k for k in range(self.levels)]
         relaxed = sum(STEPS * n + 2 * n for n in pixels)
         top = pixels[-1]
@@ -185,7 +185,7 @@ class HornSchunck(KernelBase):
         return int(-(-reach // top) * top)
 
     def memory(self, cells: tuple[int, int], pairs: int = 1, bands: int = 1) -> Footprint:
-        """Upper bound of the memory of one block of so many cells."""
+        """Return an upper bound of the memory of one block of so many cells."""
         height, width = (n * self.step + 2 * self.halo() for n in cells)
         n = height * width
         pyramid = 4 / 3 if self.levels > 1 else 1
@@ -202,7 +202,7 @@ class HornSchunck(KernelBase):
         return taken + starter.memory((inner[0], inner[1]))
 
     def prepare(self, image: NDArray[np.float32], valid: NDArray[np.bool_]) -> Prepared:
-        """Features of one window (h, w) or (bands, h, w), and what the start needs."""
+        """Return the features of one window (h, w) or (bands, h, w), and what the start needs."""
         check_window(image, self.halo(), self.step, f"search {self.search} and {self.levels} levels")
         valid = valid & finite(image)
         clean = np.where(valid, image, np.float32(0)).astype(np.float32)
@@ -221,7 +221,7 @@ class HornSchunck(KernelBase):
         return Prepared(levels, valid, start)
 
     def match(self, first: Prepared, second: Prepared) -> Displacements:
-        """Displacements of the cells between two prepared windows, as `NCC.match` gives them.
+        """Return the displacements of the cells between two prepared windows, as `NCC.match` gives them.
 
         `corr` is that of the features at the displacement, `chip` the width over which the vector is a mean [px, 0
         where there is none]; `snr` and `peak_ratio` are NaN, as there is no surface.
@@ -231,13 +231,13 @@ class HornSchunck(KernelBase):
         return self.judged(first, second, self.field(first, second))
 
     def blank(self, first: Prepared, second: Prepared) -> bool:
-        """Whether no answer depends on the field: one of the windows shows nothing, and no gap is filled."""
+        """Test whether no answer depends on the field: one of the windows shows nothing, and no gap is filled."""
         return not (first.valid.any() and (self.fill == "keep" or second.valid.any()))
 
     # --- the field ---
 
     def field(self, first: Prepared, second: Prepared) -> Planes:
-        """Displacements of all pixels of the windows (2, h + 2, w + 2), with a border of `_dense_flow.field.RIM` px."""
+        """Return the displacements of all pixels (2, h + 2, w + 2), with a border of `_dense_flow.field.RIM` px."""
         flow = self._first_guess(first, second)
         for k in range(self.levels - 1, -1, -1):
             if k < self.levels - 1:
@@ -249,7 +249,7 @@ class HornSchunck(KernelBase):
         return flow
 
     def relaxed(self, one: Level, two: Level, flow: Planes, k: int) -> Planes:
-        """The field after all steps at level k."""
+        """Return the field after all steps at level k."""
         system = np.empty((5, *one.known.shape), np.float32)
         omegas, before = solver.accelerations(STEPS), flow.copy()
         for done in range(0, STEPS, EVERY):
@@ -269,7 +269,7 @@ class HornSchunck(KernelBase):
         return flow
 
     def _first_guess(self, first: Prepared, second: Prepared) -> Planes:
-        """The field to start from, at the coarsest level."""
+        """Return the field to start from, at the coarsest level."""
         shape = first.levels[-1].known.shape
         if self.start == "none":
             return field.still(shape)
@@ -282,7 +282,7 @@ class HornSchunck(KernelBase):
     # --- judgement ---
 
     def judged(self, first: Prepared, second: Prepared, flow: Planes) -> Displacements:
-        """The answers of the cells, with their errors and flags."""
+        """Return the answers of the cells, with their errors and flags."""
         halo, step, chip, one, two = self.halo(), self.step, self.chip, first.levels[0], second.levels[0]
         shape, corner = self.cells(first.valid), halo + (step - chip) // 2
         # 1. Evidence of every pixel, summed over the window of each cell.
@@ -341,7 +341,7 @@ class HornSchunck(KernelBase):
 
     @property
     def _offset(self) -> int:
-        """Where the window of the start begins, so that its cells fit those of the output."""
+        """The first pixel of the starting kernel's window, chosen so that its cells fit those of the output."""
         return (self.halo() - self._starter.halo()) % self._starter.step
 
     @property
@@ -355,7 +355,7 @@ class HornSchunck(KernelBase):
 
     @property
     def fall(self) -> np.float32:
-        """How fast the weight of a pixel falls with its squared residual."""
+        """The rate at which the weight of a pixel falls with its squared residual."""
         return np.float32(0.5 / self.softness**2)
 
     def _alpha(self, k: int) -> np.float32:
@@ -363,7 +363,7 @@ class HornSchunck(KernelBase):
         return np.float32(self.smoothness / 2**k)
 
     def limit(self, k: int = 0) -> np.float32:
-        """Largest displacement that is followed, in pixels of level k."""
+        """Return the largest displacement that is followed, in pixels of level k."""
         return np.float32((self.search + BEYOND) / 2**k)
 
 

@@ -91,12 +91,12 @@ class FlowNet(Learned):
         super().__post_init__()
 
     def halo(self) -> int:
-        """Pixels needed beyond the output cells: what the start needs, and what each pass sees round it."""
+        """Return the pixels needed beyond the output cells: what the start needs, and what each pass sees round it."""
         # The cells of the start lie on those of the output.
         return self._solver.halo() + -(-self._card.passes * self._each // self.step) * self.step
 
     def memory(self, cells: tuple[int, int], pairs: int = 1, bands: int = 1) -> Footprint:
-        """Upper bound of the memory of one block of so many cells."""
+        """Return an upper bound of the memory of one block of so many cells."""
         more = 2 * (self.halo() - self._solver.halo()) // self.step
         height, width = (side * self.step + 2 * self.halo() for side in cells)
         start = self._solver.memory((cells[0] + more, cells[1] + more), pairs, bands)
@@ -104,7 +104,7 @@ class FlowNet(Learned):
         return start + Footprint(match=seen * height * width + RUNTIME)
 
     def match(self, first: Prepared, second: Prepared) -> Displacements:
-        """Displacements of the cells between two prepared windows; see `HornSchunck.match`."""
+        """Return the displacements of the cells between two prepared windows; see `HornSchunck.match`."""
         start = self._solver
         rest = self.halo() - start.halo()
         if start.blank(first, second):
@@ -114,7 +114,7 @@ class FlowNet(Learned):
         return judge.with_errors(answers, field.inner(sigma, rest), start.halo(), self.step)
 
     def _refine_flow(self, first: Prepared, second: Prepared, flow: Planes) -> tuple[Planes, Planes]:
-        """The field after all passes, and the error of each component, where judgement needs them."""
+        """Return the field after all passes, and the error of each component, where judgement needs them."""
         start, about = self._solver, self._card
         run, sigma = network(about, self.backend), np.ones_like(flow)
         # Further out not even the start is right, and each pass is right in a smaller part of the window.

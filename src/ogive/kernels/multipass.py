@@ -34,7 +34,7 @@ _BYTES_PER_CELL = 360
 _BYTES_PER_CROPPED_PIXEL = 24
 """Memory of both images with their tables or gradients, for one pixel that a pass crops."""
 _BYTES_PER_TEXTURE_PIXEL = 18
-"""Further memory while the texture of strips is filtered."""
+"""The additional memory per pixel while the texture of strips is filtered."""
 _SEARCH_SUMS_BYTES = 20e6
 """Memory of the sums of the cells that are searched together."""
 

@@ -108,17 +108,17 @@ class OrientationCorrelation(KernelBase):
         enhance.get(self.enhance)
 
     def halo(self) -> int:
-        """Pixels needed beyond the output cells: half a chip, the search window, the filter, the difference."""
+        """Return the pixels needed beyond the output cells: half a chip, search window, filter and difference."""
         return max(0, (self.chip - self.step) // 2) + self.search + enhance.get(self.enhance).halo + 1
 
     def memory(self, cells: tuple[int, int], pairs: int = 1, bands: int = 1) -> Footprint:
-        """Upper bound of the memory of a block of so many cells: images, components, masks, and the sums of a strip."""
+        """Return an upper bound of the memory of a block of cells: images, components, masks, and a strip's sums."""
         n = math.prod(count * self.step + 2 * self.halo() for count in cells)
         sums = block_sums(self._geometry, self.search, cells[1], len(_PRODUCTS))
         return Footprint(scene=27 * n, prepare=46 * n, match=sums + (JUDGED + CHOSEN) * cells[0] * cells[1])
 
     def prepare(self, image: NDArray[np.float32], valid: NDArray[np.bool_]) -> Directions:
-        """Directions of one window (h, w)."""
+        """Return the directions of one window (h, w)."""
         about = f"chip {self.chip}, search {self.search} and filter {self.enhance!r}"
         check_window(image, self.halo(), self.step, about)
         valid = valid & np.isfinite(image)
@@ -128,7 +128,7 @@ class OrientationCorrelation(KernelBase):
         return Directions(whole, aimed, make_factor(aimed, planes))
 
     def match(self, first: Directions, second: Directions) -> Displacements:
-        """Displacements of the cells between two prepared windows, as `NCC.match` gives them; without errors."""
+        """Match the cells of two prepared windows, as `NCC.match` does, but without errors."""
         n = self.chip * self.chip
         dy, dx, corr, second_peak, mean, rim, refined, searched = self._surfaces(first, second)
         usable = 1 - self._count_masked(first.valid, 0) / np.float32(n)
@@ -162,7 +162,7 @@ class OrientationCorrelation(KernelBase):
         return Geometry((self.chip,), self.step, self.search, self.halo() + (self.step - self.chip) // 2)
 
     def _count_masked(self, scene: Scene, margin: int) -> NDArray[np.int32]:
-        """Masked pixels in the chip of every cell, widened by a margin."""
+        """Count the masked pixels in the chip of every cell, widened by a margin."""
         y, x = scene.geometry.corners(self.chip, self.cells(scene.image))
         return scene.count_masked(y - margin, x - margin, self.chip + 2 * margin)
 
@@ -182,7 +182,7 @@ class OrientationCorrelation(KernelBase):
 
 
 def directions(image: NDArray[np.float32], valid: NDArray[np.bool_]) -> NDArray[np.float32]:
-    """Unit gradient of every pixel by central differences.
+    """Compute the unit gradient of every pixel by central differences.
 
     Parameters
     ----------

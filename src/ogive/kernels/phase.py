@@ -38,8 +38,8 @@ _FARTHEST = 0.75
 _LEAST_WEIGHT = 0.25
 """Least share of the taper's weight that masks must leave."""
 _CHIP: dict[str, Any] = {**JIT, "fastmath": {"reassoc", "contract", "nsz", "arcp"}, "forceinline": True}
-"""For loops inside one window: always of the same length, so that re-association changes nothing from tile to tile.
-Always inlined, see `_refinement.icgn.CHIP`."""
+"""Numba's options for loops inside one window. These always have the same length, so re-association changes nothing
+from tile to tile. They are always inlined; see `_refinement.icgn.CHIP`."""
 
 
 @dataclass(frozen=True)
@@ -102,11 +102,11 @@ class PhaseCorrelation(KernelBase):
         )
 
     def halo(self) -> int:
-        """Pixels needed beyond the output cells, as NCC."""
+        """Return the pixels needed beyond the output cells, which are those of NCC."""
         return self._whole.halo()
 
     def memory(self, cells: tuple[int, int], pairs: int = 1, bands: int = 1) -> Footprint:
-        """Upper bound of the memory of one block of so many cells: NCC, then a batch of windows and their spectra."""
+        """Return an upper bound of the memory of a block of cells: NCC, then a batch of windows and spectra."""
         batch = 2 * _BATCH * self.chip * self.chip
         return self._whole.memory(cells, pairs) + Footprint(match=12 * batch + 120 * cells[0] * cells[1])
 
@@ -115,7 +115,7 @@ class PhaseCorrelation(KernelBase):
         return self._whole.prepare(image, valid)
 
     def match(self, first: Prepared, second: Prepared) -> Displacements:
-        """Displacements of the cells between two prepared windows, as `NCC.match` gives them; without errors.
+        """Match the cells of two prepared windows, as `NCC.match` does, but without errors.
 
         `corr`, `snr` and `peak_ratio` are those of the whole-pixel search.
         """
@@ -134,7 +134,7 @@ class PhaseCorrelation(KernelBase):
 def refine(
     first: Scene, second: Scene, corner: NDArray[np.int64], start: NDArray[np.float64], chip: int
 ) -> tuple[NDArray[np.float64], NDArray[np.bool_]]:
-    """Displacements from the phase of the cross-power spectrum.
+    """Refine displacements from the phase of the cross-power spectrum.
 
     Parameters
     ----------
@@ -170,14 +170,14 @@ def refine(
 
 @njit(**_CHIP)
 def _taper(shift: Any, w: Any) -> None:
-    """Root of a Hann window around the middle + shift; two of them multiplied are a Hann window."""
+    """Compute the root of a Hann window around the middle + shift; two of them multiplied are a Hann window."""
     for i in range(w.size):
         w[i] = np.cos(np.pi * (i - 0.5 * (w.size - 1) - shift) / w.size)
 
 
 @njit(**_CHIP)
 def _spline(shift: Any, w: Any) -> None:
-    """Cubic B-spline, moved by `shift`, at the whole pixels -2 ... 2."""
+    """Compute the cubic B-spline, moved by `shift`, at the whole pixels -2 ... 2."""
     for i in range(w.size):
         t = abs(i - 2 - shift)
         w[i] = 2.0 / 3.0 - t * t + 0.5 * t * t * t if t < 1.0 else max(0.0, 2.0 - t) ** 3 / 6.0
@@ -185,7 +185,7 @@ def _spline(shift: Any, w: Any) -> None:
 
 @njit(**_CHIP)
 def _feather(core: Any, dy: Any, dx: Any, weight: Any) -> None:
-    """weight *= the unmasked area with soft edges, moved by (dy, dx).
+    """Multiply the weight by the unmasked area with soft edges, moved by (dy, dx).
 
     A sum of B-splines on the pixels of `core`, three away from any masked one: a smooth function that can be evaluated
     at any displacement and, moved by less than 1 px, is still 0 on every masked pixel.
@@ -211,7 +211,7 @@ def _feather(core: Any, dy: Any, dx: Any, weight: Any) -> None:
 
 @njit(**JIT)
 def _core(masks: Any, y1: Any, x1: Any, y2: Any, x2: Any, core: Any) -> Any:
-    """1 on the pixels three away from any pixel masked in either window; returns whether any is masked."""
+    """Mark with 1 the pixels three away from any pixel masked in either window; return whether any is masked."""
     c = core.shape[0]
     core[:] = np.float32(1)
     masked = False
@@ -241,7 +241,7 @@ def _deviations(weight: Any, row: Any, mean: Any, out: Any) -> None:
 
 @njit(**JIT)
 def _cut(image: Any, y: Any, x: Any, weight: Any, out: Any) -> Any:
-    """Pixels less their weighted mean, times the weight; returns the sum of the weights."""
+    """Cut out pixels less their weighted mean, times the weight; return the sum of the weights."""
     c = out.shape[0]
     total, s = np.float32(0), np.float32(0)
     for j in range(c):
@@ -256,7 +256,7 @@ def _cut(image: Any, y: Any, x: Any, weight: Any, out: Any) -> Any:
 
 @njit(**JIT)
 def _windows(images: Any, masks: Any, corner: Any, whole: Any, fraction: Any, out: Any, enough: Any) -> None:
-    """Tapered windows of a batch, out[image, point]; `enough`: the masks leave a share of both tapers."""
+    """Compute the tapered windows of a batch, out[image, point]; `enough`: the masks leave a share of both tapers."""
     c = out.shape[2]
     core, weight = np.empty((c, c), np.float32), np.empty((c, c), np.float32)
     wy, wx = np.empty(c, np.float32), np.empty(c, np.float32)
@@ -281,7 +281,7 @@ def _windows(images: Any, masks: Any, corner: Any, whole: Any, fraction: Any, ou
 
 @njit(**_CHIP)
 def _cross(a: Any, b: Any, re: Any, im: Any) -> None:
-    """Cross-power spectrum A* B of one row."""
+    """Compute the cross-power spectrum A* B of one row."""
     for i in range(np.uint64(re.size)):
         re[i] = a[i].real * b[i].real + a[i].imag * b[i].imag
         im[i] = a[i].real * b[i].imag - a[i].imag * b[i].real
@@ -289,7 +289,7 @@ def _cross(a: Any, b: Any, re: Any, im: Any) -> None:
 
 @njit(**_CHIP)
 def _row_sums(re: Any, im: Any, co: Any, si: Any, cy: Any, sy: Any, last: Any) -> Any:
-    """Along one row of frequencies: sums of odd, kx odd, even, kx even, kx kx even for 0 < kx <= last."""
+    """Sum odd, kx odd, even, kx even and kx kx even along one row of frequencies, for 0 < kx <= last."""
     s0 = s1 = h0 = h1 = h2 = np.float32(0)
     for i in range(np.uint64(1), np.uint64(last + 1)):
         # exp(i k . d) is a product of its factors along x and y, so this loop needs no sine or cosine.
@@ -306,7 +306,9 @@ def _row_sums(re: Any, im: Any, co: Any, si: Any, cy: Any, sy: Any, last: Any) -
 
 @njit(**JIT)
 def _sums(re: Any, im: Any, dy: Any, dx: Any, sums: Any) -> None:
-    """Slope and curvature at (dy, dx) of sum |C| cos(phase + k . d): g_y, g_x, h_yy, h_xx, h_xy, k in whole waves.
+    """Compute slope and curvature of sum |C| cos(phase + k . d) at (dy, dx), with k in whole waves.
+
+    The sums are g_y, g_x, h_yy, h_xx, h_xy.
 
     Stored is the half plane kx >= 0, of which the axis kx = 0 is there twice.
     """
@@ -334,7 +336,7 @@ def _sums(re: Any, im: Any, dy: Any, dx: Any, sums: Any) -> None:
 
 @njit(**JIT)
 def _fit(a: Any, b: Any, fraction: Any, fitted: Any) -> None:
-    """Newton's method on the plane's slope, from `fraction` and into it; `fitted` &= there is a maximum."""
+    """Fit the plane's slope by Newton's method, updating `fraction`; clear `fitted` where there is no maximum."""
     c, m = a.shape[1:]
     re, im = np.empty((c, m), np.float32), np.empty((c, m), np.float32)
     s = np.empty(5)

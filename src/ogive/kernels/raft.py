@@ -91,21 +91,21 @@ class Raft(Learned):
     _kind, _runs, _start = "raft", "updates", "none"
 
     def halo(self) -> int:
-        """Pixels needed beyond the output cells: judgement, relaxation, all updates, and what the first one sees."""
+        """Return the pixels needed beyond the output cells, for quality tests, relaxation, updates and their input."""
         wanted = self._solver.chip // 2 + self.finish * (STEPS + 2 + FILL * CELL) + CELL
         seen = CELL * (self._card.passes * (self._card.reach + BESIDE) + self._first + ENCODED) + EDGE
         # The cells of the network lie on those of the output.
         return -(-max(wanted + seen, self._solver.halo()) // CELL) * CELL
 
     def memory(self, cells: tuple[int, int], pairs: int = 1, bands: int = 1) -> Footprint:
-        """Upper bound of the memory of one block of so many cells."""
+        """Return an upper bound of the memory of one block of so many cells."""
         more = 2 * (self.halo() - self._solver.halo()) // self.step + 2
         height, width = (side * self.step + 2 * self.halo() for side in cells)
         judged = self._solver.memory((cells[0] + more, cells[1] + more), pairs)
         return judged + Footprint(match=160 * height * width + RUNTIME)
 
     def match(self, first: Prepared, second: Prepared) -> Displacements:
-        """Displacements of the cells between two prepared windows; see `HornSchunck.match`."""
+        """Return the displacements of the cells between two prepared windows; see `HornSchunck.match`."""
         solver, shape = self._solver, first.valid.shape
         margin = self.halo() - solver.halo()
         if solver.blank(first, second):
@@ -121,7 +121,7 @@ class Raft(Learned):
         return judge.with_errors(answers, sigma, solver.halo(), self.step)
 
     def _flow(self, one: Level, two: Level) -> tuple[Planes, Planes, int]:
-        """The flow of cells after all updates, the error of each component, and the pixel where the first begins."""
+        """Return the cells' flow after all updates, each component's error, and the pixel where the first begins."""
         about, limit = self._card, self._solver.limit()
         run: Any = network(about, "onnx")
         # 1. Features of both images, at half a cell, at cells and smoothed.
@@ -151,13 +151,13 @@ class Raft(Learned):
 
 
 def _inner(planes: Planes, margin: int) -> Planes:
-    """Without so many points on each side."""
+    """Return the planes without `margin` points on each side."""
     h, w = planes.shape[1:]
     return np.ascontiguousarray(planes[:, margin : h - margin, margin : w - margin], np.float32)
 
 
 def _relative(flow: Planes) -> Planes:
-    """The flow less the mean of 3 x 3 cells, which the outermost ones do not have."""
+    """Return the flow less the mean of 3 x 3 cells, which the outermost ones do not have."""
     _, h, w = flow.shape
     rows = flow[:, : h - 2] + flow[:, 1 : h - 1] + flow[:, 2:]
     mean = (rows[:, :, : w - 2] + rows[:, :, 1 : w - 1] + rows[:, :, 2:]) / np.float32(9)
@@ -165,12 +165,15 @@ def _relative(flow: Planes) -> Planes:
 
 
 def _encode(run: Any, image: Planes) -> list[Planes]:
-    """Features, first state and context of an image (`ogive.learn.raft.encode`), `ENCODED` cells less on each side."""
+    """Return an image's features, first state and context, `ENCODED` cells less on each side.
+
+    See `ogive.learn.raft.encode`.
+    """
     idle = [np.zeros((channels, 1, 1), np.float32) for channels in run.channels[1:]]
     return run_in_patches(lambda part: run(part, *idle)[:3], [image], ENCODED, PATCH, CELL)
 
 
 def _update(run: Any, planes: list[Planes], reach: int) -> list[Planes]:
-    """The next state, and what the flow lacks (`ogive.learn.raft.update`), `reach` cells less on each side."""
+    """Return the next state, and what the flow lacks (`ogive.learn.raft.update`), `reach` cells less on each side."""
     idle = np.zeros((3, CELL, CELL), np.float32)
     return run_in_patches(lambda *parts: run(idle, *parts)[3:], planes, reach, PATCH)

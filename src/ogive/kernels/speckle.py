@@ -24,7 +24,8 @@ PARTS = 4
 STUDENT = 2.131 / 1.960
 """A scatter from 16 parts is uncertain itself: Student's 95 % interval, per that of a normal distribution."""
 WITNESSES = 3
-"""Of eight neighbours, so many must confirm a weak peak. Without them one chip of unrelated speckle in 20 passes."""
+"""The number of the eight neighbours that must confirm a weak peak. Without them one chip of unrelated speckle in 20
+passes."""
 _AT_ONCE = 2**16
 """Pixels of the chips that are worked on together; they stay in the processor's cache."""
 Corners = NDArray[np.int64]
@@ -71,7 +72,7 @@ class Speckle(NCC):
         return super()._rules(pairs)._replace(margin=super().margin)
 
     def memory(self, cells: tuple[int, int], pairs: int = 1, bands: int = 1) -> Footprint:
-        """Upper bound of the memory of one block of so many cells; of `pairs` stacked pairs."""
+        """Return an upper bound of the memory of one block of so many cells; of `pairs` stacked pairs."""
         return super().memory(cells, pairs, bands) + Footprint(match=40 * _AT_ONCE + 100 * cells[0] * cells[1])
 
     def _match_passes(
@@ -96,7 +97,7 @@ class Speckle(NCC):
 
 
 def _confirm(wider: Displacements, apart: int, rules: Rules) -> Displacements:
-    """The vectors within a rim of `apart` cells, less those that chance can give and that stand alone."""
+    """Return the vectors within a rim of `apart` cells, less those that chance can give and that stand alone."""
     vectors = {name: values[apart:-apart, apart:-apart].copy() for name, values in wider.items()}
     dy, dx = (sliding_window_view(wider[c], vectors[c].shape)[::apart, ::apart] - vectors[c] for c in ("dy", "dx"))
     witnesses = (np.maximum(abs(dy), abs(dx)) <= min(rules.tolerance, 2)).sum((0, 1)) - 1
@@ -112,7 +113,7 @@ def _reject(vectors: Displacements, cells: NDArray[np.bool_], flag: int) -> Disp
 
 
 def _misfit(first: Scene, second: Scene, corners: Corners, moved: Corners, chip: int) -> NDArray[np.float64]:
-    """Squared differences of standardised chips: (3, 3) displacements round `moved`, chips, parts of a chip."""
+    """Return squared differences of standardised chips: (3, 3) displacements around `moved`, chips, parts of a chip."""
     template, valid = _standardise(first, corners, chip)
     window, valid_window = _standardise(second, moved - 1, chip + 2)
     shifted = {(j, i): np.s_[:, j : j + chip, i : i + chip] for j in range(3) for i in range(3)}
@@ -130,7 +131,7 @@ def _misfit(first: Scene, second: Scene, corners: Corners, moved: Corners, chip:
 
 
 def _standardise(scene: Scene, corners: Corners, width: int) -> tuple[NDArray[np.float32], NDArray[np.bool_]]:
-    """Squares of a scene whose valid pixels have mean 0 and variance 1, and which pixels these are."""
+    """Return the squares of a scene whose valid pixels have mean 0 and variance 1, and which pixels these are."""
     values, valid = (sliding_window_view(plane, (width, width))[*corners] for plane in (scene.image, scene.valid))
     count = np.maximum(valid.sum((1, 2), np.float32, keepdims=True), 1)
     values = (values - values.sum((1, 2), keepdims=True) / count) * valid
@@ -139,7 +140,7 @@ def _standardise(scene: Scene, corners: Corners, width: int) -> tuple[NDArray[np
 
 
 def _errors(misfit: NDArray[np.float64], fraction: NDArray[np.float64]) -> NDArray[np.float64]:
-    """1 sigma of dy and dx (2, chips) [px] of a least misfit that lies `fraction` off the middle; NaN where none is."""
+    """Return 1 sigma of dy and dx (2, chips) [px] of a least misfit `fraction` off the middle; NaN without one."""
     down, across = misfit[:, 1], misfit[1]
     yy, xx = (line[0] - 2 * line[1] + line[2] for line in (down, across))
     yx = (misfit[0, 0] + misfit[2, 2] - misfit[0, 2] - misfit[2, 0]) / 4

@@ -13,7 +13,7 @@ body and the remainder of a loop round differently, and a value would depend on 
 
 @njit(**JIT)
 def level(r: Any) -> Any:
-    """What the quadric is fitted to: the logarithm of a correlation, because a Gaussian peak is then a paraboloid.
+    """Return the logarithm of a correlation for the quadric fit, in which a Gaussian peak is a paraboloid.
 
     On truth pairs the error of 32 px chips falls from .022 to .016 px, and the bias towards whole pixels from .026 to
     .006 px. Correlations below 0.1 count as 0.1.
@@ -23,7 +23,7 @@ def level(r: Any) -> Any:
 
 @njit(**JIT)
 def quadric(r: Any, centre: Any, row: Any) -> Any:
-    """Extremum of the least-squares quadric through the 3x3 values around a peak.
+    """Return the extremum of the least-squares quadric through the 3x3 values around a peak.
 
     `r` is one correlation surface, flat; `centre` the index of the peak, `row` the distance between rows. Returns
     `(dy, dx, ok)`: the offset of the maximum from the whole-pixel peak [px]; `ok` is False, with a zero offset, where

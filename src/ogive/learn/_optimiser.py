@@ -12,7 +12,7 @@ from torch.optim import AdamW
 from ..core._files import write_file
 
 MOMENTS = ("exp_avg", "exp_avg_sq", "step")
-"""What the optimiser keeps of each parameter."""
+"""The names of the optimiser's state for each parameter."""
 
 
 class Steps:
@@ -30,7 +30,7 @@ class Steps:
         self.optimiser = AdamW(net.parameters(), rate(0), weight_decay=1e-3)
 
     def step(self, loss: Callable[[], Tensor]) -> None:
-        """One step of the optimiser."""
+        """Take one step of the optimiser."""
         for group in self.optimiser.param_groups:
             group["lr"] = self.rate(self.done)
         self.optimiser.zero_grad()
@@ -40,11 +40,11 @@ class Steps:
         self.done += 1
 
     def parameters(self) -> dict[str, Tensor]:
-        """A copy of the weights in training, by name."""
+        """Return a copy of the weights in training, by name."""
         return {name: p.detach().clone() for name, p in self.net.named_parameters()}
 
     def write(self, path: Path, about: Mapping[str, str], more: Mapping[str, Tensor] | None = None) -> None:
-        """Weights, optimiser and `more` arrays in a file with texts about them; or what was there before."""
+        """Write weights, optimiser, `more` arrays and texts about them to a file; a failure keeps the old one."""
         arrays = self.parameters() | dict(more or {})
         for name, p in self.net.named_parameters():
             arrays |= {f"{name}:{key}": value for key, value in self.optimiser.state[p].items()}

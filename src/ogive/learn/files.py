@@ -32,7 +32,7 @@ def write(net: FlowNetwork, stem: Path) -> dict[str, str]:
 def write_both(
     net: Network, stem: Path, graph: Callable[[Weights], bytes], about: dict[str, str] | None = None
 ) -> dict[str, str]:
-    """As `write`, of any network: `graph` makes the ONNX model, `about` stands beside the weights."""
+    """Write any network as `write` does: `graph` makes the ONNX model, and `about` is saved with the weights."""
     with torch.no_grad():
         weights = {name: (w.half().cpu(), b.half().cpu()) for name, (w, b) in net.plain().items()}
     arrays = {f"{name}.{part}": t.contiguous() for name, pair in weights.items() for part, t in zip("wb", pair)}
@@ -47,7 +47,7 @@ def write_both(
 
 
 def graph(weights: Weights, apart: tuple[int, ...]) -> bytes:
-    """The network as an ONNX model: `volume` (n, channels, h, w) -> `answer` (n, 4, h, w)."""
+    """Return the network as an ONNX model: `volume` (n, channels, h, w) -> `answer` (n, 4, h, w)."""
     made = Graph(weights)
     end = answer(made, "volume", apart)
     return made.model("flow_net", {"volume": CHANNELS}, {"answer": (end, 4)}, "h", "w")
@@ -72,24 +72,24 @@ class Graph:
     relu, add = partialmethod(node, "Relu"), partialmethod(node, "Add")
 
     def constant(self, name: str, tensor: Tensor) -> str:
-        """An array, once."""
+        """Add an array as a constant, once, and return its name."""
         if name not in {constant.name for constant in self.constants}:
             self.constants.append(self.onnx.numpy_helper.from_array(tensor.contiguous().numpy(), name))
         return name
 
     def apply_layer(self, name: str, x: str, **attributes: Any) -> str:
-        """The convolution of that name."""
+        """Add the convolution of that name to the graph."""
         parts = [self.constant(f"{name}.{part}", tensor) for part, tensor in zip("wb", self.weights[name])]
         return self.node("Conv", x, *parts, **attributes)
 
     def convolve(self, name: str, x: str, apart: int) -> str:
-        """A plain convolution."""
+        """Add a plain convolution to the graph."""
         return self.apply_layer(name, x, dilations=[apart] * 2, pads=[apart] * 4, kernel_shape=[3, 3])
 
     def model(
         self, name: str, inputs: Mapping[str, int], outputs: Mapping[str, tuple[str, int]], height: str, width: str
     ) -> bytes:
-        """What was written down, as an ONNX model.
+        """Return the recorded nodes as an ONNX model.
 
         Parameters
         ----------

@@ -39,11 +39,11 @@ from .scenes import CHAPTER, LEGS, REPEATS, Scenes, Split, Tile
 from .train import Recipe, batch, compute_loss, shuffle_samples
 
 FADE = 0.8
-"""Weight of a pass by that of the next one."""
+"""The weight of a pass relative to that of the next one."""
 FRESH = 1 << 20
 """Seeds of synthetic samples: beyond those that the network was trained on."""
 SAMPLES, USED = 16, 4
-"""So many synthetic samples are made, each is used so many times; then come new ones."""
+"""The number of synthetic samples that are made at a time, and the uses of each before new ones are made."""
 JUDGED = 6
 """Tiles of held-out triplets."""
 LEARNED, HELD = 0, 1
@@ -52,7 +52,7 @@ LEARNED, HELD = 0, 1
 
 @dataclass(frozen=True)
 class Tuning:
-    """How it is learned.
+    """The settings of fine-tuning.
 
     Parameters
     ----------
@@ -102,7 +102,7 @@ class Tuning:
 
 @dataclass(frozen=True)
 class Finetuned:
-    """What came out.
+    """The result of fine-tuning.
 
     Parameters
     ----------
@@ -238,7 +238,7 @@ def _loss(
 def compute_unsupervised_loss(
     net: FlowNetwork, part: Tile, kernel: HornSchunck, tuning: Tuning, passes: int, device: str
 ) -> Tensor:
-    """What the dates of a tile say about the network's motion, the last pass counting most."""
+    """Compute the loss of the network's motion from the images of a tile alone; the last pass counts most."""
     first, second = (list(k) for k in zip(*LEGS[len(part.images)]))
     images, valid = torch.from_numpy(part.images).to(device), torch.from_numpy(part.valid).to(device)
     inner, forward = within(part.valid.shape[1:]).to(device), len(first) // 2
@@ -257,7 +257,7 @@ def compute_unsupervised_loss(
 
 
 def _over(run: Progress, tuning: Tuning) -> bool:
-    """All steps are done, or too many brought nothing."""
+    """Test whether all steps are done, or too many brought nothing."""
     if not run.scores or run.scores[-1]["step"] != run.done:
         return False
     return run.done >= tuning.steps or run.done - best(run.scores)["step"] >= tuning.patience * tuning.every
@@ -281,7 +281,7 @@ def _look(run: Progress, judge: Judge, tuning: Tuning, report: Callable[[str], A
 
 
 def _positions(names: Sequence[str] | None, ids: list[str]) -> list[int] | None:
-    """Where these scenes stand in the cube."""
+    """Return the positions of the named scenes in the cube."""
     unknown = sorted(set(names or ()) - set(ids))
     if unknown:
         raise ParameterError("held_out", rule="must be ids of the cube's scenes", value=unknown[0], fix=ids[0])
@@ -289,7 +289,7 @@ def _positions(names: Sequence[str] | None, ids: list[str]) -> list[int] | None:
 
 
 def load_trainable(about: Card) -> tuple[FlowNetwork, Recipe]:
-    """A network as it can be trained, and the recipe that it was made by."""
+    """Return a network as it can be trained, and the recipe that it was made by."""
     network(about, "torch")  # whose checksum this is
     written = json.loads(about.path.read_text(encoding="utf-8"))["recipe"]
     settings: dict[str, Any] = {name: tuple(v) if isinstance(v, list) else v for name, v in written.items()}
@@ -303,7 +303,7 @@ def load_trainable(about: Card) -> tuple[FlowNetwork, Recipe]:
 
 
 def make_validator(scenes: Scenes, split: Split, tuning: Tuning, passes: int) -> Judge:
-    """What says after each epoch how good the network is, on scenes that it never learns from."""
+    """Return the judge that scores the network after each epoch, on scenes that it never learns from."""
     chosen = np.random.default_rng((tuning.seed, HELD)).permutation(len(split.judged))
     tiles = [
         scenes.tile(
@@ -318,7 +318,7 @@ def make_validator(scenes: Scenes, split: Split, tuning: Tuning, passes: int) ->
 
 
 def _samples(recipe: Recipe, tuning: Tuning) -> Callable[[int], list[Sample]]:
-    """The synthetic samples of a step."""
+    """Return the synthetic samples of a step."""
     if not tuning.synthetic:
         return lambda step: []
     return partial(
@@ -327,7 +327,7 @@ def _samples(recipe: Recipe, tuning: Tuning) -> Callable[[int], list[Sample]]:
 
 
 def _tiles(scenes: Scenes, split: Split, tuning: Tuning) -> Callable[[int], Tile]:
-    """The tile of a step: those of its chapter in an order of their own for each repeat."""
+    """Return the tile of a step: those of its chapter in an order of their own for each repeat."""
 
     @lru_cache(maxsize=1)
     def chapter(number: int) -> list[Tile]:
@@ -346,7 +346,7 @@ def _tiles(scenes: Scenes, split: Split, tuning: Tuning) -> Callable[[int], Tile
 
 
 def _publish(net: FlowNetwork, recipe: Recipe, stem: Path, about: Card, conditions: dict[str, Any]) -> None:
-    """Files and card, which comes last: without it there is no network."""
+    """Publish the files and then the card, which comes last: without it there is no network."""
     with tempfile.TemporaryDirectory(dir=stem.parent) as folder:
         draft = publish(net, recipe, Path(folder) / stem.name)
         content = json.loads(draft.read_text(encoding="utf-8")) | {

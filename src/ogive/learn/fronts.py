@@ -26,7 +26,7 @@ from ._fronts.samples import Sample, Scene, draw_sample, read_labels
 log = logging.getLogger("ogive")
 
 STEPS = 1400
-"""With drawn fronts; twice as many with synthetic ones come before."""
+"""The training steps with drawn fronts; twice as many with synthetic ones come before."""
 _BATCH, _RATE = 8, 8e-3
 
 

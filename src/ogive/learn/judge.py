@@ -20,16 +20,16 @@ from .scenes import LEGS, Tile, tile
 SEEDS = range(200, 206)
 """Pairs of each level on which bias is watched: neither those of training, nor of a card, nor of the benchmark."""
 SIZE = 192
-"""Width of these pairs [px]."""
+"""The width of the synthetic pairs on which the bias is measured [px]."""
 WITHIN, WORSE = 0.03, 0.01
-"""Bias along the flow may be so large, and so much larger than it was."""
+"""The largest bias along the flow, and the most by which it may grow."""
 Score = dict[str, Any]
 
 
 def fields(
     net: FlowNetwork, part: Tile, kernel: HornSchunck, passes: int, device: str, *, half: bool = False
 ) -> Iterator[Tensor]:
-    """The motion of a tile's legs (n, 2, h, w) after each pass; gradients reach the weights through the last one."""
+    """Yield the motion of a tile's legs (n, 2, h, w) after each pass; gradients reach the weights through the last."""
     legs, flow = LEGS[len(part.images)][: len(part.starts)], part.starts
     shape = part.valid.shape[1:]
     inside = np.s_[..., field.RIM : -field.RIM, field.RIM : -field.RIM]
@@ -43,7 +43,7 @@ def fields(
 
 
 def within(shape: Sequence[int]) -> Tensor:
-    """Pixels that are not close to an edge of the tile, beyond which the network sees nothing."""
+    """Return the pixels that are not close to an edge of the tile, beyond which the network sees nothing."""
     inner = torch.zeros(tuple(shape), dtype=torch.bool)
     inner[..., EDGE:-EDGE, EDGE:-EDGE] = True
     return inner
@@ -69,11 +69,11 @@ class Judge:
 
     @property
     def pixels(self) -> int:
-        """By which closure is judged: the same for every network."""
+        """The number of pixels on which closure is scored, which is equal for every network."""
         return sum(int(part.sum()) for _, part in self.tiles)
 
     def __call__(self, net: FlowNetwork, step: int) -> Score:
-        """What a network reaches: `median` and `rms` of closure [px], `bias` along the flow at each level."""
+        """Score a network: `median` and `rms` of closure [px], and `bias` along the flow at each level."""
         closures = [
             losses.closure(*self._last(net, part, self.kernel)[:, None])[0][:, usable] for part, usable in self.tiles
         ]
@@ -95,7 +95,7 @@ class Judge:
 
 
 def _usable(part: Tile) -> Tensor:
-    """Pixels (h, w) of date A that B shows, and C on both ways, by the field that the network starts from."""
+    """Return the pixels (h, w) of date A that B shows, and C on both ways, by the network's starting field."""
     ok = torch.from_numpy(part.valid)
     ab, bc, ac = torch.from_numpy(part.starts[:, None, :, field.RIM : -field.RIM, field.RIM : -field.RIM])
     around = losses.can_sample(ok[1:2] & losses.can_sample(ok[2:], bc), ab) & losses.can_sample(ok[2:], ac)
@@ -103,7 +103,7 @@ def _usable(part: Tile) -> Tensor:
 
 
 def _make_synthetic_tile(level: str, seed: int) -> tuple[Tile, Any, Any]:
-    """A synthetic pair as a tile; the motion (2, n) of its fast ice, and where that is."""
+    """Return a synthetic pair as a tile, the motion (2, n) of its fast ice, and where that is."""
     pair, halo = flow_pair(level, seed, SIZE), START.halo()
     images = [np.pad(image.astype(np.float32), halo) for image in (pair.image1, pair.image2)]
     valid = np.pad(np.ones(pair.image1.shape, bool), halo)
@@ -113,7 +113,7 @@ def _make_synthetic_tile(level: str, seed: int) -> tuple[Tile, Any, Any]:
 
 
 def best(scores: Sequence[Score]) -> Score:
-    """The score with the smallest closure among those whose bias holds; the first if none is better.
+    """Return the score with the smallest closure among those whose bias holds; the first if none is better.
 
     A bias holds that is not larger than it was by more than 1 %, and within 3 % unless it was already beyond that. With
     its median the closure's root mean square must not grow: a few gross errors are no price for smoothness.

@@ -20,15 +20,15 @@ UNLIKE = 0.1
 SCALE = (-5, 3)
 """Limits of the logarithm of a network's guess at its own error."""
 SOFT = 0.02
-"""Shorter vectors hardly count [px]."""
+"""The length below which a vector hardly counts [px]."""
 OCCLUDED = 1.0
-"""Where forward and backward motion differ by more, one image does not show what the other does [px]."""
+"""The difference between forward and backward motion above which one image does not show what the other does [px]."""
 _SHIFTS = [(v, u) for v in range(REACH + 1) for u in range(-REACH, REACH + 1) if v > 0 or u > 0]
 """Half of the neighbours: the others see the same pairs of pixels."""
 
 
 def spread(cells: Tensor) -> Tensor:
-    """Values at all pixels between cells (n, c, h, w), as `_dense_flow.field.spread` has them.
+    """Return the values at all pixels between cells (n, c, h, w), as `_dense_flow.field.spread` has them.
 
     Examples
     --------
@@ -39,7 +39,7 @@ def spread(cells: Tensor) -> Tensor:
 
 
 def warp_planes(planes: Tensor, flow: Tensor, mode: str = "bilinear") -> Tensor:
-    """Planes (n, c, h, w) where the flow leads; beyond the edge stands what is at the edge."""
+    """Sample planes (n, c, h, w) where the flow leads; beyond the edge, its values are repeated."""
     h, w = planes.shape[-2:]
     y = torch.arange(h, device=flow.device)[:, None] + flow[:, 0]
     x = torch.arange(w, device=flow.device) + flow[:, 1]
@@ -48,14 +48,14 @@ def warp_planes(planes: Tensor, flow: Tensor, mode: str = "bilinear") -> Tensor:
 
 
 def can_sample(ok: Tensor, flow: Tensor) -> Tensor:
-    """Where the flow leads to pixels (n, h, w) that can be sampled: all of those around are usable and in the image."""
+    """Mark the pixels (n, h, w) whose flow leads to a place with only usable pixels of the image around it."""
     bad = functional.pad((~ok).float()[:, None], (2, 2, 2, 2), value=1.0)
     bad = functional.max_pool2d(bad, 5, 1)
     return warp_planes(bad, flow.detach(), "nearest")[:, 0] == 0
 
 
 def mean(values: Tensor, part: Tensor) -> Tensor:
-    """Mean of the values that have a part; 0 where there are none.
+    """Return the mean of the values that have a part; 0 where there are none.
 
     Examples
     --------
@@ -66,7 +66,9 @@ def mean(values: Tensor, part: Tensor) -> Tensor:
 
 
 def census(one: Tensor, two: Tensor, ok1: Tensor, ok2: Tensor, flow: Tensor) -> Tensor:
-    """How unlike each pixel's order among its neighbours is in image 1 (n, bands, h, w) and in image 2 where the flow
+    """Compute the census loss of images (n, bands, h, w).
+
+    It measures how much each pixel's order among its neighbours in image 1 differs from that in image 2 where the flow
     leads.
 
     Gain, offset and haze change no order. Of a pixel and its neighbour both must be usable in both images (n, h, w).
@@ -86,12 +88,12 @@ def census(one: Tensor, two: Tensor, ok1: Tensor, ok2: Tensor, flow: Tensor) -> 
 
 
 def _ternary(difference: Tensor) -> Tensor:
-    """-1 for less, 0 for the same, 1 for more, and a smooth way between."""
+    """Return -1 for less, 0 for equal and 1 for more, with a smooth transition."""
     return difference / (TERNARY**2 + difference.square()).sqrt()
 
 
 def compute_supervised_loss(error: Tensor, scale: Tensor, weight: Tensor, soft: float) -> tuple[Tensor, float]:
-    """What is minimised where the truth is known; and the mean error [px].
+    """Return the loss where the truth is known, and the mean error [px].
 
     Of the field: the length of its error (n, 2, h, w), of which less than `soft` hardly counts [px]. Of the network's
     guess b at this error, whose logarithm is `scale`: the likelihood of Laplace's distribution, |error| / b + log b for
@@ -104,19 +106,22 @@ def compute_supervised_loss(error: Tensor, scale: Tensor, weight: Tensor, soft: 
 
 
 def consistency(there: Tensor, back: Tensor, ok: Tensor) -> tuple[Tensor, Tensor]:
-    """How far from its start one comes there and back again [px]; and where both images show the same (n, h, w)."""
+    """Return the mean distance from the start after moving there and back [px].
+
+    Also return the pixels (n, h, w) at which both images show the same ground.
+    """
     left = there + warp_planes(back, there)
     seen = ok & (left.detach().norm(dim=1) < OCCLUDED)
     return mean(length(left), seen), seen
 
 
 def closure(ab: Tensor, bc: Tensor, ac: Tensor) -> Tensor:
-    """What is left of A to B, from there to C, less A to C (n, 2, h, w) [px]."""
+    """Return the closure of three dates: A to B, plus from there to C, less A to C (n, 2, h, w) [px]."""
     return ab + warp_planes(bc, ab) - ac
 
 
 def length(vectors: Tensor) -> Tensor:
-    """Their length, rounded off at zero so that it has a slope there.
+    """Return the length of vectors, rounded off at zero so that it has a slope there.
 
     Examples
     --------

@@ -50,12 +50,12 @@ class Progress(Steps):
                 p.copy_(self.kept[name])
 
     def save(self) -> None:
-        """The whole state, or what was there before."""
+        """Save the whole state; after a failure the old checkpoint stays."""
         kept = {f"{name}:kept": value for name, value in self.kept.items()}
         self.write(self.path, {"told": self.told, "scores": json.dumps(self.scores)}, kept)
 
     def resume(self) -> None:
-        """The state of the checkpoint, if there is one.
+        """Restore the state of the checkpoint, if there is one.
 
         Raises
         ------

@@ -25,7 +25,7 @@ from .samples import START, Sample
 FEATURES, MOTION = 24, 64
 """Channels of the features, and of what is made of the correlations."""
 SIZE, FARTHEST = 128, 10
-"""Of a sample so much is shown [px], the second image moved by up to so much more [px]."""
+"""The side of the part of a sample that is shown [px], and the largest additional shift of its second image [px]."""
 SOFT = 0.1
 """Errors below this hardly count [px]."""
 NOISE = 0.1
@@ -39,7 +39,7 @@ around = partial(nets.beside, middle=True)
 
 
 def encode(operations: Any, x: Any) -> tuple[Any, Any, Any]:
-    """An image (n, 3, h, w) -> its features at half the pixels; the update's state and context at a quarter."""
+    """Encode an image (n, 3, h, w): features at half the pixels, and the update's state and context at a quarter."""
     y = operations.relu(operations.convolve("image", x))
     y = operations.relu(operations.add(y, operations.convolve("image2", y)))
     encoded = operations.add(operations.convolve("plain", x), operations.convolve("feature", y))
@@ -48,7 +48,7 @@ def encode(operations: Any, x: Any) -> tuple[Any, Any, Any]:
 
 
 def update(operations: Any, state: Any, context: Any, seen: Any, flow: Any) -> tuple[Any, Any]:
-    """State, context, correlations and relative flow of the cells -> the next state, and the answer (n, 4, h, w)."""
+    """Return the next state and the output (n, 4, h, w) from state, context, correlations and relative flow."""
     motion = operations.relu(operations.convolve("motion", seen))
     rest = operations.join(context, motion, flow, *operations.centres(seen))
     both = operations.join(state, rest)
@@ -61,13 +61,13 @@ def update(operations: Any, state: Any, context: Any, seen: Any, flow: Any) -> t
 
 
 OFFSETS = torch.stack(torch.meshgrid(*[torch.arange(-RADIUS, RADIUS + 1.0)] * 2, indexing="ij")).flatten(1)
-"""Of the positions that are looked up, row by row (y, x)."""
+"""The offsets of the positions that are looked up, row by row (y, x)."""
 REACH = 3
 """Cells on each side that an update depends on, beside those of the flow's mean."""
 
 
 def relative(flow: Tensor) -> Tensor:
-    """The flow less the mean of 3 x 3 cells."""
+    """Return the flow less the mean of 3 x 3 cells."""
     return flow - functional.avg_pool2d(functional.pad(flow, (1, 1, 1, 1), mode="replicate"), 3, 1)
 
 
@@ -77,17 +77,17 @@ class Plain(nets.Plain):
     subtract, multiply, tanh, sigmoid = torch.subtract, torch.multiply, torch.tanh, torch.sigmoid
 
     def convolve(self, name: str, x: Tensor, apart: int = 1) -> Tensor:
-        """A convolution; of width 4 it halves the pixels."""
+        """Apply a convolution; one of width 4 halves the pixels."""
         weight, bias = self.weights[name]
         wide = weight.shape[-1]
         return functional.conv2d(x, weight, bias, padding=(wide - 1) // 2, stride=2 if wide == 4 else 1)
 
     def join(self, *parts: Tensor) -> Tensor:
-        """Channels one after the other."""
+        """Concatenate channels."""
         return torch.cat(parts, 1)
 
     def centres(self, seen: Tensor) -> list[Tensor]:
-        """Where the correlations of each level have their centre, in steps of the level (y, x)."""
+        """Return the centre of the correlations of each level, in steps of the level (y, x)."""
         to = OFFSETS.to(seen.device)[:, :, None, None]
         return [functional.conv2d(torch.softmax(level, 1), to) for level in seen.chunk(len(SPACINGS), 1)]
 
@@ -134,7 +134,7 @@ class Raft(nets.Network):
         )
 
     def forward(self, one: Tensor, two: Tensor, passes: int) -> list[tuple[Tensor, Tensor]]:
-        """Flow [px] and the logarithm of its error after each update, each (n, 2, h, w)."""
+        """Return the flow [px] and the logarithm of its error after each update, each (n, 2, h, w)."""
         net = Plain(self.plain())
         half = partial(torch.autocast, one.device.type, torch.bfloat16, enabled=self.training)
         with half():
@@ -154,7 +154,7 @@ class Raft(nets.Network):
 
 
 def correlations(fine: Tensor, fine2: Tensor) -> list[Tensor]:
-    """Of all cells of image 1 with all positions of image 2 (n, h, w, positions along y and x), at each level.
+    """Correlate all cells of image 1 with all positions of image 2 (n, h, w, positions along y and x), at each level.
 
     Positions of the finest level are where a patch begins; beyond the image is zero.
     """
@@ -178,7 +178,7 @@ class Volume:
         self.gradient: Tensor | None = None
 
     def __call__(self, at: Tensor) -> Tensor:
-        """The values at indices of each cell's positions."""
+        """Return the values at indices of each cell's positions."""
         self.lookups += 1
         return cast(Tensor, _Lookup.apply(self.values, at, self))  # type: ignore[no-untyped-call]
 
@@ -201,7 +201,7 @@ class _Lookup(torch.autograd.Function):
 
 
 def look_up(volume: Volume, flow: Tensor, spacing: int) -> Tensor:
-    """Correlations of one level round where the flow leads (n, positions, h, w), row by row."""
+    """Return the correlations of one level round where the flow leads (n, positions, h, w), row by row."""
     n, h, w, height, width = volume.values.shape
     whole = torch.floor(flow / spacing)
     part = (flow / spacing - whole)[..., None, None]
@@ -219,7 +219,7 @@ def look_up(volume: Volume, flow: Tensor, spacing: int) -> Tensor:
 
 
 def crop_sample(one: Sample, rng: np.random.Generator) -> tuple[Any, ...]:
-    """Part of a sample, image 2 moved: both images, the true motion of the cells and its weight."""
+    """Crop a sample and move its image 2; return both images, the true motion of the cells and its weight."""
     spare = len(one.one.known) - SIZE
     sy, sx = (int(s) for s in np.rint(rng.random() * rng.uniform(-FARTHEST, FARTHEST, 2)))
     shift = np.array([sy, sx], np.float32)[:, None, None]
@@ -248,7 +248,7 @@ def crop_sample(one: Sample, rng: np.random.Generator) -> tuple[Any, ...]:
 def loss(
     net: Raft, samples: list[Sample], passes: int, device: str, rng: np.random.Generator
 ) -> tuple[Tensor, list[float]]:
-    """What is minimised, the last update counting most; and the mean error before and after the updates [px]."""
+    """Return the loss, in which the last update counts most, and the mean error before and after the updates [px]."""
     arrays = [torch.from_numpy(np.stack(part)).to(device) for part in zip(*(crop_sample(s, rng) for s in samples))]
     images1, images2, truth, weight = arrays
     weight = weight / weight.sum()

@@ -16,7 +16,7 @@ def write(net: Raft, stem: Path) -> dict[str, str]:
 
 
 def graph(weights: Weights) -> bytes:
-    """Both parts as one ONNX model, beside each other: of an image, and of what an update is given."""
+    """Build one ONNX model with two separate parts: the encoder of an image, and the update."""
     made = RaftGraph(weights)
     width, features = len(weights["keep"][0]), len(weights["plain"][0])
     inputs = {"image": 3, "state": width, "context": width, "seen": weights["motion"][0].shape[1], "beside": 2}
@@ -34,13 +34,13 @@ class RaftGraph(Graph):
     join = partialmethod(Graph.node, "Concat", axis=1)
 
     def convolve(self, name: str, x: str, apart: int = 1) -> str:
-        """A convolution; of width 4 it halves the pixels."""
+        """Add a convolution to the graph; one of width 4 halves the pixels."""
         wide = self.weights[name][0].shape[-1]
         strides = [2 if wide == 4 else 1] * 2
         return self.apply_layer(name, x, pads=[(wide - 1) // 2] * 4, kernel_shape=[wide] * 2, strides=strides)
 
     def centres(self, seen: str) -> list[str]:
-        """Where the correlations of each level have their centre."""
+        """Add the nodes that find the centre of the correlations of each level."""
         n = OFFSETS.shape[1]
         to = self.constant("offsets", OFFSETS[:, :, None, None])
         levels = []

@@ -16,7 +16,7 @@ from ..kernels.flow import HornSchunck, Level
 from ..testing import flow_pairs
 
 START = HornSchunck()
-"""Whose field the network starts from."""
+"""The kernel whose field the network starts from."""
 FIRST_SEED = 1 << 40
 """Seeds below are left to benchmarks."""
 Planes = NDArray[np.float32]
@@ -33,7 +33,7 @@ class Sample(NamedTuple):
 
 
 def sample(seed: tuple[int, ...], size: int, rough: tuple[float, float] = (0.0, 2.6)) -> Sample:
-    """One sample of so many pixels, the same for the same seed; `rough` as in `train.Recipe`.
+    """Make one sample of `size` pixels, which depends only on the arguments; `train.Recipe` explains `rough`.
 
     Ice that both images show weighs most, then rock and what is under snow, then what is masked.
 
@@ -62,7 +62,7 @@ def sample(seed: tuple[int, ...], size: int, rough: tuple[float, float] = (0.0, 
 
 
 def _level(rng: np.random.Generator) -> flow_pairs.Level:
-    """What spoils a pair: nothing but noise, or anything from there to a little beyond the hardest level."""
+    """Draw the difficulty of a pair: noise alone, or anything from there to a little beyond the hardest level."""
     easy, hard = flow_pairs.LEVELS["easy"], flow_pairs.LEVELS["annual"]
     if rng.random() < 0.15:
         return easy
@@ -79,7 +79,7 @@ def _level(rng: np.random.Generator) -> flow_pairs.Level:
 
 
 def _texture(rng: np.random.Generator, n: int, rough: tuple[float, float]) -> NDArray[np.float64]:
-    """Ground of another kind than that of `flow_pairs`: noise, ridges, plains with edges; strong here, faint there."""
+    """Make ground unlike that of `flow_pairs`: noise, ridges, plains with edges; strong here, faint there."""
     power, kind = rng.uniform(*rough), rng.integers(3)
     ground = flow_pairs.noise(rng, n, power, low=4)
     if kind == 1:
@@ -92,7 +92,7 @@ def _texture(rng: np.random.Generator, n: int, rough: tuple[float, float]) -> ND
 
 
 def _holes(rng: np.random.Generator, size: int) -> NDArray[np.bool_]:
-    """What is masked: single pixels, a half plane, or blobs."""
+    """Draw a mask of single pixels, a half plane, or blobs."""
     kind = rng.integers(3)
     if kind == 0:
         return rng.random((size, size)) < rng.uniform(0.002, 0.02)

@@ -21,9 +21,9 @@ from ..track.blocks import Windows
 from ..validate.diagnose import triangles_of
 
 LEGS = {2: ((0, 1), (1, 0)), 3: ((0, 1), (1, 2), (0, 2), (1, 0), (2, 1), (2, 0))}
-"""What is matched in a tile of so many dates: forwards, then the same backwards."""
+"""The pairs that are matched in a tile, by its number of dates: first forwards, then backwards."""
 CHAPTER, REPEATS = 8, 4
-"""So many tiles are made, each is learned from so many times; then come new ones."""
+"""The number of tiles that are made at a time, and the uses of each before new ones are made."""
 TRIES, ENOUGH = 6, 0.6
 """Places that are tried for a tile with this share of usable pixels."""
 SHARE = 4
@@ -36,7 +36,7 @@ Dates = tuple[int, ...]
 
 
 class Tile(NamedTuple):
-    """The same ground at two or three dates.
+    """One piece of ground at two or three dates.
 
     `levels` as `HornSchunck` sees them, the field that it found for each of `LEGS` in `starts` (n, 2, h + 2, w + 2);
     the `images` (dates, bands, h, w) themselves, 0 where masked, in units of their mean difference between neighbours,
@@ -105,7 +105,7 @@ class Split:
 
 
 def triplets_of(pairs: pd.DataFrame) -> NDArray[np.int64]:
-    """Scenes (n, 3) that are matched with each other.
+    """Return the scenes (n, 3) that are matched with each other.
 
     Examples
     --------
@@ -148,7 +148,7 @@ class Scenes:
         self._read = Windows(cube["image"].variable, quality.with_mask(cube)["mask"].variable)
 
     def tile(self, dates: Dates, rng: np.random.Generator, *, back: bool) -> Tile:
-        """A tile of these dates where most of it can be used, matched forwards only or also back."""
+        """Return a tile of these dates where most of it can be used, matched forwards only or also back."""
         halo, shares, candidates = self.kernel.halo(), list[float](), list[Any]()
         core = np.s_[halo : halo + self.size, halo : halo + self.size]
         while len(candidates) < TRIES and max(shares, default=0.0) < ENOUGH:
@@ -164,7 +164,7 @@ class Scenes:
 def tile(
     kernel: HornSchunck, images: Sequence[NDArray[np.float32]], valid: Sequence[NDArray[np.bool_]], *, back: bool
 ) -> Tile:
-    """Windows of the same ground, (h, w) or (bands, h, w), the kernel's halo included, as a tile.
+    """Make a tile from windows of the same ground, (h, w) or (bands, h, w), the kernel's halo included.
 
     Examples
     --------
@@ -193,7 +193,7 @@ def tile(
 
 
 def _normalise_band(image: NDArray[np.float32], ok: NDArray[np.bool_]) -> NDArray[np.float32]:
-    """A band in units of its mean difference between neighbours, 0 where masked."""
+    """Return a band in units of its mean difference between neighbours, 0 where masked."""
     clean = np.where(ok, image, np.float32(0))
     steps = np.concatenate([np.abs(np.diff(clean, axis=axis))[_both(ok, axis)] for axis in (0, 1)])
     unit = steps.mean(dtype=np.float64) if steps.any() else 1.0

@@ -150,7 +150,7 @@ def export_tiles(
 def read_tiles(
     path: str | Path, split: str = "train", rows: slice | Sequence[int] | None = None, *, turn: int = 0
 ) -> Tiles:
-    """Tiles of a split, in memory.
+    """Read tiles of a split, in memory.
 
     Parameters
     ----------
@@ -176,7 +176,7 @@ def read_tiles(
 
 
 def tile_table(path: str | Path) -> pd.DataFrame:
-    """Where each tile comes from.
+    """List the origin of each tile of a training set.
 
     Parameters
     ----------
@@ -215,7 +215,7 @@ def tile_table(path: str | Path) -> pd.DataFrame:
 
 
 def turn_tiles(tiles: Tiles, turn: int) -> Tiles:
-    """Tiles laid another way, their displacements with them: exact, no pixel is resampled.
+    """Turn or mirror tiles, and their displacements with them. This is exact: no pixel is resampled.
 
     Parameters
     ----------

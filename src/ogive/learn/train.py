@@ -80,23 +80,24 @@ class Recipe:
 
 
 class Task(NamedTuple):
-    """What training must know of a network."""
+    """The functions and settings that training needs for one kind of network."""
 
     build: Callable[[Recipe], Any]
     loss: Callable[..., tuple[Tensor, list[float]]]
-    """Of network, samples, passes, device and random numbers: what is minimised, and mean errors to report [px]."""
+    """A function of network, samples, passes, device and random numbers that returns the loss and mean errors to report
+    [px]."""
     write: Callable[[Any, Path], dict[str, str]]
     """Puts a network into files that begin like the path; returns their checksums by suffix."""
     reach: Callable[[Any], int]
     """Cells on each side that an answer depends on."""
     recipe: dict[str, Any]
-    """Where its recipe differs from the others'."""
+    """The settings in which this network's recipe differs from the defaults of `Recipe`."""
     scored: dict[str, Any]
     """Parameters of the kernel in the scores of its card."""
 
 
 def recipe_of(net: str, **changes: Any) -> Recipe:
-    """The recipe of a shipped network, with changes.
+    """Return the recipe of a shipped network, with changes.
 
     Examples
     --------
@@ -173,7 +174,7 @@ def _chapter(seed: int, chapter: int, samples: int, size: int, rough: tuple[floa
 
 
 def batch(recipe: Recipe, step: int) -> list[Sample]:
-    """The samples of a step: those of its chapter in an order of their own for each repeat."""
+    """Return the samples of a step: those of its chapter in an order of their own for each repeat."""
     chapter, k = divmod(step, recipe.chapter * recipe.repeats // recipe.batch)
     samples = _chapter(recipe.seed, chapter, recipe.chapter, recipe.size, recipe.rough)
     order = shuffle_samples((recipe.seed, chapter), recipe.chapter, recipe.repeats)
@@ -181,7 +182,7 @@ def batch(recipe: Recipe, step: int) -> list[Sample]:
 
 
 def shuffle_samples(seed: tuple[int, ...], samples: int, repeats: int) -> NDArray[np.int64]:
-    """All samples of a chapter in one order after the other."""
+    """Return all samples of a chapter in one order after the other."""
     rng = np.random.default_rng(seed)
     return np.concatenate([rng.permutation(samples) for _ in range(repeats)])
 
@@ -189,7 +190,7 @@ def shuffle_samples(seed: tuple[int, ...], samples: int, repeats: int) -> NDArra
 def compute_loss(
     net: FlowNetwork, samples: list[Sample], passes: int, device: str, rng: np.random.Generator | None = None
 ) -> tuple[Tensor, list[float]]:
-    """What is minimised, the last pass counting most; and the mean error before and after each pass [px]."""
+    """Return the loss, in which the last pass counts most, and the mean error before and after each pass [px]."""
     flows = [s.start for s in samples]
     truth, weight = (torch.from_numpy(np.stack(part)).to(device) for part in list(zip(*samples))[-2:])
     weight = weight / weight.sum()
@@ -209,7 +210,7 @@ def compute_loss(
 
 
 def _cells(flow: Any) -> Any:
-    """The mean of a field over each cell."""
+    """Return the mean of a field over each cell."""
     inside = flow[:, RIM:-RIM, RIM:-RIM]
     return inside.reshape(2, inside.shape[1] // CELL, CELL, -1, CELL).mean((2, 4))
 

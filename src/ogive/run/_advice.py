@@ -72,21 +72,22 @@ RUN_FILE = Vocabulary(
     _is_other_keyword,
     verb="set",
 )
-"""For the functions that take a run file."""
+"""The vocabulary of the functions that take a run file."""
 UPDATE = Vocabulary({"overwrite": "`ogive run --overwrite`"}, lambda words, _: words, verb="use")
-"""For `update`, which replaces nothing."""
+"""The vocabulary of `update`, which replaces nothing."""
 OUTPUT = Vocabulary({"another path": "another output"}, lambda words, _: words)
-"""For the stores of a run, whose paths follow from its output."""
+"""The vocabulary of the stores of a run, whose paths follow from its output."""
 AREA_KEYS = Vocabulary(_map_arguments(["areas"]), _spell_key, lambda mention: mention.name == "outlines", verb="set")
-"""For the steps of the section `areas`, which have their own `crs` and `every`, and do not use `search.outlines`."""
+"""The vocabulary of the section `areas`, whose steps have their own `crs` and `every`, and do not use
+`search.outlines`."""
 MEASURE = Vocabulary(
     {key: key for key in KEYS} | {"search.aoi": "search.area", "search.datetime": "search.dates"}, _spell_keyword
 )
-"""For `measure`, after `RUN_FILE`."""
+"""The vocabulary of `measure`, applied after `RUN_FILE`."""
 MEASURE_REGION = Vocabulary(
     {key: key for key in KEYS} | {f"region.{name}": f"search.{name}" for name in _FIELDS["region"]}, _spell_keyword
 )
-"""For `measure_region`, which takes the fields of `region` as keywords, too."""
+"""The vocabulary of `measure_region`, which also takes the fields of `region` as keywords."""
 
 
 def name_keys(section: str, *arguments: str, **others: str) -> Vocabulary:

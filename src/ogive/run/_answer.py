@@ -31,7 +31,8 @@ from .report import format_value
 FASTEST_SHARE = 0.05
 """The fastest ice is this share of the ice: enough cells for a median that a patch of false matches does not move."""
 _MIN_MOVING_CELLS = 25
-"""Without outlines, fewer significant cells than this may be one false match, which neighbouring chips share."""
+"""The fewest significant cells that show motion without outlines; fewer may be one false match that neighbouring chips
+share."""
 _SEASON_DAYS = 270
 """The mean of a longer period passes for an annual one."""
 

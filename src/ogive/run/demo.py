@@ -34,7 +34,7 @@ class Known(Protocol):
 
     @property
     def glacier(self) -> Glacier:
-        """The truth."""
+        """The synthetic glacier, whose motion is the truth."""
 
 
 def demo(
@@ -83,7 +83,7 @@ def add_truth(world: Known, result: runs.RunResult) -> runs.RunResult:
 
 
 def _add_scores(world: World, config: runs.RunConfig, result: runs.RunResult) -> runs.RunResult:
-    """The result with the truth in its report and in the figure of its series."""
+    """Return the result with the truth in its report and in the figure of its series."""
     begin_step("comparing with the true motion")
     corrected = store.open_velocity(result.velocity).compute()
     assert result.series is not None
@@ -100,7 +100,7 @@ def _add_scores(world: World, config: runs.RunConfig, result: runs.RunResult) ->
 
 
 def run_file(world: World) -> str:
-    """The run file of the demo, as a user would write it."""
+    """Return the run file of the demo, as a user would write it."""
     x, y = _centre(world)
     content = {
         "title": "ogive demo: a synthetic glacier with known motion",
@@ -117,7 +117,7 @@ def run_file(world: World) -> str:
 
 
 def pair_scores(world: Known, velocity: xr.Dataset) -> pd.DataFrame:
-    """Every pair against the exact displacement, on ice and on rock, in pixels of the grid.
+    """Score every pair against the exact displacement, on ice and on rock, in pixels of the grid.
 
     The truth of a pair is the displacement of the particle that is at the cell's centre at date 1.
     """
@@ -144,7 +144,7 @@ def pair_scores(world: Known, velocity: xr.Dataset) -> pd.DataFrame:
 def series_scores(
     world: World, series: xr.Dataset, velocity: xr.Dataset, mean: xr.Dataset | None = None
 ) -> pd.DataFrame:
-    """The series and the mean map against the exact mean velocity of their periods, in meter/year.
+    """Score the series and the mean map against the exact mean velocity of their periods, in meter/year.
 
     Without `mean`, the map is estimated from the pairs in `velocity`.
     """
@@ -184,7 +184,7 @@ def _table(rows: list[dict[str, Any]], unit: str) -> pd.DataFrame:
 
 
 def _score(score: dict[str, float]) -> dict[str, float]:
-    """Per component; `in 68 %`: share of the truth inside the 68 % interval of the stated error."""
+    """Return the scores per component; `in 68 %` is the share of the truth inside the stated 68 % interval."""
     return {
         "valid": score["valid"],
         "bias x": score["vx_bias"],

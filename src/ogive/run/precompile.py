@@ -55,7 +55,7 @@ def precompile(parts: Collection[str] = ("matching", "series", "maps")) -> int:
 
 
 def signatures() -> set[tuple[str, str]]:
-    """Every compiled function of this package that Python has called here, and the types of its arguments."""
+    """Return every compiled function of this package that Python has called here, and the types of its arguments."""
     modules = [module for name, module in list(sys.modules.items()) if name.split(".")[0] == PACKAGE.name]
     functions = {f for module in modules for f in vars(module).values() if isinstance(f, Compiled)}
     functions = {function for function in functions if "entry" in vars(function)}

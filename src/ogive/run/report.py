@@ -36,7 +36,7 @@ class Exhibit:
 
 @dataclass(frozen=True)
 class Chapter:
-    """What one section of a run file adds to the report and to the result of the run.
+    """The contribution of one section of a run file to the report and to the result of the run.
 
     Parameters
     ----------
@@ -70,7 +70,7 @@ class Chapter:
 
 
 def format_value(value: Any, *, digits: int = 3) -> str:
-    """A table cell: floats with `digits` significant digits (whole numbers from 1000 on), dates as ISO 8601.
+    """Return a table cell: floats with `digits` significant digits (whole numbers from 1000 on), dates as ISO 8601.
 
     Examples
     --------
@@ -104,13 +104,13 @@ def format_value(value: Any, *, digits: int = 3) -> str:
 
 
 def headings(frame: pd.DataFrame) -> list[str]:
-    """Column names with the units of `frame.attrs["units"]`."""
+    """Return the column names with the units of `frame.attrs["units"]`."""
     units: Mapping[str, str] = frame.attrs.get("units", {})
     return [f"{column} ({units[column]})" if column in units else str(column) for column in frame.columns]
 
 
 def rows(frame: pd.DataFrame) -> list[list[str]]:
-    """The cells of a table as text."""
+    """Return the cells of a table as text."""
     return [[format_value(v) for v in row] for row in frame.itertuples(index=False, name=None)]
 
 
@@ -119,7 +119,7 @@ def _numeric(frame: pd.DataFrame) -> list[bool]:
 
 
 def _tables(tables: Mapping[str, pd.DataFrame]) -> dict[str, pd.DataFrame]:
-    """Named indexes become columns: they are content. A bare counting index is not."""
+    """Turn named indexes into columns, since they are content. A bare counting index is not."""
     out = dict(tables)
     for name, frame in tables.items():
         unnamed = frame.index.names == [None]
@@ -130,7 +130,7 @@ def _tables(tables: Mapping[str, pd.DataFrame]) -> dict[str, pd.DataFrame]:
 
 
 def to_markdown(tables: pd.DataFrame | Mapping[str, pd.DataFrame]) -> str:
-    """Tables in GitHub-style Markdown, numbers to the right, with the same digits as in the report.
+    """Return tables in GitHub-style Markdown, numbers to the right, with the same digits as in the report.
 
     Parameters
     ----------
@@ -168,7 +168,7 @@ def _png(figure: "Figure") -> bytes:
 
 
 def _block(part: str | Exhibit) -> dict[str, Any]:
-    """A paragraph, a figure or a table as the template takes it."""
+    """Return a paragraph, a figure or a table as the template takes it."""
     if isinstance(part, str):
         return {"text": part}
     caption = {"title": part.title, "note": part.note}
@@ -268,7 +268,7 @@ def _render_page(
 
 
 def _flat(tree: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, str]]:
-    """Nested mappings as dotted keys; long lists by their length and first entries; no empty values."""
+    """Yield nested mappings as dotted keys; long lists by their length and first entries; no empty values."""
     for key, value in tree.items():
         if value is None or (isinstance(value, str | list | tuple) and not value):
             continue

@@ -39,7 +39,7 @@ region:  # Only for a whole range, instead of aoi and datetime.
 
 
 def template(*, full: bool = True) -> str:
-    """A commented run file of defaults.
+    """Make a commented run file of defaults.
 
     Parameters
     ----------
@@ -75,7 +75,7 @@ def template(*, full: bool = True) -> str:
 
 
 def dump(config: RunConfig) -> str:
-    """A run file that `load` reads back, with help at every field that is not a default; it always names its source.
+    """Return a run file that `load` reads back, with help at every changed field; it always names its source.
 
     Examples
     --------
@@ -105,13 +105,13 @@ def dump(config: RunConfig) -> str:
 
 
 def _section(name: str, section: Section, keys: Iterable[str]) -> list[str]:
-    """The lines of a section, with help at each of these fields."""
+    """Return the lines of a section, with help at each of these fields."""
     plain, fields_of = section.model_dump(mode="json"), type(section).model_fields
     heading = f"{name}:  # {(type(section).__doc__ or '').strip()}"
     return [heading, *(f"  {key}: {one_line(plain[key])}  # {fields_of[key].description}" for key in keys)]
 
 
 def one_line(value: Any) -> str:
-    """A value as YAML."""
+    """Return a value as YAML."""
     text = yaml.safe_dump(list(value) if isinstance(value, tuple) else value, default_flow_style=True, width=1000)
     return text.replace("\n...", "").strip()

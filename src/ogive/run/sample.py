@@ -82,7 +82,7 @@ class Sample:
         return add_truth(self, replace(result, tables={"Pairs against truth": errors, **result.tables}))
 
     def errors(self, velocity: xr.Dataset) -> pd.DataFrame:
-        """Pairs against the true motion, on ice and on rock: valid share, bias and RMSE [px], coverage of the errors.
+        """Score pairs against the true motion, on ice and rock: valid share, bias and RMSE [px], coverage of errors.
 
         The velocity must be corrected for stable ground, which gives it its errors.
         """

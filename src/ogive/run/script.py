@@ -16,7 +16,7 @@ from .config import RunConfig, apply_stored_defaults
 
 @dataclass(frozen=True)
 class View:
-    """What was looked at.
+    """The store, layer and places that were shown in the explorer.
 
     Parameters
     ----------
@@ -54,7 +54,7 @@ def script(
     view: View | None = None,
     regions: Regions | None = None,
 ) -> str:
-    """A Python program that repeats a session: the run, if there was one, and the pictures of what was looked at.
+    """Return a Python program that repeats a session: the run, if there was one, and the pictures that were shown.
 
     It holds the settings and one call for each step, and writes the same stores as `run`. Addresses lose passwords and
     signatures. Run again, it goes on with the matches that are there; pictures and tables are replaced.
@@ -152,7 +152,7 @@ def _describe_choices(config: RunConfig) -> list[str]:
 
 
 def _pictures(view: View, stores: Collection[str]) -> list[str]:
-    """Lines that draw what was looked at."""
+    """Return the lines that draw what was looked at."""
     store, dated, line = _name(view.store), _name(name_dated_store(view.store, stores)), []
     picture = {"when": view.when, "path": f"{view.layer}.png"}
     out = [_call("og.view.layer_map", f"{store}, {_text(view.layer)}", picture)]
@@ -170,7 +170,7 @@ def _pictures(view: View, stores: Collection[str]) -> list[str]:
 
 
 def _regions(regions: Regions) -> list[str]:
-    """Lines that write the tables of places and the change."""
+    """Return the lines that write the tables of places and the change."""
     store, part, periods, lines = _name(regions.store), regions.areas, dict(regions.change), []
     cover = {"min_cover": part.min_cover}
     for kind, source in part.sources().items():
@@ -190,7 +190,7 @@ def _regions(regions: Regions) -> list[str]:
 
 
 def _call(function: str, first: str, options: Mapping[str, Any]) -> str:
-    """A call as text; what is None is left out, as it is the default everywhere here."""
+    """Return a call as text; what is None is left out, as it is the default everywhere here."""
     parts = [first, *(f"{name}={_text(value)}" for name, value in options.items() if value is not None)]
     return f"{function}({', '.join(p for p in parts if p)})"
 
@@ -207,7 +207,7 @@ def _text(value: Any) -> str:
 
 
 def _name(store: str) -> str:
-    """The name of a store as one of Python.
+    """Return the name of a store as a Python identifier.
 
     Examples
     --------

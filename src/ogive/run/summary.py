@@ -65,7 +65,7 @@ _FILES = {
 def tables(
     raw: xr.Dataset, corrected: xr.Dataset, stable: xr.DataArray | None, ice: xr.DataArray | None
 ) -> dict[str, pd.DataFrame]:
-    """Figures of a velocity cube.
+    """Compute the tables that summarise a velocity cube.
 
     Parameters
     ----------
@@ -125,7 +125,7 @@ def tables(
 def _census(
     velocity: xr.Dataset, stable: xr.DataArray | None, ice: xr.DataArray | None
 ) -> tuple[pd.DataFrame, list[float]]:
-    """In one pass: valid shares and `static_ground` of each pair, and the share of each reason of `flags.MEANINGS`."""
+    """Count in one pass each pair's valid shares and `static_ground`, and the share of each of `flags.MEANINGS`."""
     cube = velocity[["vx", "flag"] if stable is None else ["vx", "vy", "flag"]].reset_coords(drop=True)
     masks = {"valid on ice": ice, "valid on stable ground": stable}
     areas = {name: np.asarray(mask, bool) for name, mask in masks.items() if mask is not None and mask.any()}
@@ -151,7 +151,7 @@ def _census(
 
 
 def by_year(pairs: pd.DataFrame) -> pd.DataFrame:
-    """The table "Pairs", a row for each year of the middle dates: how many, and medians of what was found.
+    """Return the table "Pairs", a row for each year of the middle dates: how many, and medians of what was found.
 
     Examples
     --------
@@ -174,7 +174,7 @@ def by_year(pairs: pd.DataFrame) -> pd.DataFrame:
 
 
 def _median(values: "pd.Series[float]") -> float:
-    """NaN where no pair has a vector there."""
+    """Return the median; NaN where no pair has a vector."""
     return float(values.median()) if values.notna().any() else math.nan
 
 
@@ -294,14 +294,14 @@ def _list_unused_sections(config: "RunConfig") -> set[str]:
 def sentences(
     raw: xr.Dataset, corrected: xr.Dataset, series: xr.Dataset | None, found: dict[str, pd.DataFrame]
 ) -> list[str]:
-    """The findings, one sentence each; `found` are the tables of `tables`."""
+    """Return the findings, one sentence each; `found` are the tables of `tables`."""
     shares, windows = _valid_shares(corrected, found["Pairs"]), None if series is None else _windows(series)
     findings = _wording.findings(raw, shares, found.get("Stable ground"), windows)
     return findings if series is None else findings + coverage(series)
 
 
 def _valid_shares(velocity: xr.Dataset, pairs: pd.DataFrame) -> dict[str, float]:
-    """Shares of valid vectors over all pairs, by the names of their columns."""
+    """Return the shares of valid vectors over all pairs, by the names of their columns."""
     shares = {str(name): float(column.mean()) for name, column in pairs.filter(like="valid ").items()}
     if "valid in all cells" not in shares:
         shares["valid in all cells"] = float(velocity["vx"].notnull().mean())
@@ -318,12 +318,12 @@ def _windows(series: xr.Dataset) -> _wording.Windows:
 
 
 def fastest(velocity: xr.Dataset) -> tuple[float, float]:
-    """A telling place for a series: the fastest cell among those measured at least as often as nine tenths of all."""
+    """Choose a place for a series: the fastest cell among those measured at least as often as nine tenths of all."""
     return _fast_cell(map_at(velocity, ["v"]), velocity["vx"].count("mid_date"))
 
 
 def _fast_cell(velocity: xr.Dataset, pairs: xr.DataArray) -> tuple[float, float]:
-    """`fastest` of a single map, less twice its error, given the number of valid pairs in each of its cells."""
+    """Find the cell of `fastest` in a single map, by speed less twice its error, given each cell's valid pairs."""
     count = pairs.compute().sel(y=velocity["y"]).values
     often = count >= max(1, np.quantile(count, 0.9))
     certain = velocity["v"] - 2 * velocity.get("v_error", 0)

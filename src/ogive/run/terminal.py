@@ -13,7 +13,7 @@ _FRAME = 3
 
 
 _FIRST = ["id", "datetime", "cloud_cover", "overlap"]
-"""Of scenes, what one chooses them by."""
+"""The columns by which users choose scenes, which are shown first."""
 
 
 def show(console: Console, title: str, frame: pd.DataFrame) -> None:

@@ -10,8 +10,8 @@ from dask.local import get_sync
 from dask.task_spec import Alias, DataNode, Task
 
 _MAX_UNORDERED_TASKS = 48
-"""In a graph this small the order does not matter for memory. A block of matches has some 30 tasks, and Dask's
-scheduler takes longer to order them than all but the matching take to run."""
+"""The size of a graph up to which the order of its tasks does not matter for memory. A block of matches has some 30
+tasks, and Dask's scheduler takes longer to order them than all but the matching take to run."""
 
 
 def compute_keys(graph: Mapping[Any, Any], keys: Sequence[Any]) -> list[Any]:

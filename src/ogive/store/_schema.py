@@ -27,7 +27,7 @@ _MIN_TEXT_CHARACTERS = 8
 _MIN_ID_CHARACTERS = {"image_id1": 64, "image_id2": 64}
 """Widths of text variables. Appending a longer text changes the type of its array."""
 _MIN_SHARD_BYTES = 2**21
-"""Smaller blocks are one chunk. GDAL reads shards from version 3.13 on."""
+"""Blocks below this size are one chunk, not a shard. GDAL reads shards from version 3.13 on."""
 _INNER_CHUNK_CELLS = 32
 """Side of the chunks in a shard: a reader of one time series decodes 32 x 32 cells, not a whole block."""
 

@@ -37,9 +37,9 @@ __all__ = ["find_fronts", "flag_beyond_front", "front_positions"]
 log = logging.getLogger("ogive")
 
 _FINEST_M = 10.0
-"""Finer images are averaged to this size, at which crevasses are texture and not edges."""
+"""The pixel size to which finer images are averaged, at which crevasses are texture and not edges."""
 _MIN_SLOPE = 0.5
-"""Where a front is not seen, it is taken to wander by at least this much along the box for each metre across."""
+"""The least slope assumed for a front where it is not seen: metres along the box for each metre across."""
 
 
 @standard_input(directions="unused")

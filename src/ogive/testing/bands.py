@@ -34,7 +34,7 @@ CRS, LEFT, TOP = "EPSG:32632", 420_000.0, 5_150_040.0
 GRID = GeoBox((300, 480), Affine(10, 0, LEFT, 0, -10, TOP), CRS)
 """The valley in the pixels of Sentinel-2: 4.8 x 3 km."""
 SPEED = 40.0
-"""Of the middle of the glacier and of the landslide [m per 365 d]."""
+"""The speed of the middle of the glacier and of the landslide [m per 365 d]."""
 DATES = tuple(f"{year}-{day}" for year in (2021, 2022, 2023) for day in ("08-08", "08-28", "09-17"))
 SUN = (155.0, 45.0)
 """Azimuth and elevation [degrees]."""

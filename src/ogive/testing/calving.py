@@ -27,9 +27,10 @@ from .textures import fractal
 Floats = NDArray[np.float64]
 
 CONDITIONS = ("clear", "icebergs", "tabular", "brash", "melange", "sea_ice", "shadow", "cloud", "haze", "moraine")
-"""What a scene can show. Brash is smooth and grey, melange as rough as the glacier; no mask marks the cloud."""
+"""The conditions that a scene can show. Brash is smooth and grey, melange as rough as the glacier; no mask marks the
+cloud."""
 _ICE, _WATER, _ROCK = 0.55, 0.06, 0.2
-"""Reflectances."""
+"""The reflectances of ice, water and rock."""
 _LEFT, _TOP, _CRS = 500_000.0, 6_700_000.0, "EPSG:32607"
 _BLUR_PX = 0.6
 """The sensor's point spread function, as in `textures.fractal_scene`."""

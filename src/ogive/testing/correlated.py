@@ -24,7 +24,7 @@ Float = NDArray[np.float64]
 
 CELL = 80.0
 CORRELATION = Correlation(4 * CELL, 0.3, 1000.0)
-"""Of the noise, as on real stable ground."""
+"""The correlation of the noise, as on real stable ground."""
 START = np.datetime64("2021-01-01", "ns")
 _DAY = np.timedelta64(86400, "s")
 
@@ -69,11 +69,11 @@ class Bend:
 
     @property
     def geobox(self) -> GeoBox:
-        """The grid."""
+        """The grid of the pairs."""
         return GeoBox(self.shape, Affine(CELL, 0, 500_000, 0, -CELL, 5_100_000), "EPSG:32632")
 
     def velocity(self, bounds: Any) -> Float:
-        """True mean vx and vy (2, T, y, x) between dates (T, 2)."""
+        """Return the true mean vx and vy (2, T, y, x) between dates (T, 2)."""
         days = (np.asarray(bounds, "M8[ns]") - START) / _DAY
         rows, columns = np.indices(self.shape) + 0.5
         north, east = 1 - rows / self.shape[0], 2 * columns / self.shape[1] - 1
@@ -86,7 +86,7 @@ class Bend:
         return velocity
 
     def pairs(self, seed: int) -> xr.Dataset:
-        """One realisation, as corrected pairs that state their errors truly."""
+        """Make one realisation, as corrected pairs that state their errors truly."""
         rng = np.random.default_rng(seed)
         days = np.arange(-self.every, 730 + 2 * self.every, self.every)
         days = np.rint(days + rng.uniform(-0.3, 0.3, len(days)) * self.every)
@@ -116,7 +116,7 @@ class Bend:
         return xr.Dataset(variables, coords | grid.georeference(self.geobox), CORRELATION.attributes())
 
     def _noise(self, rng: np.random.Generator, count: int) -> Float:
-        """Fields (2, count, y, x) of variance 1 with `CORRELATION`, cut from periodic ones twice as large."""
+        """Draw fields (2, count, y, x) of variance 1 with `CORRELATION`, cut from periodic ones twice as large."""
         height, width = self.shape
         dy, dx = (CELL * np.minimum(np.arange(2 * n), np.arange(2 * n, 0, -1)) for n in self.shape)
         spectrum = np.sqrt(np.fft.rfft2(Exponential(1.0, CORRELATION.range).correlate(dy[:, None], dx)).real.clip(0))

@@ -24,7 +24,7 @@ def drifting(
     turned: float = 0.0,
     late: float = 0.0,
 ) -> xr.Dataset:
-    """The velocity of a synthetic cube, its positions moved to and fro once a year.
+    """Return the velocity of a synthetic cube, its positions moved to and fro once a year.
 
     Parameters
     ----------

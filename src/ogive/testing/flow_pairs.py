@@ -27,8 +27,11 @@ FASTEST = 4.0
 
 @dataclass(frozen=True)
 class Level:
-    """What spoils a pair: share of the texture that stays; change of sun azimuth and elevation [radian]; strength of
-    the static shading; share of snow; change of gain; noise [reflectance]."""
+    """The disturbances of a pair.
+
+    They are the share of the texture that stays; the change of sun azimuth and elevation [radian]; the strength of the
+    static shading; the share of snow; the change of gain; and the noise [reflectance].
+    """
 
     persistence: float
     azimuth: float
@@ -74,7 +77,7 @@ def flow_pair(
     fastest: float = FASTEST,
     band: int = 0,
 ) -> FlowPair:
-    """One pair, the same for the same arguments.
+    """Make one pair, which depends only on the arguments.
 
     Parameters
     ----------
@@ -178,18 +181,18 @@ class _Valley:
         )
 
     def along(self, y: ArrayLike, x: ArrayLike) -> tuple[Floats, Floats]:
-        """Distances along the valley and to its left."""
+        """Return the distances along the valley and to its left."""
         y, x = ((np.asarray(c, np.float64) - self.centre) / self.width for c in (y, x))
         c, s = math.cos(self.angle), math.sin(self.angle)
         return x * c + y * s, y * c - x * s
 
     def across(self, y: ArrayLike, x: ArrayLike) -> Floats:
-        """Distance from the centre line: 0 there, 1 at the margins."""
+        """Return the distance from the centre line: 0 there, 1 at the margins."""
         u, v = self.along(y, x)
         return np.asarray(np.abs(v - self.curve * u**2 - self.offset) / (self.half * (1 + self.widening * u)))
 
     def displacement(self, y: ArrayLike, x: ArrayLike) -> tuple[Floats, Floats]:
-        """(dy, dx) [px]."""
+        """Return the displacement (dy, dx) [px]."""
         u, _ = self.along(y, x)
         profile = np.clip(1 - np.minimum(self.across(y, x), 1) ** self.plug, 0, 1)
         speed = (1 + self.wave * np.sin(2 * np.pi * (self.waves * u + self.phase))) / (1 + abs(self.wave))
@@ -207,7 +210,7 @@ def noise(
     stretch: float = 1.0,
     angle: float = 0.0,
 ) -> Floats:
-    """Noise of standard deviation 1 with a power spectrum k^-power between `low` and `high` waves in n points.
+    """Make noise of standard deviation 1 with a power spectrum k^-power between `low` and `high` waves in n points.
 
     `stretch` makes features that many times longer along the direction `angle` [radian from x towards y].
     """
@@ -221,7 +224,7 @@ def noise(
 def _textures(
     rng: np.random.Generator, what: Level, valley: _Valley, still: NDArray[np.bool_], real: NDArray[Any] | None
 ) -> tuple[Floats, Floats]:
-    """The ice at both dates on half pixels: a part of it stays, the rest becomes another one of the same kind."""
+    """Make the ice at both dates on half pixels: a part of it stays, the rest becomes another one of the same kind."""
     n = 2 * len(still)
     if real is None:
         before, other = (_fractal(rng, valley, n) for _ in range(2))
@@ -241,7 +244,7 @@ def _textures(
 
 
 def _fractal(rng: np.random.Generator, valley: _Valley, n: int) -> Floats:
-    """Albedo, foliation along the flow, ogives across it, boulders and ponds."""
+    """Make a texture of albedo, foliation along the flow, ogives across it, boulders and ponds."""
     half = (np.arange(n) - 0.5) / 2 - MARGIN
     u, v = valley.along(half[:, None], half)
     ice = noise(rng, n, rng.uniform(1.4, 2.2), low=6) + 0.6 * noise(rng, n, rng.uniform(0.6, 1.2), low=30, high=n / 5)
@@ -252,27 +255,27 @@ def _fractal(rng: np.random.Generator, valley: _Valley, n: int) -> Floats:
 
 
 def _balance_scales(texture: Floats) -> Floats:
-    """Detail below about 32 half pixels has standard deviation 1, what is larger 1.2: detail is what matchers see."""
+    """Scale detail below about 32 half pixels, which matchers see, to standard deviation 1, and the rest to 1.2."""
     large = gaussian_filter(texture, 16)
     detail = texture - large
     return np.asarray(detail / detail.std() + 1.2 * (large - large.mean()) / large.std())
 
 
 def _rough(texture: Floats, azimuth: float, elevation: float) -> Floats:
-    """With the shading of its roughness, which moves with the ice and changes with the sun."""
+    """Add to a texture the shading of its roughness, which moves with the ice and changes with the sun."""
     gy, gx = np.gradient(gaussian_filter(texture, 1.0))
     strength = 0.35 / math.tan(elevation) / np.hypot(gy, gx).std()
     return np.asarray(texture + strength * (math.cos(azimuth) * gx + math.sin(azimuth) * gy))
 
 
 def _sample(texture: Floats, y: Floats, x: Floats) -> Floats:
-    """Mean of the four half pixels round each position, between which a quintic spline interpolates."""
+    """Return the mean of the four half pixels round each position, between which a quintic spline interpolates."""
     surface = Texture.through(texture, (-MARGIN - 0.25, -MARGIN - 0.25), spacing=(0.5, 0.5))
     return np.asarray(np.mean([surface(y + v, x + u) for v in (-0.25, 0.25) for u in (-0.25, 0.25)], axis=0))
 
 
 def _terrain(rng: np.random.Generator, still: NDArray[np.bool_], suns: list[Any], strength: float) -> list[Floats]:
-    """Brightness of the slopes under each sun: rough rock, ice with undulations of 30 px and more."""
+    """Return the brightness of the slopes under each sun: rough rock, ice with undulations of 30 px and more."""
     height = 14 * noise(rng, len(still), 3.4)
     ice = gaussian_filter((~still).astype(float), 3)
     gy, gx = np.gradient(gaussian_filter(height, 6) * ice + height * (1 - ice))
@@ -285,7 +288,7 @@ def _terrain(rng: np.random.Generator, still: NDArray[np.bool_], suns: list[Any]
 
 
 def _shadows(rng: np.random.Generator, valley: _Valley, y: Floats, x: Floats) -> list[Floats]:
-    """Share of light left by the shadow of one valley side, whose edge moves by up to 14 px with the sun."""
+    """Return the share of light left by the shadow of one valley side, whose edge moves by up to 14 px with the sun."""
     n = len(y)
     side = rng.choice([-1, 1])
     inside = side * (n * valley.along(y, x)[1] - side * rng.uniform(0.1, 0.3) * n) + 12 * noise(rng, n, 3.0)

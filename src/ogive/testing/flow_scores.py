@@ -18,7 +18,7 @@ FASTER = 0.5
 
 
 def prepare_image(kernel: Kernel, image: NDArray[Any], valid: NDArray[np.bool_] | None = None) -> Any:
-    """A whole image, of one band or several, with a halo of no data."""
+    """Return a whole image, of one band or several, with a halo of no data."""
     halo = kernel.halo()
     wider = [(0, 0)] * (image.ndim - 2) + [(halo, halo)] * 2
     inside = np.pad(np.ones(image.shape[-2:], bool) if valid is None else valid, halo)
@@ -26,7 +26,7 @@ def prepare_image(kernel: Kernel, image: NDArray[Any], valid: NDArray[np.bool_] 
 
 
 def score_kernel(kernel: Kernel, pair: FlowPair) -> dict[str, NDArray[Any]]:
-    """Errors, sigmas and truth (2, n) of the cells on ice, those without a vector included."""
+    """Return the errors, sigmas and truth (2, n) of the cells on ice, those without a vector included."""
     answers = kernel.match(prepare_image(kernel, pair.image1), prepare_image(kernel, pair.image2))
     n, step = answers["dy"].shape[0], kernel.step
     centre = step * np.arange(n) + (step - 1) / 2
@@ -40,7 +40,7 @@ def score_kernel(kernel: Kernel, pair: FlowPair) -> dict[str, NDArray[Any]]:
 
 
 def figures(kernel: Kernel, pairs: Sequence[FlowPair]) -> dict[str, float]:
-    """RMSE, median and along-flow bias as means over the pairs; error bars over all of their vectors.
+    """Return the RMSE, median and along-flow bias as means over the pairs; error bars over all of their vectors.
 
     z: NMAD of error / sigma, 1 is honest; rank: Spearman's correlation of |error| and sigma.
 

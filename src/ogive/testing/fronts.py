@@ -73,7 +73,7 @@ class Front:
     steps: tuple[int, ...] = (1, 2, 3, 4, 5, 6)
 
     def pairs(self, cells: int = 100, seed: int = 0) -> xr.Dataset:
-        """Velocities of a row of cells, dims (mid_date, y, x), as `ogive.open_velocity` returns them."""
+        """Return the velocities of a row of cells, dims (mid_date, y, x), as `ogive.open_velocity` returns them."""
         rng = np.random.default_rng(seed)
         images = np.arange(-3.0, self.days - 3, self.repeat)
         first, second = np.array(
@@ -97,21 +97,21 @@ class Front:
         return velocity_of(geobox, dates[0], dates[1], values, {})
 
     def velocity(self, bounds: Dates) -> Float:
-        """Mean vx and vy (2, W) of the ice [meter/year] in windows (W, 2)."""
+        """Return the mean vx and vy (2, W) of the ice [meter/year] in windows (W, 2)."""
         start, end = ((bounds - START) / _DAY).T
         return np.asarray(
             _FLOW[:, None] * (self._distance(end) - self._distance(start)) / (end - start) * grid.YEAR_DAYS
         )
 
     def water_fraction(self, bounds: Dates) -> Float:
-        """Fraction (W,) of each window (W, 2) with open water."""
+        """Return the fraction (W,) of each window (W, 2) with open water."""
         start, end = ((bounds - START) / _DAY).T
         return np.asarray(
             np.maximum(np.minimum(end, self.water[1]) - np.maximum(start, self.water[0]), 0) / (end - start)
         )
 
     def _distance(self, day: Float) -> Float:
-        """Distance that the ice has moved along the flow [meter]."""
+        """Return the distance that the ice has moved along the flow [meter]."""
         since, half = day - self.jump_day, max(self.jump_days / 2, 1e-9)
         ramp = np.where(since < half, np.maximum(since + half, 0) ** 2 / (4 * half), since)
         return np.asarray((self.speed * day + self.jump * ramp) / grid.YEAR_DAYS)

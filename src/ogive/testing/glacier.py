@@ -33,7 +33,7 @@ _BULGES = ((0.007, 2.3, 0.1), (0.003, 4.9, 0.6))  # size, waves along the scene,
 
 
 def days(time: Any) -> Floats:
-    """Days since 2020-01-01 of datetime64 values (or anything numpy reads as such).
+    """Return the days since 2020-01-01 of datetime64 values (or anything numpy reads as such).
 
     Examples
     --------
@@ -44,7 +44,7 @@ def days(time: Any) -> Floats:
 
 
 def season(t: ArrayLike) -> Floats:
-    """Speed factor s, mean 1 over the year: a sinusoid and a short peak of melt-season speed in early June.
+    """Return the speed factor s, mean 1 over the year: a sinusoid and a short peak of melt-season speed in early June.
 
     Parameters
     ----------
@@ -64,7 +64,7 @@ def season(t: ArrayLike) -> Floats:
 
 
 def season_integral(t: ArrayLike) -> Floats:
-    """Exact integral of `season` from 2020-01-01 to t [d]; error functions, no quadrature.
+    """Return the exact integral of `season` from 2020-01-01 to t [d]; error functions, no quadrature.
 
     Examples
     --------
@@ -135,16 +135,16 @@ class Glacier:
         return float(rng.uniform(0.03, 0.05)), float(rng.uniform(-0.08, 0.08))
 
     def along(self, x: ArrayLike) -> Floats:
-        """Position along the scene, 0 at its western edge, 1 at its eastern."""
+        """Return the position along the scene, 0 at its western edge, 1 at its eastern."""
         return np.asarray((np.asarray(x, np.float64) - self.top_left[1]) / self.extent[1])
 
     def _centre(self, x: ArrayLike) -> Floats:
-        """Northing of the centre line."""
+        """Return the northing of the centre line."""
         (amount, phase), u = self._bend, self.along(x)
         return self.top_left[0] - self.extent[0] * (0.375 + 0.26 * u - amount * np.sin(2 * np.pi * (u / 0.9 + phase)))
 
     def _half_width(self, x: ArrayLike) -> Floats:
-        """Half width of the tongue: a taper, with bulges where the valley is wider."""
+        """Return the half width of the tongue: a taper, with bulges where the valley is wider."""
         u = self.along(x)
         size = 0.232 - 0.05 * u
         for amount, waves, phase in _BULGES:
@@ -152,7 +152,7 @@ class Glacier:
         return self.extent[0] * size
 
     def front(self, n: Floats) -> Floats:
-        """Easting of the front on the streamline n: a rounded lobe."""
+        """Return the easting of the front on the streamline n: a rounded lobe."""
         width = self.extent[1]
         return np.asarray(self.top_left[1] + 0.905 * width - 0.2 * width * (1 - np.sqrt(np.clip(1 - n * n, 0, None))))
 
@@ -162,17 +162,17 @@ class Glacier:
         return self.top_left[1] - 0.25 * self.extent[1]
 
     def across(self, y: ArrayLike, x: ArrayLike) -> Floats:
-        """Position across the tongue, -1 … 1 on the ice; a particle keeps it for ever."""
+        """Return the position across the tongue, -1 … 1 on the ice; a particle keeps it for ever."""
         return np.asarray((np.asarray(y, np.float64) - self._centre(x)) / self._half_width(x))
 
     def centre_line(self, fraction: ArrayLike) -> tuple[Floats, Floats]:
-        """y, x on the centre line; fraction 0 = western edge of the scene, 1 = front."""
+        """Return y, x on the centre line; fraction 0 is the western edge of the scene, and 1 the front."""
         west = self.top_left[1]
         x = west + np.asarray(fraction, np.float64) * (self.front(np.zeros(())) - west)
         return self._centre(x), x
 
     def margin(self, y: ArrayLike, x: ArrayLike) -> Floats:
-        """Distance to the edge of the ice [m], positive on the ice, negative off it (first-order estimate)."""
+        """Return the distance to the edge of the ice [m], to first order; positive on the ice, negative off it."""
         y, x = np.asarray(y, np.float64), np.asarray(x, np.float64)
         n = self.across(y, x)
         side = (1 - np.abs(n)) * self._half_width(x) / np.sqrt(1 + self._slope(x, np.sign(n)) ** 2)
@@ -181,11 +181,11 @@ class Glacier:
     # Motion ---------------------------------------------------------------------------------------------------------
 
     def rate(self, x: Floats, n: Floats) -> Floats:
-        """dx per year of τ on the streamline n [m]."""
+        """Return dx per year of τ on the streamline n [m]."""
         return self._rate_along(n)(x)
 
     def _rate_along(self, n: Floats) -> Callable[[Floats], Floats]:
-        """`rate` as a function of x; what depends on the streamline alone is computed once."""
+        """Return `rate` as a function of x; what depends on the streamline alone is computed once."""
         fastest, front = self.speed * np.clip(1 - n**4, 0, None) ** 1.5, self.front(n)
 
         def rate(x: Floats) -> Floats:
@@ -195,7 +195,7 @@ class Glacier:
         return rate
 
     def _slope(self, x: Floats, n: Floats) -> Floats:
-        """dy/dx of the streamline n."""
+        """Return dy/dx of the streamline n."""
         (height, width), (amount, phase), u = self.extent, self._bend, self.along(x)
         centre = -height / width * (0.26 - amount * 2 * np.pi / 0.9 * np.cos(2 * np.pi * (u / 0.9 + phase)))
         widening = np.full(u.shape, -0.05)
@@ -204,14 +204,14 @@ class Glacier:
         return np.asarray(centre + n * (height / width * widening))
 
     def steady(self, y: ArrayLike, x: ArrayLike) -> tuple[Floats, Floats]:
-        """The steady map V: vy, vx [m per 365 d], positive north and east; 0 off the ice."""
+        """Return the steady map V: vy, vx [m per 365 d], positive north and east; 0 off the ice."""
         y, x = np.broadcast_arrays(np.asarray(y, np.float64), np.asarray(x, np.float64))
         n = self.across(y, x)
         vx = np.where(self.margin(y, x) > 0, self.rate(x, n), 0.0)
         return vx * self._slope(x, n), vx
 
     def advance(self, tau: ArrayLike, y: ArrayLike, x: ArrayLike, *, refine: int = 1) -> tuple[Floats, Floats]:
-        """Displacement after τ years of mean speed (τ < 0: backwards in time).
+        """Return the displacement after τ years of mean speed (τ < 0: backwards in time).
 
         Parameters
         ----------
@@ -235,7 +235,7 @@ class Glacier:
         return np.where(ice, self._northing(end, n) - y, 0.0), np.where(ice, end - x, 0.0)
 
     def advance_often(self, tau: Floats, y: ArrayLike, x: ArrayLike) -> tuple[Floats, Floats]:
-        """`advance` from the same places for many spans: each place is followed once, and read off on the way.
+        """Compute `advance` from the same places for many spans: each place is followed once, and read off on the way.
 
         Parameters
         ----------
@@ -271,32 +271,32 @@ class Glacier:
         return dy, dx
 
     def _find_streamlines(self, y: Floats, x: Floats) -> tuple[Floats, NDArray[np.bool_]]:
-        """`across`, and where `margin` is positive, which takes no distance."""
+        """Return `across`, and where `margin` is positive, without computing a distance."""
         n = self.across(y, x)
         return n, (np.abs(n) < 1) & (x < self.front(n)) & (x > self.head)
 
     def _steps(self, tau: Floats) -> int:
-        """Steps of the integration, each at most a hundredth of the scene long."""
+        """Return the number of steps of the integration, each at most a hundredth of the scene long."""
         reach = float(np.abs(tau).max(initial=0.0)) * self.speed
         return max(1, int(np.ceil(reach / (0.01 * self.extent[1]))))
 
     def _northing(self, x: Floats, n: Floats) -> Floats:
-        """Where the streamline n crosses this easting."""
+        """Return the northing at which streamline n crosses easting x."""
         return np.asarray(self._centre(x) + n * self._half_width(x))
 
     def velocity(self, t: Any, y: ArrayLike, x: ArrayLike) -> tuple[Floats, Floats]:
-        """Velocity at one instant: vy, vx [m per 365 d], positive north and east."""
+        """Return the velocity at one instant: vy, vx [m per 365 d], positive north and east."""
         vy, vx = self.steady(y, x)
         s = season(days(t))
         return vy * s, vx * s
 
     def displacement(self, t1: Any, t2: Any, y: ArrayLike, x: ArrayLike) -> tuple[Floats, Floats]:
-        """Displacement from t1 to t2 of the particle that is at (y, x) at t1: dy, dx [m]; t2 may be earlier."""
+        """Return dy, dx [m] from t1 to t2 of the particle that is at (y, x) at t1; t2 may be earlier."""
         tau = (season_integral(days(t2)) - season_integral(days(t1))) / YEAR_DAYS
         return self.advance(tau, y, x)
 
     def mean_velocity(self, t1: Any, t2: Any, y: ArrayLike, x: ArrayLike) -> tuple[Floats, Floats]:
-        """What an image pair measures at (y, x): displacement / days · 365, [m per 365 d].
+        """Return the velocity that an image pair measures at (y, x): displacement / days · 365 [m per 365 d].
 
         Raises
         ------
@@ -308,7 +308,7 @@ class Glacier:
         return dy * factor, dx * factor
 
     def window_velocity(self, t1: Any, t2: Any, y: ArrayLike, x: ArrayLike) -> tuple[Floats, Floats]:
-        """Mean velocity between two dates at a *fixed* place: what a time series tells, [m per 365 d].
+        """Return the mean velocity between two dates at a *fixed* place: what a time series tells, [m per 365 d].
 
         Raises
         ------
@@ -322,7 +322,7 @@ class Glacier:
     # Grids and polygons ---------------------------------------------------------------------------------------------
 
     def geobox(self, resolution: float, *, inset: float = 0.0) -> GeoBox:
-        """The grid of the scene: whole pixels of `resolution` m from the top left corner, moved inwards by `inset` m.
+        """Return the scene's grid: whole pixels of `resolution` m from the top left corner, `inset` m inwards.
 
         Examples
         --------
@@ -336,12 +336,12 @@ class Glacier:
         return GeoBox((rows, columns), Affine(resolution, 0, left, 0, -resolution, top), self.crs)
 
     def ice(self, geobox: GeoBox) -> NDArray[np.bool_]:
-        """True where the pixel centre lies on ice; (rows, columns) bool array."""
+        """Return True where the pixel centre lies on ice; (rows, columns) bool array."""
         c = coordinates(geobox)
         return np.asarray(self.margin(c["y"].values[:, None], c["x"].values) > 0)
 
     def water(self, y: ArrayLike, x: ArrayLike) -> NDArray[np.bool_]:
-        """True in the small lake in front of the glacier."""
+        """Return True in the small lake in front of the glacier."""
         (cy, cx), (ry, rx) = self._lake
         inside = ((np.asarray(y, np.float64) - cy) / ry) ** 2 + ((np.asarray(x, np.float64) - cx) / rx) ** 2 < 1
         return np.asarray(inside)
@@ -353,7 +353,7 @@ class Glacier:
         return (float(self._centre(x)), x), (0.05 * height, 0.022 * width)
 
     def outline(self) -> gpd.GeoDataFrame:
-        """The outline of the ice in the glacier's coordinate system, with the columns of an RGI 6 file.
+        """Return the outline of the ice in the glacier's coordinate system, with the columns of an RGI 6 file.
 
         It reaches upstream beyond the scene, as real outlines do.
         """
@@ -380,7 +380,7 @@ class Glacier:
         return gpd.GeoDataFrame({k: [v] for k, v in columns.items()}, geometry=[polygon], crs=self.crs)
 
     def rock(self) -> gpd.GeoDataFrame:
-        """Stable ground: the scene less ice and lake, and less a rim of 1.5 % of its width (144 m) around them."""
+        """Return the stable ground: the scene less ice, lake and a rim of 1.5 % of its width (144 m) around them."""
         (height, width), (top, left) = self.extent, self.top_left
         rim = 0.015 * width
         (cy, cx), (ry, rx) = self._lake
@@ -393,7 +393,7 @@ class Glacier:
 
 
 def _ahead(h: ArrayLike, x: Floats, rate: Callable[[Floats], Floats]) -> Floats:
-    """Easting after one step h of τ along a streamline (Runge-Kutta, fourth order)."""
+    """Return the easting after one step h of τ along a streamline (Runge-Kutta, fourth order)."""
     h = np.asarray(h)
     k1 = rate(x)
     k2 = rate(x + h / 2 * k1)

@@ -35,7 +35,7 @@ def make_valley(
     neighbours: int = 8,
     honest: bool = True,
 ) -> Valley:
-    """Pairs of images about 10 days apart, of ice that follows a bend at up to 900 m/yr and has a season.
+    """Make pairs of images about 10 days apart, of ice that follows a bend at up to 900 m/yr and has a season.
 
     Parameters
     ----------

@@ -79,7 +79,7 @@ def itslive_cube(
 
 
 def years_of_motion(t1: NDArray[Any], t2: NDArray[Any], factors: Mapping[int, float]) -> Floats:
-    """τ between dates, each calendar year with its factor [365 d].
+    """Return τ between dates, each calendar year with its factor [365 d].
 
     Examples
     --------
@@ -96,7 +96,7 @@ def years_of_motion(t1: NDArray[Any], t2: NDArray[Any], factors: Mapping[int, fl
 
 
 def _velocity(metres: Floats, t1: NDArray[Any], t2: NDArray[Any], box: Any) -> xr.Dataset:
-    """Displacements (pair, y, x, [dy, dx]) as a velocity with the codes of Sentinel-2A."""
+    """Return the displacements (pair, y, x, [dy, dx]) as a velocity with the codes of Sentinel-2A."""
     rate = grid.YEAR_DAYS / ((t2 - t1) / np.timedelta64(1, "D"))
     vy, vx = np.moveaxis((metres * rate[:, None, None, None]).astype(np.float32), -1, 0)
     error, codes = (_NOISE * rate).astype(np.float32), {"mission": "S", "satellite": "2A", "sensor": "MSI"}

@@ -33,9 +33,9 @@ from .glacier import Glacier, days, season
 from .textures import Floats
 
 DENSITY = 917.0
-"""Of ice [kg/m³]."""
+"""The density of ice [kg/m³]."""
 DATES = ("2018-08-20", "2019-08-25", "2020-08-18", "2021-08-22", "2022-08-27", "2023-08-19")
-"""Of the DEMs: all in late summer."""
+"""The dates of the DEMs, all in late summer."""
 _JULIAN_YEAR_DAYS = 365.25
 _VALLEY_SLOPE = 0.09
 _NODATA = -9999.0
@@ -110,7 +110,7 @@ class GlacierMass:
     # The truth ------------------------------------------------------------------------------------------------------
 
     def bed(self, y: ArrayLike, x: ArrayLike) -> Floats:
-        """Elevation of the rock, under the ice and around it [m]."""
+        """Return the elevation of the rock, under the ice and around it [m]."""
         y, x = np.asarray(y, np.float64), np.asarray(x, np.float64)
         floor = 1500 + _VALLEY_SLOPE * self.glacier.extent[1] * (1 - self.glacier.along(x))
         radius = self._radius(y, x)
@@ -122,26 +122,29 @@ class GlacierMass:
         return np.asarray(floor + walls + hills - 0.7 * self._reference_thickness(y, x))
 
     def thickness(self, time: Any, y: ArrayLike, x: ArrayLike) -> Floats:
-        """Thickness of the ice at a date [m]; 0 off the ice."""
+        """Return the thickness of the ice at a date [m]; 0 off the ice."""
         years = (days(time) - days(self.reference_time)) / _JULIAN_YEAR_DAYS
         return np.asarray(np.maximum(self._reference_thickness(y, x) + years * self.dhdt(y, x), 0))
 
     def surface(self, time: Any, y: ArrayLike, x: ArrayLike) -> Floats:
-        """Elevation of ice or rock at a date [m]."""
+        """Return the elevation of ice or rock at a date [m]."""
         return np.asarray(self.bed(y, x) + self.thickness(time, y, x))
 
     def dhdt(self, y: ArrayLike, x: ArrayLike) -> Floats:
-        """Thickness change [m/yr], negative for thinning. It grows downstream, and fades where the ice gets thin."""
+        """Return the thickness change [m/yr], negative for thinning.
+
+        It grows downstream, and fades where the ice gets thin.
+        """
         fade = np.tanh(self._reference_thickness(y, x) / (0.3 * self.depth))
         return np.asarray(-self.thinning * (0.5 + self.glacier.along(x)) * fade + 0.0)
 
     def flux_divergence(self, y: ArrayLike, x: ArrayLike, *, time: Any = None) -> Floats:
-        """Divergence of the ice flux [m of ice/yr]: at a date, or by default at the mean speed and `reference_time`."""
+        """Return the flux divergence [m of ice/yr] at a date, by default at the mean speed and `reference_time`."""
         glacier, step = self.glacier, 0.01
         x, n = np.asarray(x, np.float64), glacier.across(y, x)
 
         def compute_flux(east: Floats) -> Floats:
-            """The flux between this streamline and the next, which no ice crosses."""
+            """Return the flux between this streamline and the next, which no ice crosses."""
             thickness = self.thickness(self.reference_time if time is None else time, glacier._northing(east, n), east)
             return np.asarray(thickness * glacier.rate(east, n) * glacier._half_width(east))
 
@@ -151,17 +154,20 @@ class GlacierMass:
         )
 
     def balance(self, y: ArrayLike, x: ArrayLike, *, time: Any = None) -> Floats:
-        """Surface mass balance [m of ice/yr], negative for melt; `time` as in `flux_divergence`."""
+        """Return the surface mass balance [m of ice/yr], negative for melt; `time` as in `flux_divergence`."""
         return np.asarray(self.dhdt(y, x) + self.flux_divergence(y, x, time=time))
 
     def gate(self, fraction: float = 0.5) -> shapely.LineString:
-        """A line from south to north across the tongue, from rock to rock; `fraction` as in `Glacier.centre_line`."""
+        """Return a line across the tongue, south to north, rock to rock; `fraction` as in `Glacier.centre_line`."""
         y, x = self.glacier.centre_line(fraction)
         reach = 1.05 * self.glacier._half_width(x)
         return shapely.LineString([(float(x), float(y - reach)), (float(x), float(y + reach))])
 
     def discharge(self, gate: shapely.LineString, t1: Any, t2: Any) -> float:
-        """Mean discharge between two dates through a line in the glacier's coordinates, in either direction [Gt/yr]."""
+        """Return the mean discharge between two dates through a line, in either direction [Gt/yr].
+
+        The line is in the glacier's coordinates.
+        """
         x, y = shapely.get_coordinates(shapely.segmentize(gate, gate.length / 4000)).T
         middle_y, middle_x = (y[1:] + y[:-1]) / 2, (x[1:] + x[:-1]) / 2
         vy, vx = self.glacier.steady(middle_y, middle_x)
@@ -173,12 +179,12 @@ class GlacierMass:
         return float(abs(volume) * season(t).mean() * self.depth_factor * DENSITY / 1e12)
 
     def _radius(self, y: ArrayLike, x: ArrayLike) -> Floats:
-        """0 on the centre line above the rounded front, 1 on the outline."""
+        """Return 0 on the centre line above the rounded front, 1 on the outline."""
         shoulder, tip = self.glacier.front(np.array([1.0, 0.0]))
         return np.asarray(np.hypot(self.glacier.across(y, x), np.maximum(x - shoulder, 0) / (tip - shoulder)))
 
     def _reference_thickness(self, y: ArrayLike, x: ArrayLike) -> Floats:
-        """A parabola across the valley, tapering downstream, with a basin half way."""
+        """Return a parabola across the valley, tapering downstream, with a basin half way."""
         u = self.glacier.along(x)
         centre = self.depth * (1 - 0.45 * u + 0.12 * np.exp(-(((u - 0.45) / 0.15) ** 2)))
         return np.where(np.asarray(x) > self.glacier.head, centre * np.maximum(1 - self._radius(y, x) ** 2, 0), 0.0)
@@ -292,7 +298,7 @@ class GlacierMass:
         noise: float = 4.0,
         seed: int = 0,
     ) -> xr.Dataset:
-        """A time series (time, y, x) as `ogive.invert` gives it, without any matching.
+        """Return a time series (time, y, x) as `ogive.invert` gives it, without any matching.
 
         Parameters
         ----------
@@ -334,7 +340,7 @@ def _centres(geobox: GeoBox) -> tuple[Floats, Floats]:
 
 
 def _draw_noise(geobox: GeoBox, rng: np.random.Generator, blur: float) -> Floats:
-    """White noise blurred by a Gaussian [m]; its variance is 1 in expectation, so that its mean varies as it should."""
+    """Draw white noise blurred by a Gaussian [m]; its variance is 1 in expectation, so its mean varies freely."""
     sigma = blur / abs(geobox.resolution.x)
     if not sigma:
         return rng.standard_normal(geobox.shape.yx)

@@ -48,7 +48,7 @@ class TruthPair:
 
 
 def truth_pair(name: str, size: int | None = None, *, image: str | Path | None = None) -> TruthPair:
-    """One truth case by name.
+    """Make one truth case by name.
 
     Parameters
     ----------
@@ -94,7 +94,7 @@ def truth_pair(name: str, size: int | None = None, *, image: str | Path | None =
 
 
 def flow_field(shape: tuple[int, int]) -> Field:
-    """The flow field of the cases P1, P2, P4 and P5: a winding stream, at most 6.05 px, gradients to 0.026 px/px.
+    """Return the flow of the cases P1, P2, P4 and P5: a winding stream, at most 6.05 px, gradients to 0.026 px/px.
 
     Parameters
     ----------
@@ -121,7 +121,7 @@ def flow_field(shape: tuple[int, int]) -> Field:
 
 
 def uniform_field(dy: float, dx: float) -> Field:
-    """The same displacement everywhere [px].
+    """Return a field that has one displacement everywhere [px].
 
     Examples
     --------
@@ -137,7 +137,7 @@ def uniform_field(dy: float, dx: float) -> Field:
 
 
 def source(y: ArrayLike, x: ArrayLike, field: Field) -> tuple[Floats, Floats]:
-    """Where the things seen at (y, x) in image 2 were in image 1: p with p + field(p) = (y, x), to 1e-9 px.
+    """Return the place in image 1 of what image 2 shows at (y, x): p with p + field(p) = (y, x), to 1e-9 px.
 
     Raises
     ------

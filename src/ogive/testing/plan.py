@@ -12,7 +12,7 @@ from .glacier import days
 from .relief import StandingRelief
 
 OFFSET_DATE = np.datetime64("2022-01-25", "ns")
-"""From this day on (processing baseline 04.00) Sentinel-2 numbers are 1000 higher."""
+"""The day from which Sentinel-2 numbers are 1000 higher (processing baseline 04.00)."""
 _LANDSAT_9 = "2021-11-03"  # first pass used; the satellites then take turns every 8 days
 _WINTER_WEIGHT = 0.35  # archives hold fewer usable winter scenes
 TILE, PATH_ROW = "32TMS", ("195", "028")
@@ -20,7 +20,7 @@ TILE, PATH_ROW = "32TMS", ("195", "028")
 
 @dataclass(frozen=True)
 class WorldSpec:
-    """What a synthetic world contains.
+    """The contents of a synthetic world.
 
     Attributes
     ----------
@@ -125,7 +125,7 @@ class ScenePlan:
 
 
 def plan_scenes(spec: WorldSpec, *, seed: int = 0) -> list[ScenePlan]:
-    """All scenes of a world, in the order of time.
+    """Return all scenes of a world, in the order of time.
 
     Sentinel-2: relative orbits 108 and 065, each every 5 days. Landsat-8 and (from 2021-11) Landsat-9: every 16 days.
 

@@ -34,7 +34,7 @@ def radar_series(
     coherence: ArrayLike = 0.7,
     seed: int = 0,
 ) -> NDArray[np.float32]:
-    """Backscatter (dates, rows, columns) in linear power, about -10 dB.
+    """Return the backscatter (dates, rows, columns) in linear power, about -10 dB.
 
     Parameters
     ----------
@@ -83,7 +83,7 @@ def _hamming(frequency: NDArray[np.float64]) -> NDArray[np.float64]:
 
 
 def radar_grid(shape: Sequence[int]) -> GeoBox:
-    """Pixels of 10 m in the Alps."""
+    """Return a grid with pixels of 10 m in the Alps."""
     return GeoBox((shape[0], shape[1]), Affine(10, 0, 420_000, 0, -10, 5_150_000), "EPSG:32632")
 
 

@@ -162,14 +162,14 @@ def make_world(folder: str | Path, spec: WorldSpec | None = None, *, seed: int =
 
 
 def _clip_outline(glacier: Glacier) -> gpd.GeoDataFrame:
-    """The outline of the ice that the scenes show."""
+    """Return the outline of the ice that the scenes show."""
     (height, width), (top, left) = glacier.extent, glacier.top_left
     ice = glacier.outline().clip((left, top - height, left + width, top))
     return ice.assign(Area=ice.area / 1e6)
 
 
 def make_surface(spec: WorldSpec, *, seed: int = 0) -> Surface:
-    """The glacier and its looks for one specification; the textures' reference date is the middle of the period."""
+    """Make the glacier and its looks for a specification; the textures' reference date is the middle of the period."""
     first, last = np.datetime64(spec.start, "D"), np.datetime64(spec.end, "D")
     extent = (spec.size_km[0] * 1000, spec.size_km[1] * 1000)
     glacier = Glacier(seed=seed, extent=extent, speed=spec.speed)
@@ -234,7 +234,7 @@ def render(surface: Surface, plan: ScenePlan, *, noise: float, red: bool = False
 
 
 def _subgrid(grid: GeoBox, resolution: float, *, shape: tuple[int, int], inset: float) -> GeoBox:
-    """A finer grid whose top left corner lies `inset` m inside that of another."""
+    """Return a finer grid whose top left corner lies `inset` m inside that of another."""
     a = grid.affine
     return GeoBox(shape, Affine(resolution, 0, a.c + inset, 0, -resolution, a.f - inset), grid.crs)
 
@@ -254,7 +254,7 @@ def _render_view(surface: Surface, plan: ScenePlan, sky: Sky, grid: GeoBox, sun:
 
 
 def _wedge(glacier: Glacier, grid: GeoBox) -> NDArray[np.bool_]:
-    """The corner beyond the edge of the swath: north-east, along the ground track."""
+    """Return the corner beyond the edge of the swath: north-east, along the ground track."""
     y, x = _points(grid)
     (height, width), (top, left) = glacier.extent, glacier.top_left
     return np.asarray((left + width - x) / (0.14 * width) + (top - y) / (0.45 * height) < 1)
@@ -263,7 +263,7 @@ def _wedge(glacier: Glacier, grid: GeoBox) -> NDArray[np.bool_]:
 def _classes(
     surface: Surface, plan: ScenePlan, sky: Sky, grid: GeoBox, sun: tuple[float, float]
 ) -> tuple[NDArray[Any], float]:
-    """Class raster and cloud cover [percent]: what a perfect classifier would write."""
+    """Return the class raster and cloud cover [percent]: what a perfect classifier would write."""
     ground = _ground(surface, plan, grid, sun)
     # The neighbour's opacity counts too, so that no image pixel with a trace of cloud is called clear.
     cloud, shadow, cirrus = (maximum_filter(o, 3) for o in sky.opacity(*_points(grid)))
@@ -335,7 +335,7 @@ def write_cog(path: Path, array: NDArray[Any], grid: GeoBox, *, nodata: int, lab
 
 
 def _absolute(item: pystac.Item, folder: Path) -> pystac.Item:
-    """A free copy of the item: absolute hrefs, and of its links only that to its collection."""
+    """Return a free copy of the item: absolute hrefs, and of its links only that to its collection."""
     data = item.to_dict(include_self_link=False, transform_hrefs=False)
     data["links"] = [collection_link(folder / str(item.collection_id) / "collection.json")]
     return pystac.Item.from_dict(data)

@@ -19,7 +19,7 @@ Order = Literal[1, 3, 5]
 
 
 def spectrum(shape: tuple[int, int], rng: np.random.Generator, *, amplitude: NDArray[Any]) -> Floats:
-    """Real noise with a given amplitude spectrum, standard deviation 1.
+    """Make real noise with a given amplitude spectrum, standard deviation 1.
 
     Parameters
     ----------
@@ -54,7 +54,7 @@ def power_law(
     spacing: float = 1.0,
     stretch: tuple[float, float] = (1.0, 1.0),
 ) -> Floats:
-    """Amplitude spectrum k^-exponent, cut at long waves and blurred by a Gaussian point spread function.
+    """Return the amplitude spectrum k^-exponent, cut at long waves and blurred by a Gaussian point spread function.
 
     Parameters
     ----------
@@ -93,7 +93,7 @@ def power_law(
 
 
 def fractal(shape: tuple[int, int], rng: np.random.Generator, **law: Any) -> Floats:
-    """Noise of standard deviation 1 that falls off as `power_law` says."""
+    """Return noise of standard deviation 1 that falls off as `power_law` says."""
     return spectrum(shape, rng, amplitude=power_law(shape, **law))
 
 
@@ -133,14 +133,14 @@ class Texture:
         spacing: tuple[float, float] = (1.0, 1.0),
         order: Order = 5,
     ) -> "Texture":
-        """The texture that takes the given values at the raster points."""
+        """Return the texture that takes the given values at the raster points."""
         coefficients = np.asarray(values, np.float64)
         if order > 1:  # below that the values are the coefficients
             coefficients = spline_filter(coefficients, order=order, output=np.float64, mode="mirror")
         return cls(coefficients, origin, spacing, order)
 
     def __call__(self, y: ArrayLike, x: ArrayLike) -> Floats:
-        """Values at the positions (y, x), arrays that broadcast against each other."""
+        """Return the values at the positions (y, x), arrays that broadcast against each other."""
         rows, columns = np.broadcast_arrays(
             (np.asarray(y, np.float64) - self.origin[0]) / self.spacing[0],
             (np.asarray(x, np.float64) - self.origin[1]) / self.spacing[1],
@@ -152,7 +152,7 @@ class Texture:
 
 
 def fractal_scene(size: int, *, seed: int) -> Texture:
-    """The fractal scene of the truth cases: self-similar texture seen through a point spread function of 0.6 px.
+    """Make the scene of the truth cases: self-similar texture seen through a point spread function of 0.6 px.
 
     Four raster points to a pixel, amplitude k^-1.3 down to wavelengths of 64 px, margin 32 px on every side; the
     modulation transfer is 0.17 at the Nyquist frequency, as for a well-built optical sensor.
@@ -188,7 +188,7 @@ def fractal_scene(size: int, *, seed: int) -> Texture:
 
 
 def image_scene(image: NDArray[Any]) -> Texture:
-    """A real image as a scene: slightly smoothed (0.5 px), standardised, one raster point to a pixel.
+    """Return a real image as a scene: slightly smoothed (0.5 px), standardised, one raster point to a pixel.
 
     Parameters
     ----------

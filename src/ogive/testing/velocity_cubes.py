@@ -78,7 +78,7 @@ class VelocityTruth:
     surge: float
 
     def displacement(self, t: Float | float) -> Float:
-        """Displacement along flow [m] since an arbitrary origin at decimal years `t`; shape of t + (y, x)."""
+        """Return the displacement along flow [m] since an arbitrary origin at decimal years `t`; shape t + (y, x)."""
         t = np.asarray(t, float)[..., None, None]
         since, width, v0 = t - self.first, 20 / JULIAN_YEAR, self.speed
         d = v0 * (since - 0.01 * since * since)
@@ -93,7 +93,7 @@ class VelocityTruth:
         return d
 
     def velocity(self, start: NDArray[np.datetime64], end: NDArray[np.datetime64]) -> tuple[Float, Float]:
-        """Mean vx and vy [meter/year of 365 d] between dates, (W, y, x) each."""
+        """Return the mean vx and vy [meter/year of 365 d] between dates, (W, y, x) each."""
         return self._mean(decimal_year(start), decimal_year(end))
 
     def _mean(self, a: Float, b: Float) -> tuple[Float, Float]:
@@ -112,13 +112,13 @@ class _Pairs(NamedTuple):
 
 
 def decimal_year(dates: NDArray[np.datetime64]) -> Float:
-    """Years of 365.25 d since 2017-01-01, plus 2017."""
+    """Return the years of 365.25 d since 2017-01-01, plus 2017."""
     years: Float = 2017 + (dates - np.datetime64("2017-01-01", "s")) / _DAY / JULIAN_YEAR
     return years
 
 
 def velocity_cube(name: str, *, shared: float = 0.0) -> tuple[xr.Dataset, VelocityTruth]:
-    """A synthetic velocity Dataset (as `ogive.open_velocity` returns it, in memory) and its truth.
+    """Make a synthetic velocity Dataset (as `ogive.open_velocity` returns it, in memory) and its truth.
 
     Parameters
     ----------
@@ -154,7 +154,7 @@ def velocity_cube(name: str, *, shared: float = 0.0) -> tuple[xr.Dataset, Veloci
 
 
 def _draw_pairs(spec: VelocityCubeSpec, rng: np.random.Generator) -> _Pairs:
-    """Pairs of the dates on which the sky was clear, short ones and those of a year more often than others."""
+    """Make pairs of the dates on which the sky was clear, short ones and those of a year more often than others."""
     length = 365 * spec.years
     sentinel, landsat = np.arange(0, length, 5), np.arange(3, length, 16)
     day, unique = np.unique(np.concatenate([sentinel, landsat]), return_index=True)
@@ -214,7 +214,7 @@ def _spoil(
 
 
 def _image_errors(spec: VelocityCubeSpec, pairs: _Pairs, shared: float) -> tuple[Float, Float]:
-    """Position error of image 2 less that of image 1 [m], x and y; from draws of their own."""
+    """Return the position error of image 2 less that of image 1 [m], x and y; from draws of their own."""
     dates = np.append(pairs.first, pairs.second).astype(np.int64)
     _, image = np.unique(np.stack([dates, np.tile(pairs.sensor, 2)]), axis=1, return_inverse=True)
     rng = np.random.default_rng([spec.seed, 1])
@@ -260,7 +260,7 @@ CUBE = ("mid_date", "y", "x")
 def velocity_of(
     geobox: GeoBox, first: Dates, second: Dates, values: Mapping[str, NDArray[Any]], about: Mapping[str, NDArray[Any]]
 ) -> xr.Dataset:
-    """A velocity with the coordinates of its pairs and its grid.
+    """Make a velocity with the coordinates of its pairs and its grid.
 
     Parameters
     ----------

@@ -26,7 +26,7 @@ STORED_GEOMETRIES = "stored_geometries"
 _MAX_GAP_DAYS = 30.0
 """A longer gap is bridged by pairs of any baseline: it would empty a window of a series."""
 _MAX_SHORT_DAYS = 100.5
-"""Longer pairs do not stand in for shorter ones: fast ice does not outlast them."""
+"""The longest baseline of a short pair. Longer pairs cannot replace short ones: fast ice does not outlast them."""
 
 
 def name_geometries(scenes: pd.DataFrame) -> NDArray[Any]:

@@ -92,7 +92,7 @@ _LEAST_WIDE_TILES = 9
 _MULTIPASS_TILE_PIXELS = 1536
 """Tiles of `Multipass`, whose halo is ten times as wide, and which holds a fifth as much per pixel of a scene."""
 _MULTIPASS_WIDE_TILE_PIXELS = 2048
-"""The same for up to four pairs."""
+"""The side of a tile of `Multipass` for jobs of up to four pairs."""
 _MEMORY_HOLD_S = 1.0
 """Time for which freed memory is held for the next block; then a worker that Dask has paused for its memory goes on."""
 _UNREADABLE = {"chip": np.uint16(0), "flag": np.uint16(flags.UNREADABLE)}

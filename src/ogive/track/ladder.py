@@ -53,7 +53,7 @@ DEFAULT_BASELINES = (*SHORT, ANNUAL)
 _SHORT_AND_LONG = BaselineRange(1, 100, 2), BaselineRange(101, 800, 2)
 """Ranges for ground that a ladder leaves without short or without long pairs; `partners` counts its pairs in all."""
 _MAX_SCENES_FOR_ALL_PAIRS = 500
-"""Up to this many scenes, all 125 000 pairs are candidates; with more, only those up to the annual range."""
+"""The most scenes for which all pairs, 125 000, are candidates; with more, only those up to the annual range are."""
 _MIN_BASELINE_DAYS = 1 / 24
 """Scenes that are closer in time than this hour are tiles of one overpass."""
 _CLOUD_CLASS_PERCENT = 20.0

@@ -19,16 +19,16 @@ from . import style
 MOST_PLACES = 12
 """Places in one figure: twelve panels fill two pages."""
 VEIL, VEIL_OPACITY = "#e4e4dc", 0.8
-"""Over values that are not significant. It is not white, which would claim that nothing moves or has changed."""
+"""The colour and opacity over values that are not significant. White would claim that nothing moves or has changed."""
 
 
 def is_area_mean(dataset: xr.Dataset) -> bool:
-    """Whether it comes from `areas.mean`."""
+    """Test whether a dataset comes from `areas.mean`."""
     return "name" in dataset.coords and "cover" in dataset and "y" not in dataset.dims
 
 
 def places_of(sources: Mapping[str, xr.Dataset], chosen: Iterable[str] | None) -> dict[str, list[xr.Dataset | None]]:
-    """For each place of the first source, or each chosen one, its means in every source; None where it has none.
+    """Return the means in every source for each place of the first source, or each chosen one; None where it has none.
 
     Raises
     ------
@@ -60,7 +60,7 @@ def places_of(sources: Mapping[str, xr.Dataset], chosen: Iterable[str] | None) -
 
 
 def change_maps(change: xr.Dataset, variable: str) -> tuple[xr.Dataset, NDArray[np.bool_]]:
-    """The map `d<variable>` of a change with the first row north, and where it has a value that is not significant.
+    """Return the map `d<variable>` of a change, first row north, and the cells whose value is not significant.
 
     Raises
     ------
@@ -77,13 +77,13 @@ def change_maps(change: xr.Dataset, variable: str) -> tuple[xr.Dataset, NDArray[
 
 
 def change_limit(values: NDArray[Any], veiled: NDArray[np.bool_]) -> float:
-    """A round number for both ends of the colours: it holds most changes, and most of the significant ones."""
+    """Return a round number for both ends of the colours: it holds most changes, and most of the significant ones."""
     limits = [style.robust_limits(part) for part in (values, values[~veiled]) if np.isfinite(part).any()]
     return style.nice_above(float(np.abs(limits).max())) if limits else 1.0
 
 
 def change_title(change: xr.Dataset) -> str:
-    """Its periods in words."""
+    """Return the two periods of a change in words."""
     after, before = (str(change.attrs.get(name, name)).replace("/", " to ") for name in ("after", "before"))
     return f"{after}\nminus {before}"
 

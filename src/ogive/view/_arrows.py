@@ -23,11 +23,11 @@ _NOISE_LAG, _NOISE_SIGMAS = 4, 5.0
 _SLOWEST, _SLOWEST_SIGNIFICANT = 0.1, 0.02
 """Speed of an arrow as a share of linear colours, without and with errors; these may miss a small bias of rock."""
 _ARROW = Outline([(-5, 0.5), (1, 0.5), (1, 2), (5, 0), (1, -2), (1, -0.5), (-5, -0.5), (-5, 0.5)])
-"""For the legend; as a formula it would load matplotlib's typesetter."""
+"""The arrow of the legend; as a formula it would load matplotlib's typesetter."""
 
 
 def flow_arrows(vx: NDArray[Any], vy: NDArray[Any], step: int) -> tuple[NDArray[Any], ...]:
-    """Mean flow direction of step x step pixel cells, where there is one.
+    """Return the mean flow direction of step x step pixel cells, where there is one.
 
     A cell gets an arrow if at least half of its pixels are valid and their vectors agree: the norm of the mean vector
     is above 0.8 of the mean norm. Noise on stable ground has no common direction and gets none.
@@ -118,7 +118,7 @@ def arrows_on(
     errors: NDArray[Any] | None = None,
     setting: Setting | None = None,
 ) -> Arrows:
-    """Arrows where the motion is significant and not slow beside the colours, in cells of at `least` so many pixels.
+    """Return arrows where the motion is significant and not slow for the colours, in cells of `least` pixels or more.
 
     The `errors` (y, x) of the speed say what is significant. Without them, it is well above the noise of the whole map.
     """
@@ -138,7 +138,7 @@ def arrows_on(
 
 
 def draw_arrows(ax: Axes, arrows: Arrows, pixel: float) -> Line2D:
-    """Arrows of one length; their entry in the legend."""
+    """Draw arrows of one length; return their entry in the legend."""
     length = 0.75 * arrows.step * pixel
     ax.quiver(
         arrows.x,

@@ -21,7 +21,7 @@ from ..core._velocity.median_map import median_valid
 from ..errors import GridError, ParameterError
 
 MOST_PIXELS = 2400
-"""Along the longer side: print resolution on a page, and an image of any size fits into memory."""
+"""The most pixels along the longer side: print resolution on a page, and an image of any size fits into memory."""
 _MOST_SCENES = 5
 """Scenes of a cube whose median is shown; it removes most clouds."""
 _RGB = (ColorInterp.red, ColorInterp.green, ColorInterp.blue)
@@ -58,7 +58,7 @@ def read_background(
 
 
 def _page_grid(frame: GeoBox, bounds: tuple[float, ...], pixel: float) -> GeoBox:
-    """The frame with pixels as fine as the source's, which has `pixel` across the frame's `bounds`."""
+    """Return the frame with pixels as fine as the source's, which has `pixel` across the frame's `bounds`."""
     longest = min(MOST_PIXELS, max(2, ceil(max(bounds[2] - bounds[0], bounds[3] - bounds[1]) / pixel)))
     height, width = (max(2, round(longest * n / max(frame.shape))) for n in frame.shape.yx)
     return frame.zoom_to((height, width))
@@ -82,7 +82,7 @@ def _read_file(path: Any, frame: GeoBox, name: str, pixel: float | None) -> xr.D
 
 
 def _place_file(raster: rasterio.DatasetReader, frame: GeoBox, name: str, pixel: float | None) -> tuple[Any, Affine]:
-    """The coordinate system and transform of a file; one without a georeference lies where the pictures do."""
+    """Return the coordinate system and transform of a file; one without a georeference lies where the pictures do."""
     if raster.crs is not None and (raster.crs.is_projected or raster.crs.is_geographic):
         return raster.crs, raster.transform
     if ground.is_picture_grid(frame) and not raster.transform.is_identity:

@@ -29,7 +29,8 @@ from ._setting import Setting, read_outlines
 from ._significance import FADED, find_faded
 
 _OPACITY_ON_ICE = 0.85
-"""Of a clipped map over an image: crevasses show through, and the colours stay close to those of the bar."""
+"""The opacity of a clipped map over an image: crevasses show through, and the colours stay close to those of the
+bar."""
 
 
 def value_figure(
@@ -48,7 +49,7 @@ def value_figure(
     remarks: Remarks | None = None,
     setting: Setting | None = None,
 ) -> Figure:
-    """A map of any number with its colour bar, arrows where `vectors` show motion, and `veiled` cells faded.
+    """Draw a map of any number with its colour bar, arrows where `vectors` show motion, and `veiled` cells faded.
 
     `vectors` are `vx` and `vy`. With the `errors` of a speed, noise fades and gets no arrows. A `setting` replaces
     `outlines` and `background`.
@@ -78,7 +79,7 @@ def value_figure(
 
 
 def choose_opacity(values: NDArray[Any], norm: Normalize, setting: Setting) -> Any:
-    """The opacity of the colours: one number, one for each cell, or None for opaque ones."""
+    """Return the opacity of the colours: one number, one for each cell, or None for opaque ones."""
     if setting.opacity is not None or setting.background is None:
         return setting.opacity
     if setting.inside is not None or float(norm.vmin or 0.0) < 0:
@@ -88,7 +89,7 @@ def choose_opacity(values: NDArray[Any], norm: Normalize, setting: Setting) -> A
 
 
 def draw_ground(ax: Axes, geobox: GeoBox, valid: NDArray[np.bool_], setting: Setting) -> list[Patch]:
-    """What shows where a map has no value; its entry in the legend, unless a figure for print needs none."""
+    """Draw the ground where a map has no value; return its legend entry, unless a figure for print needs none."""
     inside, image = setting.inside, setting.background
     gaps = ~valid if inside is None else ~valid[inside]
     if inside is None:
@@ -117,7 +118,7 @@ def finish_map(
     *,
     outline_colour: str = style.OUTLINE,
 ) -> None:
-    """Outlines, title, legend, axes, scale bar and north arrow."""
+    """Draw outlines, title, legend, axes, scale bar and north arrow."""
     if setting.outlines is not None:
         entry = draw_outlines(ax, geobox, setting.outlines, outline_colour)
         entries = entries if setting.for_print else [*entries, entry]
@@ -127,19 +128,19 @@ def finish_map(
 
 
 def visible(values: NDArray[Any], norm: Normalize) -> NDArray[Any]:
-    """Values with nothing below the colours: a logarithmic scale would hide 0 like a missing value."""
+    """Return values with nothing below the colours: a logarithmic scale would hide 0 like a missing value."""
     shown: NDArray[Any] = np.maximum(values, norm.vmin or 0.0)
     return shown
 
 
 def draw(ax: Axes, values: NDArray[Any], geobox: GeoBox, *, norm: Normalize, **options: Any) -> AxesImage:
-    """Numbers as colours on a map, transparent where there are none."""
+    """Draw numbers as colours on a map, transparent where there are none."""
     kind = {"extent": style.extent(geobox), "origin": "upper", "interpolation": "nearest", "zorder": 2}
     return ax.imshow(np.ma.masked_invalid(visible(values, norm)), norm=norm, **{**kind, **options})
 
 
 def draw_grey(ax: Axes, image: xr.DataArray, *, pale: bool = False, zorder: int = 2) -> None:
-    """An image on its own grid, in grey unless it has three bands; `pale`: nothing darker than mid-grey."""
+    """Draw an image on its own grid, in grey unless it has three bands; `pale`: nothing darker than mid-grey."""
     geobox = grid.geobox_of(image)
     grey = image.isel(y=slice(None, None, -1)) if geobox.affine.e > 0 else image
     low, high = style.robust_limits(grey.values)
@@ -153,7 +154,7 @@ def draw_grey(ax: Axes, image: xr.DataArray, *, pale: bool = False, zorder: int 
 
 
 def draw_invalid(ax: Axes, geobox: GeoBox, valid: NDArray[np.bool_], background: xr.DataArray | None = None) -> Patch:
-    """Hatched ground, or the background image, that shows where the map is transparent; its entry in the legend."""
+    """Draw hatched ground, or the background image, where the map is transparent; return its entry in the legend."""
     left, right, bottom, top = style.extent(geobox)
     ground = Rectangle((left, bottom), right - left, top - bottom, fc=style.INVALID, ec=style.INVALID_HATCH, lw=0)
     ground.set_hatch("////")
@@ -182,7 +183,7 @@ def assert_same_crs(name: str, image: xr.DataArray, geobox: GeoBox) -> None:
 
 
 def draw_outlines(ax: Axes, geobox: GeoBox, outlines: Any, colour: str = style.OUTLINE) -> Line2D:
-    """Outlines as lines; their entry in the legend."""
+    """Draw outlines as lines; return their entry in the legend."""
     shapes = shapely.get_parts(shapely.get_parts(read_outlines(outlines, geobox)))
     edges = np.where(shapely.get_dimensions(shapes) == 2, shapely.boundary(shapes), shapes)
     rings = [ring for ring in shapely.get_parts(edges) if not ring.is_empty]
@@ -192,7 +193,7 @@ def draw_outlines(ax: Axes, geobox: GeoBox, outlines: Any, colour: str = style.O
 
 
 def draw_places(ax: Axes, points: Mapping[str, tuple[float, float]], profile: Sequence[tuple[float, float]]) -> None:
-    """Named points and the line of a profile on a finished map."""
+    """Draw named points and the line of a profile on a finished map."""
     places = list(points.items())
     if profile:
         ax.plot(*zip(*profile), color=style.LINES[4], lw=1.4, zorder=6)
@@ -215,7 +216,7 @@ def draw_places(ax: Axes, points: Mapping[str, tuple[float, float]], profile: Se
 
 
 def colour_bar(figure: Figure, ax: Axes, image: ScalarMappable, label: str, values: NDArray[Any]) -> None:
-    """A bar as high as the map, with pointed ends where values lie beyond it."""
+    """Draw a bar as high as the map, with pointed ends where values lie beyond it."""
     finite = values[np.isfinite(values)]
     norm = image.norm
     low, high = float(cast(float, norm.vmin)), float(cast(float, norm.vmax))

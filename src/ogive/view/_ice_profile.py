@@ -33,7 +33,7 @@ def ice_profile(
     width_mm: float | None = None,
     path: str | Path | None = None,
 ) -> ProfileFigure:
-    """Speed along a line, and below it the surface and the bed with its error.
+    """Plot speed along a line, and below it the surface and the bed with its error.
 
     Parameters
     ----------

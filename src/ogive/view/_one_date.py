@@ -38,7 +38,7 @@ def select_date(dataset: xr.Dataset, variable: str, when: int | None) -> xr.Data
 
 
 def _find_fullest(dataset: xr.Dataset, variable: str, time: str) -> int:
-    """The position of the date with most values, among some that are spread evenly; of equals the last."""
+    """Return the position of the date with most values, among some that are spread evenly; of equals the last."""
     positions = np.unique(np.linspace(0, dataset.sizes[time] - 1, _MOST_DATES).round().astype(int))[::-1]
     if positions.size == 1:
         return 0

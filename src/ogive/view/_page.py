@@ -20,7 +20,7 @@ from ..errors import ParameterError
 DPI, PRINT_DPI = 200, 400
 """Resolution for a screen, and of the rasters of a figure for print."""
 TIGHT: dict[str, Any] = {"bbox_inches": "tight", "pad_inches": 0.05}
-"""Of `savefig`: no empty margins."""
+"""The options of `savefig` that leave no empty margins."""
 _VECTOR_FORMATS = ("pdf", "svg", "svgz", "eps", "ps")
 _EDITABLE_TEXT: Any = {"pdf.fonttype": 42, "ps.fonttype": 42, "svg.fonttype": "none"}
 _SETTINGS_LOCK = RLock()
@@ -46,7 +46,7 @@ class ShownFigure(Figure):
 
 
 def new_figure(width: float, height: float, kind: type[Figure] = ShownFigure) -> Figure:
-    """A figure [inch] with an Agg canvas of its own, outside pyplot."""
+    """Make a figure [inch] with an Agg canvas of its own, outside pyplot."""
     figure = kind(figsize=(width, height), layout="constrained", facecolor="white")
     FigureCanvasAgg(figure)
     return figure
@@ -57,7 +57,7 @@ def _suffix(path: Any) -> str:
 
 
 def is_for_print(path: Any, width_mm: float | None) -> bool:
-    """Whether a figure is meant for a paper: it has a width, or is saved in a vector format."""
+    """Test whether a figure is meant for a paper: it has a width, or is saved in a vector format."""
     return width_mm is not None or _suffix(path) in _VECTOR_FORMATS
 
 
@@ -144,14 +144,14 @@ def _place_map(figure: Figure, width: float) -> None:
 
 
 def png(figure: Figure, **options: Any) -> bytes:
-    """A figure as the bytes of a picture; options as of `savefig`."""
+    """Return a figure as the bytes of a picture; options as of `savefig`."""
     file = BytesIO()
     figure.savefig(file, format="png", **options)
     return file.getvalue()
 
 
 def picture(figure: Figure, dpi: int = DPI) -> bytes:
-    """A finished figure as a PNG without margins; its layout is fixed from then on.
+    """Return a finished figure as a PNG without margins; its layout is fixed from then on.
 
     Left to itself, `savefig` draws everything twice, the first time only to find the margins.
     """

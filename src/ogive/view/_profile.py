@@ -54,7 +54,7 @@ def speed_profile(
     width_mm: float | None = None,
     path: str | Path | None = None,
 ) -> ProfileFigure:
-    """Speed along a line, for example a flowline from the divide to the front.
+    """Plot speed along a line, for example a flowline from the divide to the front.
 
     Parameters
     ----------
@@ -135,7 +135,7 @@ def draw_speed(ax: Axes, table: pd.DataFrame, band: str) -> None:
 
 
 def _profile_maps(velocity: xr.Dataset, maps: xr.Dataset, when: int | None) -> dict[str, NDArray[Any]]:
-    """Components and, under `ex`, `ey`, their error or spread, as arrays (y, x)."""
+    """Return the components and, under `ex`, `ey`, their error or spread, as arrays (y, x)."""
     out = {name: maps[name].values for name in ("vx", "vy")}
     time = time_dimension(velocity)
     for component, name in (("vx", "ex"), ("vy", "ey")):

@@ -27,7 +27,8 @@ NO_ICE = "no ice"
 SHOWN = ("value", "error", "flag")
 _PLAIN_STATES = (("valid", "#e8f5ee"), ("no value", style.INVALID))
 _GAP_COLOURS = (style.INVALID, "#ddcc77", "#44aa99", "#555555", "#999933", "#117733", "#e69f00")
-"""In the order of a kind's reasons, so that its maps can be compared. None is red, blue or purple, as values are."""
+"""The colours of gaps, in the order of a kind's reasons, so that its maps can be compared. None is red, blue or purple,
+as values are."""
 _WARNING_COLOURS = ("#99ddbb", "#bbddff", "#ffccdd", "#ddccff", "#ffffaa")
 _FIXED_COLOURS = {"no_ice": GROUND, "off_ice": GROUND, "outside_ice": GROUND, "not_computed": "#000000"}
 _CLASS_COLOURS = {
@@ -43,7 +44,7 @@ _STRAIN, _STRESS = "structure.strain_rates", "structure.crevassing"
 
 
 class Quantity(NamedTuple):
-    """How a variable is shown.
+    """The name, unit and colours with which a variable is shown.
 
     A `signed` one has colours that are symmetric about 0. A `faded` one is smooth, so that its errors look like a
     signal: it is faded where it is not significant. One without `colours` has classes, named by the attributes
@@ -63,7 +64,7 @@ class Quantity(NamedTuple):
     kind: str = ""
 
     def is_in(self, dataset: xr.Dataset) -> bool:
-        """Whether a dataset has a map of it."""
+        """Test whether a dataset has a map of this quantity."""
         return self.variable in dataset and self.kind in ("", dataset.attrs.get("kind"))
 
 
@@ -111,7 +112,7 @@ class Cells:
     classes: dict[int, tuple[str, str]] = field(default_factory=dict)
     """Words and colour of each value, if the values are classes."""
     beside: dict[str, NDArray[Any]] = field(default_factory=dict)
-    """Further variables at the same cells."""
+    """Additional variables at the same cells, by name."""
 
     def merge_classes(self) -> "Cells":
         """Return the cells with their classes as states, so that one picture shows classes and gaps."""
@@ -121,7 +122,7 @@ class Cells:
         return replace(self, states=states, reasons=[*self.reasons, *self.classes.values()])
 
     def numbers(self, show: str) -> NDArray[Any]:
-        """The values or their errors.
+        """Return the values or their errors.
 
         Raises
         ------
@@ -135,23 +136,23 @@ class Cells:
         return self.errors
 
     def find_faded(self, show: str) -> NDArray[np.bool_] | None:
-        """The values that do not differ from 0 at 95 %; None if nothing is faded."""
+        """Return the values that do not differ from 0 at 95 %; None if nothing is faded."""
         if show != "value" or not self.quantity.faded or self.errors is None:
             return None
         return np.asarray(np.abs(self.values) <= 1.96 * self.errors)
 
     def label(self, show: str) -> str:
-        """The text of the colour bar."""
+        """Return the text of the colour bar."""
         name, unit = self.quantity.name, self.quantity.unit
         name = f"1-sigma error of the {name[0].lower()}{name[1:]}" if show == "error" else name
         return f"{name} ({unit})" if unit else name
 
     def colours(self, show: str) -> str:
-        """The name of the colour map."""
+        """Return the name of the colour map."""
         return "magma" if show == "error" else self.quantity.colours
 
     def norm(self, show: str, limits: tuple[float, float] | None = None) -> Normalize:
-        """A colour scale that holds most values on the ice."""
+        """Return a colour scale that holds most values on the ice."""
         numbers = self.numbers(show)
         limits = self.quantity.limits if limits is None and show != "error" else limits
         numbers = numbers[self.ice] if np.isfinite(numbers[self.ice]).any() else numbers
@@ -161,7 +162,7 @@ class Cells:
         return style.plain_norm(numbers, (-top, top) if limits is None else limits)
 
     def count_reasons(self, among: NDArray[np.bool_] | None = None) -> list[tuple[str, str, float]]:
-        """Colour, words and share of each state that occurs, most frequent first."""
+        """Return the colour, words and share of each state that occurs, most frequent first."""
         states = self.states.ravel() if among is None else self.states[among]
         shares = np.bincount(states, minlength=len(self.reasons)) / max(1, states.size)
         order = [k for k in np.argsort(-shares, kind="stable") if shares[k]]
@@ -224,7 +225,7 @@ def read_cells(dataset: xr.Dataset, quantity: Quantity, beside: Sequence[str] = 
 
 
 def _read_classes(variable: xr.DataArray, quantity: Quantity) -> dict[int, tuple[str, str]]:
-    """Words and colour of each class."""
+    """Return the words and colour of each class."""
     numbers, words = (
         np.atleast_1d(variable.attrs.get("flag_values", [])),
         variable.attrs.get("flag_meanings", "").split(),
@@ -242,7 +243,7 @@ def _read_classes(variable: xr.DataArray, quantity: Quantity) -> dict[int, tuple
 def _find_states(
     maps: xr.Dataset, is_missing: NDArray[np.bool_]
 ) -> tuple[NDArray[np.int64], list[tuple[str, str]], NDArray[np.bool_]]:
-    """The first reason for each gap, or the first warning about each value; the table of them; and the gaps."""
+    """Return the first reason for each gap, or the first warning about each value; the table of them; and the gaps."""
     kind, reasons = kind_of(maps), list(_PLAIN_STATES)
     states = is_missing.astype(np.int64)
     if "flag" not in maps:

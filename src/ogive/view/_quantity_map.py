@@ -29,7 +29,7 @@ from ._setting import Setting, read_setting
 
 Show = Literal["value", "error", "flag"]
 _OPACITY_OF_CLASSES = 0.55
-"""Over an image, in which the eye checks them."""
+"""The opacity of classes over an image, against which the eye checks them."""
 _UNSURVEYED = ("no value", "no data", "too few dates")
 """Gaps where DEMs do not overlap. Other gaps belong in the picture if they adjoin values."""
 _MAX_ZOOMED_SHARE = 0.75
@@ -37,7 +37,7 @@ _MAX_ZOOMED_SHARE = 0.75
 
 
 class Marks(NamedTuple):
-    """What is drawn over a map: `draw` gets the variables `needs` in `Cells.beside`, and returns legend entries."""
+    """Marks over a map: `draw` gets the variables `needs` in `Cells.beside`, and returns legend entries."""
 
     draw: Callable[[Axes, Cells, Setting], list[Any]]
     needs: tuple[str, ...] = ()
@@ -145,7 +145,7 @@ def _draw_states(
 
 
 def _describe(cells: Cells, period: str, setting: Setting, *, is_zoomed: bool) -> str:
-    """The name and the period; for a first look, also the size of the errors, and the warnings."""
+    """Return the name and the period; for a first look, also the size of the errors, and the warnings."""
     notes = [f"one cell in {cells.stride} along each axis"] * (cells.stride > 1)
     notes += ["zoomed to the data"] * (is_zoomed and not setting.for_print)
     if cells.errors is not None and not setting.for_print:

@@ -54,7 +54,7 @@ class Setting:
         return self.geobox if self.inside is None else self.geobox[self.window]
 
     def clip_values(self, values: NDArray[Any]) -> NDArray[Any]:
-        """Values (y, x) with NaN outside the cells that are shown."""
+        """Return values (y, x) with NaN outside the cells that are shown."""
         return values if self.inside is None else np.where(self.inside, values, np.nan)
 
 

@@ -22,11 +22,12 @@ if TYPE_CHECKING:
     from matplotlib.colors import Normalize
 
 FADED = "too uncertain"
-"""What a legend says of faded speeds."""
+"""The legend's words for faded speeds."""
 _SIGMAS, _SIGMAS_ALONE = 2.0, 5.0
 """Errors that a significant speed exceeds, with and without the support of the cells around it."""
 _AROUND, _MAJORITY = 5, 4
-"""Side of the square of those cells, and the lead that the long vectors need in it: four cells share much of a chip."""
+"""The side of the square of cells that support a speed, and the lead that the long vectors need in it: four cells share
+much of a chip."""
 _SLOW_COLOURS = 0.25
 """The part of the colour bar that reads as slow."""
 _SEASON = np.timedelta64(90, "D")

@@ -35,7 +35,7 @@ def mark_partial(ax: Axes, x: Any, y: Any, cover: pd.Series, colour: str) -> Non
 def read_table(
     source: Any, name: str, columns: list[str], made_by: str, tabulate: Callable[..., pd.DataFrame] | None = None
 ) -> pd.DataFrame:
-    """A table with these columns, from itself, its file, or the dataset or store that `tabulate` takes."""
+    """Read a table with these columns, from itself, its file, or the dataset or store that `tabulate` takes."""
     fix = f"pass what {made_by} gives"
     if isinstance(source, str | PathLike) and Path(source).suffix.lower() == ".csv":
         if not Path(expand_home(source)).is_file():
@@ -59,7 +59,7 @@ def read_table(
 
 
 def choose_names(known: list[str], names: Sequence[str] | str | None, most: int, which: str) -> tuple[list[str], str]:
-    """The names to draw, and a note for the title if some are left out unasked."""
+    """Return the names to draw, and a note for the title if some are left out unasked."""
     if names is None:
         return known[:most], f": the {which} {most} of {len(known)}" * (len(known) > most)
     chosen = [names] if isinstance(names, str) else list(map(str, names))
@@ -71,13 +71,13 @@ def choose_names(known: list[str], names: Sequence[str] | str | None, most: int,
 
 
 def add_legend(figure: Figure, columns: int) -> None:
-    """One legend below the figure, in which every label is once."""
+    """Draw one legend below the figure, in which every label is once."""
     entries = {label: handle for ax in figure.axes for handle, label in zip(*ax.get_legend_handles_labels())}
     style.legend_below(figure, entries.values(), columns)
 
 
 def to_days(dates: pd.Series) -> Any:
-    """Dates, also as text, as the numbers of an axis."""
+    """Return dates, also as text, as the numbers of an axis."""
     return style.day_number(pd.to_datetime(dates, format="ISO8601", utc=True).dt.tz_localize(None).to_numpy())
 
 

@@ -12,7 +12,7 @@ from ._mosaic import describe_cells, is_annual
 
 
 def time_text(dataset: xr.Dataset, when: int | None) -> str:
-    """What a map of `when` shows, in words: the pair, the window, or how many of them the median is of."""
+    """Describe what a map of `when` shows: the pair, the window, or how many of them the median is of."""
     time = time_dimension(dataset)
     if is_annual(dataset):
         years = np.atleast_1d(dataset["year"].values)
@@ -33,7 +33,7 @@ def time_text(dataset: xr.Dataset, when: int | None) -> str:
 
 
 def period_text(dataset: xr.Dataset, when: int | None = None) -> str:
-    """The first and the last date of one position in time, or of all; their centres where the bounds are lost."""
+    """Return the first and last date of one position in time, or of all; their centres if the bounds are lost."""
     if (period := period_of(dataset, when)) is not None:
         return " to ".join(np.datetime_as_string(period, "D"))
     time = next((name for name in ("mid_date", "time") if name in dataset.coords), None)
@@ -47,14 +47,14 @@ def period_text(dataset: xr.Dataset, when: int | None = None) -> str:
 
 
 def _read_coverage(dataset: xr.Dataset) -> str:
-    """The period that the attributes of a map without dates state; "" if they state none."""
+    """Return the period that the attributes of a map without dates state; "" if they state none."""
     ends = [str(dataset.attrs.get(f"time_coverage_{end}", "")) for end in ("start", "end")]
     dates = pd.to_datetime(ends, errors="coerce", utc=True, format="ISO8601")
     return "" if dates.hasnans else " to ".join(dates.strftime("%Y-%m-%d"))
 
 
 def title_text(dataset: xr.Dataset, when: int | None, title: str | None = None) -> str:
-    """A title, by default `time_text`, with a second line where pairs are uncorrected.
+    """Return a title, by default `time_text`, with a second line where pairs are uncorrected.
 
     Examples
     --------

@@ -37,7 +37,7 @@ def speed_animation(
     background: Any = None,
     overwrite: bool | None = None,
 ) -> Figure:
-    """The speed map of every date, one after the other, in the same colours; saved as an animated GIF.
+    """Animate the speed map of every date, in the same colours, and save it as a GIF.
 
     Parameters
     ----------

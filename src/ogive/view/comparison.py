@@ -45,7 +45,7 @@ def comparison_map(
     width_mm: float | None = None,
     path: str | Path | None = None,
 ) -> Figure:
-    """The image with the stakes, and beside it the speed by each method, all with the same colours.
+    """Draw the image with the stakes, and beside it the speed by each method, all with the same colours.
 
     Every map but the first has its RMSE against the first in a corner: that of the speed over the ice
     (`validate.map_scores`).
@@ -125,7 +125,7 @@ def comparison_map(
 
 
 def _describe_periods(maps: Mapping[str, xr.Dataset]) -> str:
-    """The period that all maps share, or that of each."""
+    """Return the period that all maps share, or that of each."""
     periods = {name: period_text(velocity) for name, velocity in maps.items()}
     if len(set(periods.values())) == 1:
         return next(iter(periods.values()))
@@ -133,7 +133,7 @@ def _describe_periods(maps: Mapping[str, xr.Dataset]) -> str:
 
 
 def _panels(box: GeoBox, count: int) -> tuple[Figure, list[Axes]]:
-    """Axes side by side, as wide as a page allows."""
+    """Make axes side by side, as wide as a page allows."""
     aspect = style.page_aspect(box)
     across = min(4.2, 14.0 / count, 6.5 / aspect)
     figure = style.new_figure(count * across + 1.4, across * aspect + 1.3)
@@ -141,7 +141,7 @@ def _panels(box: GeoBox, count: int) -> tuple[Figure, list[Axes]]:
 
 
 def _draw_stakes(ax: Axes, stakes: pd.DataFrame | None) -> list[Line2D]:
-    """Marks and names; what the legend says of them."""
+    """Draw the marks and names of stakes; return their entries in the legend."""
     if stakes is None or stakes.empty:
         return []
     mark: dict[str, Any] = {"marker": "^", "ms": 7, "mfc": style.LINES[4], "mec": "black", "mew": 0.8, "lw": 0}

@@ -32,13 +32,13 @@ from ._setting import Setting
 from ._tables import add_legend, choose_names, escape, mark_partial, read_table, to_days
 
 DATE_COLOURS = ListedColormap(mpl.colormaps["plasma"](np.linspace(0.3, 1, 180)))
-"""Without the dark end, which would vanish on water."""
+"""The colours of dates: plasma without its dark end, which would vanish on water."""
 _FRAME_CELLS = 200
-"""Along the longer side of the grid that stands for the map."""
+"""The cells along the longer side of the grid that stands for the map."""
 _MARGIN = 0.35
 """Ground around the lines, as a share of their longer side: enough to tell glacier from fjord."""
 _DATED_TICKS = 8
-"""Up to so many dates are each named on the colour bar."""
+"""The most dates that are each named on the colour bar."""
 
 
 @standard_input(directions="unused")
@@ -110,7 +110,7 @@ def plot_fronts(
     width_mm: float | None = None,
     path: str | Path | None = None,
 ) -> Figure:
-    """The position of a calving front through time with its 1-sigma error, one panel for each glacier.
+    """Plot the position of a calving front through time with its 1-sigma error, one panel for each glacier.
 
     Scenes without a front are crosses at the foot, and break the line. A point is hollow if the front spans less than
     95 % of the box.
@@ -151,7 +151,7 @@ def plot_rift(
     width_mm: float | None = None,
     path: str | Path | None = None,
 ) -> Figure:
-    """The length and the opening of a rift through time, with their 1-sigma errors; gaps as in `plot_fronts`.
+    """Plot the length and the opening of a rift through time, with their 1-sigma errors; gaps as in `plot_fronts`.
 
     Parameters
     ----------
@@ -177,7 +177,7 @@ def plot_rift(
 
 
 def _read_dated(source: Any, name: str, numbers: list[str], made_by: str) -> Any:
-    """A table in the order of time, with `day` for the axis, and a `name` that is empty if it had none."""
+    """Read a table in the order of time, with `day` for the axis, and a `name` that is empty if it had none."""
     table = read_table(source, name, ["time", *numbers], made_by)
     with wrap_parse_errors(name, ParameterError):
         table = table.astype(dict.fromkeys(numbers, float)).assign(day=to_days(table["time"]))
@@ -196,7 +196,7 @@ def read_lines(lines: Any, name: str) -> gpd.GeoDataFrame:
 
 
 def _make_frame(lines: gpd.GeoDataFrame) -> GeoBox:
-    """A grid around lines, not much longer than wide."""
+    """Make a grid around lines, not much longer than wide."""
     left, bottom, right, top = lines.total_bounds
     margin = _MARGIN * max(right - left, top - bottom, 1.0)
     box = left - margin, bottom - margin, right + margin, top + margin
@@ -204,7 +204,7 @@ def _make_frame(lines: gpd.GeoDataFrame) -> GeoBox:
 
 
 def _draw_by_date(figure: Figure, ax: Axes, lines: gpd.GeoDataFrame) -> None:
-    """Lines in the colours of their dates, with the colour bar. Of a rift, the earlier and shorter lie on top."""
+    """Draw lines in the colours of their dates, with the colour bar. Of a rift, the earlier and shorter lie on top."""
     lines = lines.iloc[::-1] if "tip_x" in lines else lines
     shapes = lines.geometry.to_numpy()
     parts, owners = shapely.get_parts(
@@ -231,7 +231,7 @@ def format_day(day: float) -> str:
 
 
 def _draw_series(ax: Axes, rows: pd.DataFrame, column: str, colour: str, label: str) -> None:
-    """Values with error bars; the line breaks at a gap, so that it claims nothing there."""
+    """Draw values with error bars; the line breaks at a gap, so that it claims nothing there."""
     day, values = rows["day"].to_numpy(float), rows[column].to_numpy(float)
     errors = rows[f"{column}_error"].to_numpy(float) if f"{column}_error" in rows else None
     look: dict[str, Any] = {"fmt": "o-", "ms": 3.5, "lw": 1.0, "ecolor": "black", "elinewidth": 0.9, "capsize": 2}
@@ -242,7 +242,7 @@ def _draw_series(ax: Axes, rows: pd.DataFrame, column: str, colour: str, label: 
 
 
 def _finish_panel(ax: Axes, points: pd.DataFrame, label: str) -> None:
-    """Axes that span all dates, also those of gaps; `points` has the day and the value."""
+    """Set the axes to span all dates, also those of gaps; `points` has the day and the value."""
     style.graph_axes(ax, "", label)
     ax.ticklabel_format(axis="y", useOffset=False, style="plain")
     first, last = points["day"].min(), points["day"].max()

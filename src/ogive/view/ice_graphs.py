@@ -30,7 +30,7 @@ _MOST_DATES = 25
 def plot_shifts(
     aligned: Any, *, title: str | None = None, width_mm: float | None = None, path: str | Path | None = None
 ) -> Figure:
-    """The shift of each DEM with its error, and the scatter on stable ground before and after it.
+    """Plot the shift of each DEM with its error, and the scatter on stable ground before and after it.
 
     DEMs that could not be aligned are shaded; the column `note` of the table says why.
 
@@ -80,7 +80,7 @@ def plot_bands(
     width_mm: float | None = None,
     path: str | Path | None = None,
 ) -> Figure:
-    """Elevation change or mass balance by elevation band, with its 1-sigma error, beside the area of each band.
+    """Plot elevation change or mass balance by elevation band, with its 1-sigma error, beside the area of each band.
 
     Parameters
     ----------
@@ -133,7 +133,7 @@ def plot_discharge(
     width_mm: float | None = None,
     path: str | Path | None = None,
 ) -> Figure:
-    """Discharge through time, one panel for each gate; of a single period, one bar for each gate.
+    """Plot discharge through time, one panel for each gate; of a single period, one bar for each gate.
 
     The band is the error that all dates share: it moves the whole curve. The bars are the errors of each date, against
     which a change must be judged. Times without a value are shaded, and partly measured ones are hollow.
@@ -178,7 +178,10 @@ def plot_discharge(
 
 
 def _draw_series(ax: Axes, rows: pd.DataFrame) -> None:
-    """One gate. Windows are joined by a line; pairs, which overlap, are bars from their first date to their second."""
+    """Draw one gate.
+
+    Windows are joined by a line; pairs, which overlap, are bars from their first date to their second.
+    """
     rows = rows.assign(start=to_days(rows["start"]), end=to_days(rows["end"])).sort_values("start")
     start, end, values = (rows[name].to_numpy(float) for name in ("start", "end", "discharge"))
     day, colour, is_series = (start + end) / 2, style.LINES[0], bool((start[1:] > end[:-1] - 1).all())
@@ -222,6 +225,6 @@ def _draw_gates(ax: Axes, rows: pd.DataFrame) -> None:
 
 
 def _find_note(rows: pd.DataFrame) -> str:
-    """What the notes of all rows say."""
+    """Return the remarks that the notes of all rows share."""
     notes = [str(note).split("; ") for note in rows["note"].fillna("")] if "note" in rows else [[]]
     return "; ".join(part for part in notes[0] if all(part in note for note in notes))

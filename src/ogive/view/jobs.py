@@ -32,7 +32,7 @@ _REASONS = 2
 
 
 def block_map(store: Any, *, title: str | None = None, path: str | Path | None = None) -> Figure:
-    """How far a store is: the share of done blocks of every tile, failed ones in orange with the reason.
+    """Map the progress of a store: the share of done blocks of every tile, and failed ones in orange with the reason.
 
     A tile is done when all its batches of pairs are.
 
@@ -85,7 +85,7 @@ def block_map(store: Any, *, title: str | None = None, path: str | Path | None =
 
 
 def failures(rows: list[dict[str, Any]]) -> list[str]:
-    """Why blocks failed, the most frequent reason first, in lines that fit below a title.
+    """List why blocks failed, the most frequent reason first, in lines that fit below a title.
 
     Parameters
     ----------
@@ -106,7 +106,7 @@ def failures(rows: list[dict[str, Any]]) -> list[str]:
 
 
 def _share_in(ax: Axes, patch: Rectangle, share: float, bad: bool, count: int) -> None:
-    """The share in words, where there is room: colours alone tell a reader of black and white nothing."""
+    """Write the share in words, where there is room: colours alone tell a reader of black and white nothing."""
     if count > 150:
         return
     x, y = patch.get_x() + patch.get_width() / 2, patch.get_y() + patch.get_height() / 2
@@ -117,7 +117,7 @@ def _share_in(ax: Axes, patch: Rectangle, share: float, bad: bool, count: int) -
 
 @standard_input()
 def tile_map(tile: xr.Dataset, *, title: str | None = None, path: str | Path | None = None) -> Figure:
-    """One tile tried: vectors on image 1, correlation, and why vectors are missing.
+    """Draw a trial of one tile: vectors on image 1, correlation, and why vectors are missing.
 
     Parameters
     ----------

@@ -87,16 +87,16 @@ class Layer:
 
     @cached_property
     def faded(self) -> NDArray[np.bool_] | None:
-        """Where the colours are faded; of a speed, this depends on their limits."""
+        """The cells whose colours are faded; for a speed, they depend on the limits of the colours."""
         return find_faded(self.values, self.errors, self.norm) if self.veiled is None else self.veiled
 
     @property
     def valid(self) -> NDArray[np.bool_]:
-        """Where there is something to show."""
+        """The cells that have a value to show."""
         return np.asarray(np.isfinite(self.values))
 
     def text_at(self, x: float, y: float) -> str:
-        """The value of the cell at a place of the grid, with its unit; "" outside the grid."""
+        """Return the value of the cell at a place of the grid, with its unit; "" outside the grid."""
         column, row = apply_affine(~self.geobox.affine, x, y)
         if not (0 <= row < self.values.shape[0] and 0 <= column < self.values.shape[1]):
             return ""
@@ -108,21 +108,24 @@ class Layer:
         return f"{value:.{1 if abs(value) >= 10 else 2}f} {unit}" if np.isfinite(value) else "no value"
 
     def reasons(self) -> list[tuple[str, str, float]]:
-        """Of a flag layer: colour, words and share of each reason, most frequent first."""
+        """Return the colour, words and share of each reason in a flag layer, most frequent first."""
         return reason_entries(self.values)
 
     def gaps(self) -> list[tuple[str, str, float]]:
-        """As `reasons`, for the cells of any other layer that have no value, and for faded speeds."""
+        """Return the legend's colour, words and share for the cells without a value, and for faded speeds.
+
+        A flag layer has `reasons` instead.
+        """
         return [(style.INVALID, "no value", 1 - float(self.valid.mean())), *self.noise()]
 
     def noise(self) -> list[tuple[str, str, float]]:
-        """As `reasons`, for the faded cells of a speed, if there are any."""
+        """Return the colour, words and share of the faded cells of a speed, if there are any."""
         if self.errors is None or self.faded is None or not self.faded.any():
             return []
         return [(VEIL, FADED, float(self.faded.mean()))]
 
     def rgb(self) -> NDArray[np.uint8]:
-        """The picture (y, x, 3); grey where there is nothing."""
+        """Return the picture (y, x, 3); grey where there is nothing."""
         if self.name == "flag":
             return np.asarray(maps.REASON_RGB[self.values])
         scaled = np.clip(np.nan_to_num(np.ma.filled(self.norm(visible(self.values, self.norm)), 0.0)), 0, 1)
@@ -135,7 +138,7 @@ class Layer:
         return colours
 
     def png(self) -> bytes:
-        """The picture as a PNG, one pixel for each cell."""
+        """Return the picture as a PNG, one pixel for each cell."""
         out = io.BytesIO()
         Image.fromarray(self.rgb()).save(out, "PNG", compress_level=1)
         return out.getvalue()
@@ -149,7 +152,7 @@ def layer(
     scale: str = "auto",
     limits: tuple[float, float] | None = None,
 ) -> Layer:
-    """One map of a dataset, ready to be coloured.
+    """Make one map of a dataset, ready to be coloured.
 
     Parameters
     ----------
@@ -202,7 +205,7 @@ def layer(
 
 
 def difference(first: xr.Dataset, second: xr.Dataset, *, limit: float | None = None) -> Layer:
-    """`first` minus `second`, two single maps of speed on one grid, as a layer."""
+    """Return `first` minus `second`, two single maps of speed on one grid, as a layer."""
     values = maps.subtract_maps(first, second, "v")
     limit = maps.difference_limit(values) if limit is None else limit
     label = f"Difference of speed ({style.SPEED_UNIT})"

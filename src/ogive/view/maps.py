@@ -71,7 +71,7 @@ REASONS: list[tuple[str, str]] = [
     *((text.replace("_", " "), _REASON_COLOURS.get(bit, _WARNED)) for bit, text in flags.MEANINGS.items()),
     ("valid, with a warning", _WARNED),
 ]
-"""What a pixel of a flag map can say, and its colour; `reasons` counts in this order."""
+"""The states of a pixel of a flag map, each with its colour; `reasons` counts in this order."""
 REASON_RGB = np.round(255 * np.array([to_rgba(colour)[:3] for _, colour in REASONS])).astype(np.uint8)
 
 
@@ -328,7 +328,7 @@ def difference_map(
 def _difference_title(
     first: xr.Dataset, second: xr.Dataset, when: int | None, title: str | None, difference: NDArray[Any] | None
 ) -> str:
-    """The periods of both maps, the statistics of a `difference`, and warnings."""
+    """Return the periods of both maps, the statistics of a `difference`, and warnings."""
     periods = [period_text(dataset, when) for dataset in (first, second)]
     lines = [title] if title is not None else [periods[0], f"minus {periods[1]}"] if all(periods) else []
     if difference is not None and title != "":
@@ -343,7 +343,7 @@ def _difference_title(
 
 
 def subtract_maps(first: xr.Dataset, second: xr.Dataset, variable: str) -> NDArray[np.float64]:
-    """The difference of two single maps.
+    """Return the difference of two single maps.
 
     Raises
     ------
@@ -359,7 +359,7 @@ def subtract_maps(first: xr.Dataset, second: xr.Dataset, variable: str) -> NDArr
 
 
 def difference_limit(difference: NDArray[Any]) -> float:
-    """A round number for both ends of the colours of a difference."""
+    """Return a round number for both ends of the colours of a difference."""
     return style.nice_above(max(abs(p) for p in style.robust_limits(difference)))
 
 
@@ -368,13 +368,13 @@ def difference_limit(difference: NDArray[Any]) -> float:
 
 
 def draw_reasons(ax: Axes, shown: NDArray[np.int64], geobox: GeoBox) -> None:
-    """Positions in `REASONS` in their colours."""
+    """Draw positions in `REASONS` in their colours."""
     colours = ListedColormap([colour for _, colour in REASONS])
     draw(ax, shown, geobox, cmap=colours, norm=Normalize(-0.5, len(REASONS) - 0.5))
 
 
 def reason_patches(shown: NDArray[np.int64], digits: int = 1, *, shares: bool = True) -> list[Patch]:
-    """Of a flag map: what the legend says."""
+    """Return the legend entries of a flag map."""
     return [
         Patch(fc=colour, ec="grey", lw=0.5, label=f"{text} ({percent(share, digits)})" if shares else text)
         for colour, text, share in reason_entries(shown)
@@ -382,7 +382,7 @@ def reason_patches(shown: NDArray[np.int64], digits: int = 1, *, shares: bool = 
 
 
 def reason_entries(shown: NDArray[Any]) -> list[tuple[str, str, float]]:
-    """Of a flag layer: colour, words and share of each reason, most frequent first.
+    """Return the colour, words and share of each reason in a flag layer, most frequent first.
 
     Examples
     --------
@@ -395,7 +395,7 @@ def reason_entries(shown: NDArray[Any]) -> list[tuple[str, str, float]]:
 
 
 def reasons(dataset: xr.Dataset, when: int | None = None) -> tuple[NDArray[np.int64], GeoBox]:
-    """Positions in `REASONS` for each pixel, first row = north, and the grid; without `when` the most frequent ones.
+    """Return each pixel's position in `REASONS`, first row north, and the grid; without `when` the most frequent.
 
     Raises
     ------

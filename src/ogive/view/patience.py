@@ -5,7 +5,7 @@ from threading import Event, Thread
 from typing import Any
 
 FIRST, STEP = 5.0, 1.0
-"""When a running cell first says so, and how often again [s]."""
+"""The time after which a running cell first says that it is at work, and the interval of its updates [s]."""
 HINT = "The first run on a machine compiles, which takes a minute or two; the next one does not."
 
 
@@ -25,7 +25,7 @@ class CellTimer:
         self._counting.start()
 
     def end(self, *_: Any) -> None:
-        """The cell has ended; when this returns, so has its line."""
+        """Mark the end of a cell, and wait until its status line has ended, too."""
         self._ended.set()
         if self._counting is not None:
             self._counting.join()

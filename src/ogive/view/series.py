@@ -46,7 +46,7 @@ def plot_series(
     width_mm: float | None = None,
     path: str | Path | None = None,
 ) -> Figure:
-    """Speed through time at points or of areas: the series with its 1- and 2-sigma bands, and what lies behind it.
+    """Plot speed through time at points or of areas: the series with its 1- and 2-sigma bands, and what lies behind it.
 
     One panel for each point. Times with an invalid flag (a gap, too few pairs) are shaded and interrupt the line. Of
     several sources in one panel each has a colour and its 1-sigma band; a velocity of pairs is drawn as bars from date
@@ -119,7 +119,7 @@ def plot_series(
 
 
 def _read_sources(series: Any, pairs: Any, truth: Any, stakes: Any) -> dict[str, xr.Dataset]:
-    """The sources by name, after a check of all that `plot_series` draws."""
+    """Return the sources by name, after a check of all that `plot_series` draws."""
     sources = dict(series) if isinstance(series, Mapping) and not isinstance(series, xr.Dataset) else {"series": series}
     if not sources:
         raise ParameterError("series", rule="needs at least one source", fix="pass a series or {'name': series}")
@@ -139,7 +139,7 @@ def _read_sources(series: Any, pairs: Any, truth: Any, stakes: Any) -> dict[str,
 def _read_places(
     sources: dict[str, xr.Dataset], pairs: xr.Dataset | None, places: Any
 ) -> tuple[dict[str, tuple[float, float]], dict[str, list[xr.Dataset | None]]]:
-    """All places by name, with NaN for areas; and the means of the areas in each source, then in the pairs."""
+    """Return all places by name, with NaN for areas; and the means of the areas in each source, then in the pairs."""
     first, nowhere = next(iter(sources.values())), (np.nan, np.nan)
     datasets = sources | ({} if pairs is None else {"pairs": pairs})
     if is_area_mean(first):
@@ -168,7 +168,7 @@ def _read_places(
 def _draw_sources(
     ax: Axes, sources: Mapping[str, xr.Dataset], points: Mapping[str, tuple[float, float]], count: int
 ) -> list[float]:
-    """All sources at all points in a panel of `count` places; the highest speeds that its axis must show."""
+    """Draw all sources at all points in a panel of `count` places; return the highest speeds to show."""
     home = grid.geobox_of(next(iter(sources.values())))
     alone = len(sources) * count == 1
     tops, spans = [], []
@@ -201,7 +201,10 @@ def _draw_sources(
 def _draw_means(
     ax: Axes, sources: list[str], places: Mapping[str, list[xr.Dataset | None]], points: int
 ) -> list[float]:
-    """As `_draw_sources`, for means of areas. A mean beyond those of the sources is that of the pairs behind them."""
+    """Draw the means of areas, as `_draw_sources` draws points.
+
+    A mean beyond those of the sources is that of their pairs.
+    """
     count = points + len(places)
     tops, alone = [], len(sources) * count == 1
     for j, (name, means) in enumerate(places.items(), points):
@@ -226,7 +229,7 @@ def _draw_means(
 def _draw_series(
     ax: Axes, cell: xr.Dataset, *, colour: str = style.LINES[0], label: str = "series", alone: bool = True
 ) -> float:
-    """Line, bands and shaded gaps; returns the highest speed that the axis must show."""
+    """Draw line, bands and shaded gaps; return the highest speed that the axis must show."""
     v = np.hypot(cell["vx"].values, cell["vy"].values) if "vx" in cell else cell["v"].values
     if "flag" in cell:
         v = np.where(flags.invalid(cell["flag"].values), np.nan, v)
@@ -260,7 +263,7 @@ def _draw_pairs(
     label: str = "pairs",
     errors: bool = False,
 ) -> float:
-    """A bar from date 1 to date 2 for each valid pair, with its error if wanted."""
+    """Draw a bar from date 1 to date 2 for each valid pair, with its error if wanted."""
     (row,), (column,) = locate(pairs, {name: point})
     wanted = [n for n in ("vx", "vy", "flag", "acquisition_date_img1", "acquisition_date_img2") if n in pairs.variables]
     bars = [n for n in ("v_error", "vx_error", "vy_error", "vx_error_px", "vy_error_px") if errors and n in pairs]
@@ -269,7 +272,7 @@ def _draw_pairs(
 
 
 def _draw_bars(ax: Axes, cell: xr.Dataset, *, colour: str = "0.35", label: str = "pairs", errors: bool) -> float:
-    """The pairs of one cell or place; returns the highest speed that the axis must show."""
+    """Draw the pairs of one cell or place; return the highest speed that the axis must show."""
     v = (np.hypot(cell["vx"].values, cell["vy"].values) if "vx" in cell else cell["v"].values).astype(np.float64)
     valid = np.isfinite(v) & (~flags.invalid(cell["flag"].values) if "flag" in cell else True)
     if not valid.any():
@@ -320,7 +323,7 @@ def pair_network(
     width_mm: float | None = None,
     path: str | Path | None = None,
 ) -> Figure:
-    """The pairs in time: one bar from date 1 to date 2 for each, a tick for each scene.
+    """Draw the pairs in time: one bar from date 1 to date 2 for each, a tick for each scene.
 
     The number of networks matters for inversion: velocities of two unconnected networks share no image, so only
     regularisation ties them together.

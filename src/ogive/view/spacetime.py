@@ -35,7 +35,7 @@ def hovmoller(
     width_mm: float | None = None,
     path: str | Path | None = None,
 ) -> Figure:
-    """Distance along a line across, time upwards, speed in colour; grey where nothing valid was measured.
+    """Plot distance along a line across, time upwards, speed in colour; grey where nothing valid was measured.
 
     Parameters
     ----------
@@ -102,7 +102,7 @@ def hovmoller(
 
 
 def _runs(table: xr.Dataset, time: str) -> list[tuple[NDArray[np.float64], NDArray[np.float64], slice]]:
-    """Lower and upper edges of the rows, and which; windows that do not touch are separate runs."""
+    """Return the lower and upper edges of the rows, and their positions; a gap between windows starts a new run."""
     low, high = style.window_edges(table, time).T
     cuts = np.flatnonzero(low[1:] > high[:-1] + 1e-6) + 1
     bounds = [0, *cuts.tolist(), low.size]

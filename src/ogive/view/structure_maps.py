@@ -32,7 +32,7 @@ from ._setting import Setting
 _ON_COLOURS, _ON_IMAGE = "#000000", "#e6002e"
 """Colours of fractures."""
 _ROUGH = (0.0, 0.55, 1.0, 0.16)
-"""Over ice on which a fracture could not be seen; untinted ice without fractures has none."""
+"""The tint of ice on which a fracture could not be seen; untinted ice without fractures has none."""
 
 _AXES = ("e1", "e2", "direction", "e1_error", "e2_error")
 """The variables that crosses are made of."""
@@ -223,7 +223,7 @@ def ice_cover_map(
 
 
 def _choose_quantity(variable: Any, main: str) -> Quantity:
-    """One of the quantities that are made together with `main`."""
+    """Return one of the quantities that are made together with `main`."""
     known = [name for name, quantity in QUANTITIES.items() if quantity.made_by == QUANTITIES[main].made_by]
     if not isinstance(variable, str) or variable not in known:
         raise ParameterError("variable", rule=f"must be one of {join_names(known)}", value=repr(variable))
@@ -231,7 +231,7 @@ def _choose_quantity(variable: Any, main: str) -> Quantity:
 
 
 def _make_marks(dataset: xr.Dataset, fractures: Any, *, crosses: bool) -> Marks:
-    """Fractures and crosses over the map of one date."""
+    """Return the marks of fractures and crosses for the map of one date."""
     if fractures is not None:
         fractures = open_store(fractures) if isinstance(fractures, str | Path) else fractures
         assert_quantity(fractures, QUANTITIES["fracture"], "fractures", dated=True)
@@ -248,7 +248,7 @@ def _make_marks(dataset: xr.Dataset, fractures: Any, *, crosses: bool) -> Marks:
 
 
 def _find_nearest(scenes: xr.Dataset | xr.DataArray, dated: xr.Dataset) -> int | None:
-    """The position of the scene nearest to the middle of a map's period; None if either has no dates."""
+    """Return the position of the scene nearest to the middle of a map's period; None if either has no dates."""
     period = period_of(dated)
     if period is None and "time" in dated.coords and dated["time"].dtype.kind == "M":
         period = np.repeat(dated["time"].values, 2)

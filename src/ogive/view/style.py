@@ -52,7 +52,7 @@ _STILL_TOP = 10.0
 
 
 def nice_below(value: float) -> float:
-    """The largest 1, 2 or 5 times a power of ten that is not larger than value (value > 0).
+    """Return the largest 1, 2 or 5 times a power of ten that is not larger than value (value > 0).
 
     Examples
     --------
@@ -66,7 +66,7 @@ def nice_below(value: float) -> float:
 
 
 def nice_above(value: float) -> float:
-    """The smallest 1, 1.5, 2, 3, 4, 5, 6 or 8 times a power of ten that is not smaller than value (value > 0).
+    """Return the smallest 1, 1.5, 2, 3, 4, 5, 6 or 8 times a power of ten that is not smaller than value (value > 0).
 
     Examples
     --------
@@ -79,7 +79,7 @@ def nice_above(value: float) -> float:
 
 
 def robust_limits(values: NDArray[Any], *, low: float = 2.0, high: float = 98.0) -> tuple[float, float]:
-    """Two percentiles of the finite values: limits that a few wild vectors cannot move.
+    """Return two percentiles of the finite values: limits that a few wild vectors cannot move.
 
     Parameters
     ----------
@@ -106,7 +106,7 @@ def robust_limits(values: NDArray[Any], *, low: float = 2.0, high: float = 98.0)
 
 
 def speed_limits(speed: NDArray[Any], errors: NDArray[Any] | None = None) -> tuple[float, float, bool]:
-    """Colour limits for speed and whether they are logarithmic.
+    """Return the colour limits for speed and whether they are logarithmic.
 
     Logarithmic when the fast ice (98th percentile) is above 500 m/yr and more than 20 times the median: a linear
     scale would then show one bright outlet in a uniform field. Below 500 m/yr the lower decades would fill with noise.
@@ -158,7 +158,7 @@ def speed_limits(speed: NDArray[Any], errors: NDArray[Any] | None = None) -> tup
 def speed_norm(
     values: NDArray[Any], scale: str, limits: tuple[float, float] | None, errors: NDArray[Any] | None = None
 ) -> Normalize:
-    """Colour scale of speeds; with their `errors`, of the significant ones.
+    """Return a colour scale of speeds; with their `errors`, of the significant ones.
 
     Raises
     ------
@@ -181,7 +181,7 @@ def speed_norm(
 
 
 def plain_norm(values: NDArray[Any], limits: tuple[float, float] | None = None, *, high: float = 98.0) -> Normalize:
-    """From 0 to a round number that so many of 100 values do not exceed."""
+    """Return a linear scale from 0 to a round number above the percentile `high` of the values, or between `limits`."""
     top = robust_limits(values, high=high)[1]
     low, top = (0.0, nice_above(top) if top > 0 else 1.0) if limits is None else read_limits(limits)
     _assert_limits(low, top, False)
@@ -189,7 +189,7 @@ def plain_norm(values: NDArray[Any], limits: tuple[float, float] | None = None, 
 
 
 def read_limits(limits: Any) -> tuple[float, float]:
-    """The two ends of a colour scale, as a user gave them.
+    """Read the two ends of a colour scale, as a user gave them.
 
     Raises
     ------
@@ -209,7 +209,7 @@ def _assert_limits(low: float, high: float, logarithmic: bool) -> None:
 
 
 def scale_bar_length(width: float) -> float:
-    """Length of a scale bar [m] for a map of this width [m]: a round number, at most a quarter of it.
+    """Return the length of a scale bar [m] for a map of this width [m]: a round number, at most a quarter of it.
 
     Examples
     --------
@@ -220,7 +220,7 @@ def scale_bar_length(width: float) -> float:
 
 
 def length_text(metres: float) -> str:
-    """A round length for people.
+    """Return a round length for people.
 
     Examples
     --------
@@ -231,7 +231,7 @@ def length_text(metres: float) -> str:
 
 
 def north_direction(geobox: GeoBox) -> tuple[float, float]:
-    """Unit vector (east, north on paper) of true north at the centre of the grid.
+    """Return the unit vector (east, north on paper) of true north at the centre of the grid.
 
     (0, 1) in the middle of a UTM zone, anything in a polar projection: grid north and true north differ.
 
@@ -253,7 +253,9 @@ def north_direction(geobox: GeoBox) -> tuple[float, float]:
 
 
 def emptiest_corner(valid: NDArray[np.bool_]) -> tuple[int, int]:
-    """Corner with the fewest valid pixels as (0 left | 1 right, 0 bottom | 1 top), where furniture hides least.
+    """Return the corner with the fewest valid pixels, where a scale bar hides least.
+
+    The corner is (0 left | 1 right, 0 bottom | 1 top).
 
     Parameters
     ----------
@@ -287,7 +289,7 @@ def crs_text(geobox: GeoBox) -> str:
 
 
 def day_number(dates: Any) -> NDArray[np.float64]:
-    """Dates as the numbers of a matplotlib axis [days].
+    """Return dates as the numbers of a matplotlib axis [days].
 
     Examples
     --------
@@ -298,7 +300,7 @@ def day_number(dates: Any) -> NDArray[np.float64]:
 
 
 def edges_of(centres: NDArray[Any]) -> NDArray[np.float64]:
-    """Edges half way between ascending centres.
+    """Return the edges half way between ascending centres.
 
     Examples
     --------
@@ -320,7 +322,7 @@ def window_edges(dataset: xr.Dataset, time: str) -> NDArray[np.float64]:
 
 
 def date_axis(ax: Axes, which: Literal["x", "y"] = "x") -> None:
-    """Dates without repeated years and months."""
+    """Label an axis with dates, without repeated years and months."""
     axis = ax.xaxis if which == "x" else ax.yaxis
     locator = AutoDateLocator()  # type: ignore[no-untyped-call]
     axis.set_major_locator(locator)
@@ -334,13 +336,13 @@ def date_axis(ax: Axes, which: Literal["x", "y"] = "x") -> None:
 
 
 def page_aspect(geobox: GeoBox) -> float:
-    """Height by width of the axes of a map; very long and very flat ones get some ground beside them."""
+    """Return the ratio of height to width of a map's axes; very long and very flat maps get some ground beside them."""
     height, width = (float(n) for n in geobox.shape)
     return min(max(height * abs(geobox.resolution.y) / (width * abs(geobox.resolution.x)), 0.3), 2.2)
 
 
 def map_figure(geobox: GeoBox) -> tuple[Figure, Axes]:
-    """A figure whose page has the proportions of the map, and its axes."""
+    """Make a figure whose page has the proportions of the map, and its axes."""
     aspect = page_aspect(geobox)
     across = 6.6 if aspect < 1.3 else 8.6 / aspect
     figure = new_figure(across + 1.5, across * aspect + 1.3)
@@ -348,7 +350,7 @@ def map_figure(geobox: GeoBox) -> tuple[Figure, Axes]:
 
 
 def graph_axes(ax: Axes, x: str = "", y: str = "") -> None:
-    """Labels, ticks and a light grid, as every graph has them."""
+    """Draw labels, ticks and a light grid, as every graph has them."""
     ax.set_xlabel(x, fontsize=9)
     ax.set_ylabel(y, fontsize=9)
     ax.tick_params(labelsize=8)
@@ -356,13 +358,13 @@ def graph_axes(ax: Axes, x: str = "", y: str = "") -> None:
 
 
 def legend_below(figure: Figure, entries: Iterable[Any], columns: int = 4) -> None:
-    """One legend for the whole page, under it."""
+    """Draw one legend for the whole page, under it."""
     if handles := list(entries):
         figure.legend(handles=handles, loc="outside lower center", ncols=columns, fontsize=8, frameon=False)
 
 
 def finish_panels(figure: Figure, panels: NDArray[Any], columns: int) -> None:
-    """Dates below the last panel, speed beside all of them, and one legend, in which every label is once."""
+    """Draw dates below the last panel, speed beside all of them, and one legend, in which every label is once."""
     date_axis(panels[-1])
     figure.supylabel(SPEED_LABEL, fontsize=9)
     entries = {label: handle for ax in panels for handle, label in zip(*ax.get_legend_handles_labels())}
@@ -370,7 +372,7 @@ def finish_panels(figure: Figure, panels: NDArray[Any], columns: int) -> None:
 
 
 def add_colour_bar(figure: Figure, shown: ScalarMappable, label: str, size: int = 9, **place: Any) -> Colorbar:
-    """A colour bar with its label, its ticks one size smaller; `place` as of `Figure.colorbar`."""
+    """Add a colour bar with its label, its ticks one size smaller; `place` as of `Figure.colorbar`."""
     bar = figure.colorbar(shown, **place)
     bar.set_label(label, fontsize=size)
     bar.ax.tick_params(labelsize=size - 1)
@@ -378,13 +380,13 @@ def add_colour_bar(figure: Figure, shown: ScalarMappable, label: str, size: int 
 
 
 def extent(geobox: GeoBox) -> tuple[float, float, float, float]:
-    """(left, right, bottom, top) [m] of the outer edges."""
+    """Return (left, right, bottom, top) [m] of the outer edges."""
     box = geobox.boundingbox
     return box.left, box.right, box.bottom, box.top
 
 
 def decorate(ax: Axes, geobox: GeoBox, valid: NDArray[np.bool_] | None) -> None:
-    """Kilometre ticks, named coordinate system; with `valid`, scale bar and north arrow where least of it is.
+    """Draw kilometre ticks, named coordinate system; with `valid`, scale bar and north arrow where least of it is.
 
     Maps in feet get ticks in thousands of them, grids in degrees ticks in degrees and no scale bar. Pictures without
     a georeference get neither a coordinate system nor a north arrow.
@@ -413,7 +415,7 @@ def decorate(ax: Axes, geobox: GeoBox, valid: NDArray[np.bool_] | None) -> None:
 
 
 def kilometre_formatter(step: float) -> FuncFormatter:
-    """Metres as kilometres with as many decimals as the tick spacing [m] needs.
+    """Return metres as kilometres with as many decimals as the tick spacing [m] needs.
 
     Examples
     --------

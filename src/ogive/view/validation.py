@@ -31,7 +31,7 @@ _MOST_PANELS = 20
 def stakes_scatter(
     table: pd.DataFrame, *, title: str | None = None, width_mm: float | None = None, path: str | Path | None = None
 ) -> Figure:
-    """Modelled against measured speed with 95 % error bars, and whether the errors are honest.
+    """Plot modelled against measured speed with 95 % error bars, and whether the errors are honest.
 
     The second panel, drawn where errors are known, compares the differences in units of their sigma with the normal
     distribution: a wider histogram means errors too small, a narrower one errors too large, a shifted one a bias.
@@ -86,7 +86,7 @@ def _assert_table(table: pd.DataFrame) -> None:
 
 
 def _draw_scatter(ax: Axes, shown: pd.DataFrame, z: NDArray[np.float64]) -> None:
-    """Points with their 95 % bars on equal axes, over the line of agreement."""
+    """Draw points with their 95 % bars on equal axes, over the line of agreement."""
     measured, modelled = (shown[name].to_numpy(np.float64) for name in ("measured", "modelled"))
     bars = [WIDTH_95 * np.nan_to_num(shown[f"{name}_error"].to_numpy(np.float64)) for name in ("measured", "modelled")]
     values = np.concatenate([measured - bars[0], measured + bars[0], modelled - bars[1], modelled + bars[1]])
@@ -137,7 +137,7 @@ def _draw_scatter(ax: Axes, shown: pd.DataFrame, z: NDArray[np.float64]) -> None
 
 
 def _draw_honesty(ax: Axes, z: NDArray[np.float64], score: dict[str, float]) -> None:
-    """Histogram of difference / sigma under the normal curve; what lies beyond 4 sigma is in the outermost bars."""
+    """Draw a histogram of difference / sigma under the normal curve; the outermost bars hold all beyond 4 sigma."""
     width = 0.5 if z.size >= 40 else 1.0
     edges = [float(e) for e in np.arange(-4.0 - width / 2, 4.0 + width, width)]
     ax.axvspan(-WIDTH_95, WIDTH_95, color="0.94", lw=0, zorder=0, label="95 % interval")
@@ -165,7 +165,7 @@ def stakes_series(
     width_mm: float | None = None,
     path: str | Path | None = None,
 ) -> Figure:
-    """Speed through time at each stake: the series with its error bands, and the measurements over their intervals.
+    """Plot speed through time at each stake: the series with error bands, and measurements over their intervals.
 
     One panel for each name, of the cell in the middle of its positions.
 
@@ -214,7 +214,7 @@ def stakes_series(
 
 
 def _draw_bars(ax: Axes, stake: pd.DataFrame, kind: str, colour: str, width: float, label: str) -> list[float]:
-    """A bar over each interval and, where the error is known, a 95 % box; returns lowest and highest speed drawn."""
+    """Draw a bar over each interval, and a 95 % box if its error is known; return the lowest and highest speed."""
     start, stop = (style.day_number(pd.DatetimeIndex(stake[name])) for name in ("t1", "t2"))
     v = stake[kind].to_numpy(np.float64)
     half = WIDTH_95 * np.nan_to_num(stake[f"{kind}_error"].to_numpy(np.float64))
@@ -228,7 +228,7 @@ def _draw_bars(ax: Axes, stake: pd.DataFrame, kind: str, colour: str, width: flo
 
 
 def _frame(ax: Axes, cell: xr.Dataset, ends: list[float]) -> None:
-    """Limits that show line, bands and boxes, from zero where that costs little; one wild band must not squash them."""
+    """Set limits that show line, bands and boxes, from zero if that costs little; a wild band must not squash them."""
     v = np.hypot(cell["vx"].values, cell["vy"].values).astype(np.float64)
     half = (
         WIDTH_95 * np.nan_to_num(cell["v_error"].values.astype(np.float64)) if "v_error" in cell else np.zeros(v.size)

@@ -33,7 +33,7 @@ _CACHE_DIR_LOCK = threading.Lock()
 
 
 def njit(*, cache: bool = False, **options: Any) -> Callable[[F], F]:
-    """`numba.njit` that compiles sooner (`function`), with a cache that never holds stale code."""
+    """Compile as `numba.njit` does, but sooner (see `function`), and with a cache that never holds stale code."""
 
     def decorate(function: F) -> F:
         if numba.config.DISABLE_JIT:  # type: ignore[attr-defined]

@@ -17,7 +17,7 @@ from numba.extending import models, register_model, typeof_impl
 
 
 class Compiled:
-    """What `njit` returns. Each form is made at its first use; public attributes are those of the entry.
+    """The result of `njit`. Each of its two forms is made at its first use; public attributes are those of the entry.
 
     Attributes
     ----------
@@ -62,7 +62,7 @@ class Compiled:
 
 class _Callee(types.Dispatcher):
     def get_call_type(self, context: Any, args: Any, kws: Any) -> Any:
-        """Return the signature of a call: the same for all values of constants."""
+        """Return the signature of a call, which does not depend on the values of constant arguments."""
         keywords = {name: _drop_literals(kind) for name, kind in dict(kws).items()}
         return super().get_call_type(context, tuple(map(_drop_literals, args)), keywords)
 

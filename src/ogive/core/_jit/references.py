@@ -18,7 +18,7 @@ T = TypeVar("T", bound=tuple[Any, ...])
 
 
 def borrow(fields: T) -> T:
-    """In compiled code, return a pointer to a named tuple, whose fields are read by name as before.
+    """Return a pointer to a named tuple in compiled code; its fields are read by name as before.
 
     The pointer keeps nothing alive. So borrow only arrays that Python has passed in, or views of them, and return
     neither the pointer nor its arrays. In a loop, each turn overwrites the tuple of the turn before.
@@ -33,7 +33,7 @@ class _Reference(types.Type):
 
     @property
     def key(self) -> Any:
-        """What makes two references equal."""
+        """The target type, by which numba compares two reference types."""
         return self.target
 
 

@@ -50,7 +50,7 @@ def fetch_from_cluster(key: str, held: ExitStack) -> bytes | None:
 
 
 def send_to_cluster(key: str, code: bytes) -> None:
-    """On a worker, leave code with the scheduler."""
+    """Leave compiled code with the scheduler, if this process is a worker."""
     if worker := _find_worker():
         try:
             _ask(worker, worker.scheduler.set_metadata, keys=[key], value=code)

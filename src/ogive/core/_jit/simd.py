@@ -26,7 +26,7 @@ from .target import WIDTH as WIDTH
 
 VECTOR = 8
 ONE, TWO, FOUR, EIGHT = ((0.0,) * count for count in (1, 2, 4, VECTOR))
-"""For vectors of so many lanes on any processor: the compiler knows the length of a tuple."""
+"""Tuples that ask for vectors of a fixed number of lanes on any processor: the compiler knows a tuple's length."""
 LEAN: dict[str, Any] = {"error_model": "numpy", "nogil": True, "cache": True, "_nrt": False, "fastmath": False}
 """Options of functions that make no array. They count no references, which costs more than a short loop."""
 _CACHE_LINE_BYTES = 64

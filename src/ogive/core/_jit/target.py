@@ -12,7 +12,7 @@ import numba
 from llvmlite import binding
 
 WHEEL_CODE = Path(__file__).with_name("precompiled")
-"""Where `make wheel` puts compiled code, in one folder for each target."""
+"""The folder in which `make wheel` puts compiled code, with one subfolder for each target."""
 PORTABLE_CPU, _PORTABLE_FEATURES = (
     ("x86-64-v3", {"+avx", "+avx2", "+bmi", "+bmi2", "+f16c", "+fma", "+lzcnt", "+movbe", "+xsave"})
     if platform.machine().lower() in ("x86_64", "amd64")

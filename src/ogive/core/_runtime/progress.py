@@ -25,7 +25,7 @@ INTERVAL_S = 5.0
 _MIN_FRACTION_OF_STEP = 0.2
 """The interval grows to this fraction of the step's duration, so that a run of hours does not fill the screen."""
 _MIN_BLOCKS_FOR_ESTIMATE = 10
-"""The first blocks end together, so they tell no rate."""
+"""The fewest finished blocks from which the remaining time is estimated; the first ones end together."""
 
 
 class Progress:

@@ -22,7 +22,8 @@ from .interrupts import pause
 log = logging.getLogger("ogive")
 
 BUSY_STATUSES = (429, 502, 503, 504)
-"""A 500 is not among them: servers also send it for a request that can never succeed."""
+"""The HTTP statuses of a busy server. 500 is not among them: servers also send it for a request that can never
+succeed."""
 BUSY_FIX = register_stored(
     advise("run the same line again later", "wait longer: with {ogive.options.using(patience=3600)}: ...")
 )
@@ -37,7 +38,7 @@ _STATED_WAIT = re.compile(r"(?:try again in|retry after) (\d+(?:\.\d+)?) (second
 _reported_until: dict[str, float] = {}
 """The end of the last wait that was logged, by host: many threads wait at once."""
 _outage_until: dict[tuple[str, float], float] = {}
-"""By host and longest wait, so that a user who raises that limit gets all of it."""
+"""The end of each outage, by host and longest wait, so that a user who raises that limit gets all of it."""
 
 
 class BusyError(ConnectionError):

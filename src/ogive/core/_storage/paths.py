@@ -34,7 +34,7 @@ class BucketPath(str):
 
     @property
     def name(self) -> str:
-        """The last part."""
+        """The last part of the path."""
         return self.rpartition("/")[2]
 
     @property

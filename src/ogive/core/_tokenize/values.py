@@ -55,7 +55,7 @@ _STATELESS_MODULES = frozenset({"_abc", "_thread", "itertools", "logging", "thre
 _MAX_HASHED_BYTES = 2**30
 """Bytes of arrays that are hashed in full, in a third of a second; beyond them, every thousandth value is hashed."""
 _CHUNK_BYTES = 2**20
-"""Larger arrays are hashed by a CRC of each part of this size, which is several times faster than SHA-256."""
+"""Arrays above this size are hashed by a CRC of each part of this size, which is several times faster than SHA-256."""
 VERSION = 2
 """Version 1 hashed only the row and column sums of large arrays; it remains to compare with stores that used it."""
 

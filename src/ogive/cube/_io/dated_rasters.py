@@ -47,7 +47,7 @@ _GEOTIFF_SUFFIXES = (".tif", ".tiff")
 _DEFAULT_ASSETS = ("dem", "data", "elevation")
 """Asset keys of ArcticDEM and REMA, of Copernicus DEM and 3DEP, and of NASADEM."""
 _NO_GRID = GeoBox.from_bbox((0, 0, 1, 1), "EPSG:4326", shape=(1, 1))
-"""Stands in for the grid of a file whose header is still to be read."""
+"""A placeholder for the grid of a file whose header is still to be read."""
 
 
 @dataclass(frozen=True)

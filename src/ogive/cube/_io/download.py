@@ -16,7 +16,7 @@ from ...scenes._remote.endpoints import requester_pays_buckets
 from ...scenes._remote.signing import AWS_HOST
 
 _ERROR_BYTES = 4096
-"""So much of an error response is searched for a stated wait."""
+"""The number of bytes of an error response that are searched for a stated wait."""
 
 
 def download(href: str, path: Path, settings: Mapping[str, str]) -> None:

@@ -11,9 +11,10 @@ from contextlib import contextmanager
 from typing import Any
 
 _MAX_PENDING_FILES = 32
-"""With so many files waiting to be closed, new reads wait until the running ones have finished."""
+"""The number of files waiting to be closed at which new reads wait until the running ones have finished."""
 _MAX_PENDING_FILES_IF_LATE = 512
-"""The same limit while a read is late: new reads would wait for its timeout."""
+"""The limit on files waiting to be closed while a read is late. It is higher, as new reads would wait for its
+timeout."""
 
 
 class DeferredCloser:

@@ -73,7 +73,7 @@ class _SmallCache:
     """Shrinks GDAL's block cache while any thread prefetches: decoded tiles would otherwise be cached twice."""
 
     MAX_BYTES = 64 * 2**20
-    """By default GDAL takes a twentieth of the machine's memory."""
+    """The limit on GDAL's block cache, which by default takes a twentieth of the machine's memory."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()

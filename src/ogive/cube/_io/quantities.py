@@ -23,9 +23,9 @@ from .rasters import OwnFile, open_raster, warp, window_offset
 from .refusals import require_whole_header
 
 _CUSTOMARY_NODATA = (-9999.0, -32767.0, -32768.0, -99999.0, -999999.0)
-"""These mark voids in files that declare no nodata value, and in all unscaled ones: editing often replaces the tag."""
+"""Values that mark voids in files without a nodata value, and in all unscaled ones: editing often replaces the tag."""
 _MAX_MAGNITUDE = 1e30
-"""Larger values are the fill values of floating-point formats."""
+"""Values of this magnitude and above are the fill values of floating-point formats."""
 _MAX_VOID_WEIGHT = 1e-4
 """Voids may contribute this much to a resampled pixel; that covers rounding where pixel centres coincide."""
 _KERNEL_RADIUS_PX = 2

@@ -345,7 +345,7 @@ def window_offset(grid: GeoBox, window: GeoBox) -> tuple[int, int] | None:
 
 
 def pixel_ratio(grid: GeoBox, window: GeoBox) -> float:
-    """Return the file pixels per window pixel along a side, at the file's centre: the same for all windows.
+    """Return the file pixels per window pixel along a side. It is taken at the file's centre, so all windows agree.
 
     Examples
     --------

@@ -19,7 +19,7 @@ from .moving import SUPPORT_PX, Heights, Move, lift, translate
 from .reading import Box, WindowedArray, count_from_centre, grow, is_lazily_indexed, move_files, read_boxes
 
 _WORKSPACE_BYTES_PER_PX = 48
-"""A window as it is read, padded, interpolated twice along both axes, and compressed."""
+"""The memory for each pixel of a window as it is read, padded, interpolated twice along both axes, and compressed."""
 
 
 class AlignedDems(WindowedArray):

@@ -22,7 +22,7 @@ _MAX_PIXELS = 50_000
 """Pixels of a fit; xDEM finds the shift of all pixels to 0.006 px from so many."""
 _XDEM_WINDOWS, _XDEM_PIXELS = 24, 20_000
 _MIN_XDEM_PIXELS = 200
-"""Fewer leave many classes of aspect empty."""
+"""The fewest pixels for a fit by xDEM; fewer leave many classes of aspect empty."""
 _SEARCH_PIXELS = 1500
 _POINT_WINDOWS = 128
 _DEMS_AT_A_POINT = 3
@@ -104,7 +104,7 @@ class PointComparison:
     def __init__(self, sample: Sample, dems: Sequence[tuple[Layer, Move]], points: Points) -> None:
         self._sample, self._points = sample, points
         self._parts: list[tuple[Layer, Move, list[Cell], NDArray[np.intp], NDArray[np.intp]]] = []
-        """For each DEM: its cells, its points, and the position of each point's cell."""
+        """Each DEM's layer and move, its cells, its points, and the position of each point's cell."""
         by_cell = _group_points(sample, points, [layer for layer, _ in dems])
         self.cells = list(by_cell)
         counts = np.array([sample.count(layer, self.cells) for layer, _ in dems]).reshape(len(dems), -1)

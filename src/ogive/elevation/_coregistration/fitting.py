@@ -26,7 +26,7 @@ _MIN_SLOPE_SPREAD, _MIN_SLOPE_CORRELATION = 0.003, 0.1
 """Slopes must vary by so much along a direction, and alike in both DEMs, to determine the shift along it."""
 _MAX_ERROR_PX = 0.5
 _FLAT_DEGREES = 2.0
-"""Gentler ground is called flat in a note."""
+"""Ground with a slope below this is called flat in a note."""
 _INTERPOLATION_ERROR_PX = 0.01
 """Added to the error of a shift: interpolation displaces rough terrain in all regions alike."""
 _ROUGH_SLOPE_SPREAD = 0.1
@@ -121,7 +121,7 @@ class _Solution(NamedTuple):
     residuals: Float
     directions: Float
     stiffness: float
-    """How much less the weighted sum of residuals changes with the unknowns than the weights alone suggest."""
+    """The response of the weighted sum of residuals to the unknowns, as a share of what the weights alone suggest."""
 
 
 def fit(comparison: Comparison, rules: Rules) -> Fit:

@@ -12,7 +12,7 @@ SUPPORT_PX = 2
 
 
 class Move(NamedTuple):
-    """What is added to a DEM: a shift [px], a height at the centre of the grid [m], and a tilt [m/px]."""
+    """The correction added to a DEM: a shift [px], a height at the centre of the grid [m], and a tilt [m/px]."""
 
     down: float = 0.0
     right: float = 0.0

@@ -37,7 +37,7 @@ _FORMS = "pass a position such as 0, the date or the scene_id of a DEM, a raster
 
 
 class Reference(NamedTuple):
-    """What the DEMs are aligned to, and its name; no target leaves the choice open."""
+    """The target to which the DEMs are aligned, and its name. A target of None leaves the choice open."""
 
     target: int | Layer | Points | None
     name: str = ""

@@ -17,7 +17,7 @@ from .sample import Layer
 log = logging.getLogger("ogive")
 
 ALIGNED = register_own_kind(Kind("ogive.aligned_dems", overview_variables=("elevation",)))
-"""It does not grow, because a new DEM changes the noise of the others."""
+"""The kind of a stack of aligned DEMs. It cannot grow, because a new DEM changes the noise of the others."""
 COLUMNS = {
     "shift_x": ("shift added along x", "m"),
     "shift_x_error": ("error of the shift along x", "m"),

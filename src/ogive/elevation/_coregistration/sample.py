@@ -29,7 +29,8 @@ MARGIN_PX = 16
 WINDOWS = 64
 """Cells in which two DEMs are compared: up to 590,000 px."""
 _MAX_PROBES = 768
-"""Cells that are searched for these; an overlap of 1 % of the stable ground is still found in seven."""
+"""The most cells that are searched for the `WINDOWS`; an overlap of 1 % of the stable ground is still found in
+seven."""
 _MIN_PIXELS_IN_CELL = 8
 _SMALL_GRID_PX = 1200**2
 """A DEM of up to 6 MB is read in one piece, which is faster than its windows."""

@@ -52,7 +52,7 @@ _MAX_TABLE_BYTES = 1_000_000
 
 
 class Row(NamedTuple):
-    """What a table says about one DEM."""
+    """The date and the error that a table gives for one DEM."""
 
     date: datetime | None = None
     error: float = math.nan

@@ -20,7 +20,8 @@ from ...errors import MaskError, ParameterError
 from .cells import NO_HEIGHT, list_tiles, sum_bands
 
 _MIN_RANGE_COVER = 0.5
-"""With less, a line would be carried over more heights than it was fitted to."""
+"""The least share of the range of heights in covered bands; with less, a line would be carried over more heights than
+it was fitted to."""
 _MIN_OUTSIDE = 0.001
 """The fraction of an outline beyond the map that is more than rounding."""
 REJECTED_NOTE = "was rejected as too large a change"
@@ -29,7 +30,7 @@ _REJECTED_FIX = "If dhdt_rejected shows ice and not a cloud, raise max_rate of t
 FILL_BAND_M = 50.0
 """The greatest height of the bands that fill voids."""
 _MIN_BAND_COVER = 0.2
-"""Fewer cells are mostly the rim of a void, and do not stand for their band."""
+"""The least measured share of a band; fewer cells are mostly the edge of a void, and do not represent their band."""
 _TAIL = 0.01
 """The fraction of the area at each end that does not count for the height range, as it may be a cliff or a cloud."""
 

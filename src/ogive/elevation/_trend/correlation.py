@@ -56,7 +56,7 @@ class Variogram(NamedTuple):
 
     @property
     def covariance(self) -> Covariance:
-        """The model."""
+        """The covariance model."""
         return Covariance(tuple(map(Spherical, self.sills, self.ranges_m)), self.constant)
 
 

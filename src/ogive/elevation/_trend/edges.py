@@ -10,7 +10,7 @@ from .model import HALO_PX, ICE, JIT, MAX_SLOPE_SQUARED, Settings
 STEP_M = 25.0
 """The smallest step in a difference of DEMs that counts as the edge of a cloud."""
 _STEP_PER_M = 0.4
-"""Over coarse pixels and voids a step must also be this steep, which real thinning is not."""
+"""The least slope of a step over coarse pixels and voids. Real thinning is not so steep."""
 _DIRECTIONS = ((0, 1), (1, 1), (1, 0), (1, -1), (0, -1), (-1, -1), (-1, 0), (-1, 1))
 _NO_EDGE, _EDGE, _UNSEEN = 0, 1, 2
 

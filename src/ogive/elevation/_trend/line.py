@@ -11,7 +11,8 @@ _ALL_PAIRS_UP_TO = 8
 _BELOW_COST = 1.25
 """Clouds lie above the ground, so of two lines the one that leaves out heights above it wins."""
 _THICKENING_COST = 3.0
-"""Of lines that fit equally well the gentlest wins; ice thins faster than it thickens."""
+"""The cost of thickening relative to thinning. Of lines that fit equally well the gentlest wins, and ice thins faster
+than it thickens."""
 
 
 @njit(**JIT)

@@ -54,7 +54,7 @@ class Dates(NamedTuple):
     time_variance: Float
     """Error of a date without a day [yr2]."""
     season_variance: Float
-    """The part of the yearly cycle whose phase such a date leaves open [m2]."""
+    """The variance of the yearly cycle whose phase a date without a day leaves open [m2]."""
 
 
 class Settings(NamedTuple):

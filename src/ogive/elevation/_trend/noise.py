@@ -18,7 +18,7 @@ Sample = list[tuple[NDArray[np.float32], NDArray[np.uint8]]]
 """Heights and classes of the surface of some windows, without halos."""
 
 DEFAULT_SLOPE_FACTOR = 3.0
-"""Without stable ground, the noise is assumed to double from flat ground to 45 degrees."""
+"""The slope factor without stable ground: the noise is assumed to double from flat ground to 45 degrees."""
 _MIN_SLOPE_FACTOR = 0.1
 """The least growth with slope, relative to the variance on flat ground."""
 _WINDOW_PX, _WINDOWS, _MAX_TRIED = 128, 12, 48

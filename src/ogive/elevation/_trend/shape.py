@@ -15,23 +15,26 @@ from .model import HALO_PX, ICE, JIT
 
 _AXES = ((0, 1), (1, 1), (1, 0), (1, -1))
 _AT_MARGIN, _GOES_ON, _UNSEEN, _AMID_ICE, _OFF_ICE = range(5)
-"""How a profile ends, from the most to the least like a glacier."""
+"""The ways in which a profile ends, from the most to the least like a glacier."""
 _MARGIN_SHARE = 0.4
 """A change may end this share of its width short of the margin. A parabola from margin to margin needs 0.21."""
 _MIN_ICE_SHARE = 2 / 3
-"""Of a profile; the rest allows for nunataks and for an inexact outline."""
+"""The least share of a profile that lies on ice; the rest allows for nunataks and for an inexact outline."""
 _MIN_ELONGATION = 1.2
 """Length over width that noise and the grid do not give to a round patch."""
 
 
 class Shape(NamedTuple):
-    """What the profiles show. With no sign, as without outlines, the shape does not tell."""
+    """The signs of a real change or a cloud in the profiles.
+
+    With no sign, as without outlines, the shape decides nothing.
+    """
 
     follows_glacier: bool
     island_m: float
     """The peak of a change that ends all around, and nowhere spans the glacier [m]; else 0."""
     is_wide: bool
-    """It stays on the ice, and goes on beyond the profiles."""
+    """Whether the change stays on the ice and continues beyond the profiles."""
 
 
 class _Profile(NamedTuple):

@@ -75,12 +75,18 @@ class Server(Voila):  # type: ignore[misc]
         super().listen()
 
     def _end_with_command(self) -> None:
-        """The command holds our input open, so its end is noticed even if it was killed."""
+        """Stop the server when its input closes.
+
+        The command holds that open, so its end is noticed even if it was killed.
+        """
         os.read(0, 1)
         self.ioloop.add_callback(self.ioloop.stop)
 
     def launch_browser(self) -> None:
-        """Voila leaves the token out. It goes through a private file, because others can read a command line."""
+        """Open the browser with the token, which Voila leaves out.
+
+        It goes through a private file, because others can read a command line.
+        """
         address = f"{self.connection_url}?token={self.identity_provider.token}"
         page = Path(self.connection_dir) / "open.html"
         page.write_text(f'<meta http-equiv="refresh" content="0;url={escape(address)}">', encoding="utf-8")
@@ -88,7 +94,7 @@ class Server(Voila):  # type: ignore[misc]
 
 
 def _set_xsrf_cookie(handler: Any, **_: Any) -> None:
-    """A page that closes asks for the end of its kernel, which is refused without this cookie. Voila never sets it."""
+    """Set the XSRF cookie, which Voila never does. Without it, a page that closes cannot end its kernel."""
     handler.xsrf_token  # noqa: B018
 
 

@@ -89,7 +89,7 @@ class AreaMap(ipyleaflet.Map):  # type: ignore[misc]
             self.add(tiles)
 
     def _on_view(self, _: Any) -> None:
-        """The browser has said what is in view."""
+        """Update the map when the browser reports what is in view."""
         if self._unfitted is not None and self.right > self.left:
             self.show_area(self._unfitted)
         if self.zoom > _COASTS_UP_TO:
@@ -143,14 +143,14 @@ def on_click(leaflet: ipyleaflet.Map, call: Callable[[float, float], Any], kind:
 
 
 def layer(geometry: Any, look: dict[str, Any], name: str) -> ipyleaflet.GeoJSON:
-    """A geometry (longitude, latitude) as a layer that lets clicks through."""
+    """Return a geometry (longitude, latitude) as a layer that lets clicks through."""
     look = {**look, "interactive": False}
     feature = {"type": "Feature", "properties": {}, "geometry": geometry.__geo_interface__}
     return ipyleaflet.GeoJSON(data={"type": "FeatureCollection", "features": [feature]}, style=look, name=name)
 
 
 def scene_picture(item: pystac.Item, area: Any, name: str, **options: Any) -> ipyleaflet.ImageOverlay:
-    """A scene around an area as a grey layer, transparent without data; options as of `thumbnails`."""
+    """Return a scene around an area as a grey layer, transparent without data; options as of `thumbnails`."""
     if area.bounds[2] - area.bounds[0] < 180:  # not cut at 180 degrees
         area = shapely.clip_by_rect(scale(area.envelope, 1.6, 1.6), -180, -90, 180, 90)
     image = thumbnails([item], area, **options)["image"].isel(time=0).values
@@ -160,7 +160,7 @@ def scene_picture(item: pystac.Item, area: Any, name: str, **options: Any) -> ip
 
 
 def grey_url(image: Any) -> str:
-    """An image (y, x) in stretched greys, transparent without data, as an address that holds it."""
+    """Return an image (y, x) in stretched greys, transparent without data, as an address that holds it."""
     from PIL import Image
 
     from ...view import style
@@ -173,12 +173,12 @@ def grey_url(image: Any) -> str:
 
 
 def data_url(png: bytes) -> str:
-    """A picture as an address that holds it."""
+    """Return a picture as an address that holds it."""
     return "data:image/png;base64," + base64.b64encode(png).decode()
 
 
 def choice(options: list[tuple[str, Any]], value: Any) -> ipywidgets.Dropdown:
-    """A list of which one is always chosen; None is a choice like the others."""
+    """Make a list control in which one entry is always chosen; None is a choice like the others."""
     dropdown = ipywidgets.Dropdown(options=options)
     dropdown.index = [offered for _, offered in options].index(value)
     return dropdown

@@ -15,11 +15,11 @@ BASEMAPS = {"relief": ipyleaflet.basemaps.OpenTopoMap, "imagery": ipyleaflet.bas
 """Public tile servers; none is asked before the user chooses it."""
 _LAND = {"color": "#8a8a8a", "weight": 0.8, "fillColor": "#f1efe9", "fillOpacity": 1.0, "interactive": False}
 _WIDTH, _HEIGHT, _PER_DEGREE = 400, 210, 14
-"""Of the locator map [pixel]."""
+"""The size of the locator map, and its scale per degree [pixel]."""
 
 
 def tiles(basemap: Any) -> Any:
-    """The layer of a name in `BASEMAPS`, of an address with {z}, {x} and {y}, or of a provider; a layer stays.
+    """Return the layer of a name in `BASEMAPS`, of an address with {z}, {x} and {y}, or of a provider; a layer stays.
 
     Raises
     ------
@@ -37,7 +37,7 @@ def tiles(basemap: Any) -> Any:
 
 
 def land(pane: str) -> ipyleaflet.GeoJSON:
-    """Coasts and borders as a layer."""
+    """Return coasts and borders as a layer."""
     style = {**_LAND, "pane": pane}  # the pane of a layer does not reach the features that it starts with
     features = [
         {"type": "Feature", "properties": {"style": style}, "geometry": outline.__geo_interface__}
@@ -47,7 +47,7 @@ def land(pane: str) -> ipyleaflet.GeoJSON:
 
 
 def locator(lon: float, lat: float) -> str:
-    """A small map of the countries around a place, as SVG."""
+    """Return a small map of the countries around a place, as SVG."""
     scale = (_PER_DEGREE * max(math.cos(math.radians(lat)), 0.1), -_PER_DEGREE)
     frame = shapely.box(-_WIDTH / 2, -_HEIGHT / 2, _WIDTH / 2, _HEIGHT / 2)
     paths, labels = [], []

@@ -42,7 +42,7 @@ class Form:
         self.widget = ipywidgets.VBox([row(p, self.controls[name]) for name, p in self.fields.items()])
 
     def values(self) -> dict[str, Any]:
-        """What is set, by name; of fields that have no default and are empty, nothing.
+        """Return the values of the controls by name, without empty fields that have no default.
 
         Raises
         ------
@@ -55,7 +55,7 @@ class Form:
         }
 
     def get_changes(self) -> dict[str, Any]:
-        """What is set to something else than the default.
+        """Return the values that differ from their defaults.
 
         Raises
         ------
@@ -74,7 +74,7 @@ class Form:
 
 
 def control(parameter: Parameter, content: Any) -> Any:
-    """The widget for one parameter."""
+    """Make the widget for one parameter."""
     style: dict[str, Any] = {"layout": ipywidgets.Layout(width="130px")}
     if parameter.kind is bool:
         widget: Any = ipywidgets.Checkbox(value=bool(content), indent=False, **style)
@@ -97,7 +97,7 @@ def control(parameter: Parameter, content: Any) -> Any:
 
 
 def row(parameter: Parameter, widget: Any) -> ipywidgets.HBox:
-    """Name, control, unit and what it means."""
+    """Return a row with the name of a parameter, its control, its unit and its help."""
     caption, unit, text = describe(parameter)
     explanation = f'<div class="ogive-help">{html.escape(text)}</div>'
     unit = f'<span class="ogive-unit">{html.escape(unit)}</span>'
@@ -113,7 +113,7 @@ def row(parameter: Parameter, widget: Any) -> ipywidgets.HBox:
 
 
 def label(name: str, width: str | None = None, title: str = "") -> ipywidgets.HTML:
-    """What a control is called, with `title` when the pointer rests on it."""
+    """Return the label of a control, which shows `title` when the pointer rests on it."""
     about = f' title="{html.escape(title)}"' if title else ""
     return ipywidgets.HTML(f"<label{about}>{name.replace('_', ' ')}</label>", layout={"width": width})
 
@@ -121,7 +121,7 @@ def label(name: str, width: str | None = None, title: str = "") -> ipywidgets.HT
 def button(
     text: str, name: str, call: Callable[[], Any] | None = None, *, icon: str = "", **how: Any
 ) -> ipywidgets.Button:
-    """A button that is as wide as its text, and findable by its class.
+    """Make a button that is as wide as its text, and findable by its class.
 
     Parameters
     ----------
@@ -140,7 +140,7 @@ def button(
 
 
 def value(parameter: Parameter, widget: Any) -> Any:
-    """What a control says, as the parameter takes it."""
+    """Return the value of a control in the type that the parameter takes."""
     if not isinstance(widget, ipywidgets.Text):
         return widget.value
     text = widget.value.strip()

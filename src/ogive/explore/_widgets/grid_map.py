@@ -27,7 +27,7 @@ from .forms import label
 from .page import EMPTY_PICTURE, height, set_aria_label
 
 WIDTH, HEIGHT = 610, 410
-"""Of the map until the browser tells its size [pixel]."""
+"""The size of the map until the browser reports the real one [pixel]."""
 LARGEST = 200
 """A cell at the closest zoom [pixel]."""
 _POINT = '<span class="ogive-help">Point at the map to read a value.</span>'
@@ -191,7 +191,7 @@ class GridMap:
             self._placed = False
 
     def _on_view(self, _: Any) -> None:
-        """The browser has said what is in view."""
+        """Update the map when the browser reports what is in view."""
         leaflet, first = self.leaflet, self.size is None
         # It cuts north at -90 and south at 90, whatever the projection, so only one of them may be right.
         half = leaflet.north - leaflet.center[0] if leaflet.north > -90 else leaflet.center[0] - leaflet.south
@@ -207,7 +207,7 @@ class GridMap:
         self.pointer.value = f"<b>{html.escape(text)}</b> at {x:.7g}, {y:.7g}" if text else _POINT
 
     def draw_outlines(self, outlines: Any) -> None:
-        """Outlines (a GeoDataFrame in the coordinates of the grid) as lines; None: none."""
+        """Draw outlines (a GeoDataFrame in the coordinates of the grid) as lines; None: none."""
         rings = []
         if outlines is not None and self.geobox is not None:
             edges = shapely.clip_by_rect(outlines.boundary.to_numpy(), *self.geobox.boundingbox)
@@ -237,7 +237,7 @@ class GridMap:
         return y - cell * tall / 2, x - cell * wide / 2, y + cell * tall / 2, x + cell * wide / 2
 
     def draw_pins(self, pins: Mapping[str, tuple[tuple[float, float], str, str]]) -> None:
-        """Discs on the map: place, colour and letter by name."""
+        """Draw discs on the map: place, colour and letter by name."""
         self.pins.layers = tuple(
             ipyleaflet.Marker(
                 location=(y, x),
@@ -254,18 +254,18 @@ class GridMap:
         )
 
     def draw_line(self, line: Any) -> None:
-        """A line of (x, y); none without."""
+        """Draw a line through points (x, y); without points, remove it."""
         places = [] if line is None else [(float(y), float(x)) for x, y in line]
         for polyline in self.lines:
             polyline.locations = places
 
     def draw_shapes(self, shapes: Sequence[Any]) -> None:
-        """The edges of polygons, and lines, in the coordinates of the grid."""
+        """Draw the edges of polygons, and lines, in the coordinates of the grid."""
         for polyline in self.lines:
             polyline.locations = _locate_edges(shapes)
 
     def draw_traces(self, traces: Sequence[tuple[Sequence[Any], str, str]]) -> None:
-        """Lines in colours of their own: shapes, colour, and the words for the legend, or ""."""
+        """Draw lines in colours of their own: shapes, colour, and the words for the legend, or ""."""
         if traces == self._traced:
             return
         self._traced, old = traces, self.traces.layers
@@ -285,7 +285,7 @@ class GridMap:
 
 
 def _locate_edges(shapes: Any) -> list[Any]:
-    """Lines, and the edges of polygons, as lists of (y, x)."""
+    """Return lines, and the edges of polygons, as lists of (y, x)."""
     edges = [shape.boundary if shapely.get_dimensions(shape) == 2 else shape for shape in shapes]
     return [shapely.get_coordinates(part)[:, ::-1].tolist() for part in shapely.get_parts(edges)]
 
@@ -296,7 +296,7 @@ def _corners(layer: Layer) -> tuple[tuple[float, float], tuple[float, float]]:
 
 
 def arrow_lines(layer: Layer) -> list[list[tuple[float, float]]]:
-    """Flow arrows as lines of (y, x) [m]: shaft, then head."""
+    """Return flow arrows as lines of (y, x) [m]: shaft, then head."""
     if layer.vectors is None:
         return []
     arrows = maps.arrows_on(layer.geobox, *layer.vectors, layer.norm, least=2, errors=layer.errors)
@@ -309,7 +309,7 @@ def arrow_lines(layer: Layer) -> list[list[tuple[float, float]]]:
 
 
 def north(geobox: GeoBox) -> str:
-    """An arrow to true north, which in a polar projection may be anywhere, as HTML; pictures have none."""
+    """Return an arrow to true north, which in a polar projection may be anywhere, as HTML; pictures have none."""
     if ground.is_picture_grid(geobox):
         return ""
     east, up = style.north_direction(geobox)
@@ -318,7 +318,7 @@ def north(geobox: GeoBox) -> str:
 
 
 def legend(layer: Layer, keys: str = "") -> str:
-    """The colour bar, or the reasons with their shares, as HTML; `keys` replace the share without a value."""
+    """Return the colour bar, or the reasons with their shares, as HTML; `keys` replace the share without a value."""
     if layer.name == "flag":
         return f'<div class="ogive-scale">{_list_states(layer.reasons())}</div>'
     colours = ", ".join(to_hex(c) for c in mpl.colormaps[layer.colours](np.linspace(0, 1, 24)))
@@ -342,5 +342,5 @@ def _list_states(states: list[tuple[str, str, float]]) -> str:
 
 
 def swatch(colour: str) -> str:
-    """A square of a legend in a CSS background, as HTML."""
+    """Return a square of a legend in a CSS background, as HTML."""
     return f'<span class="ogive-swatch" style="background:{colour}"></span>'

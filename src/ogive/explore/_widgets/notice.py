@@ -50,7 +50,7 @@ class Notice:
 
 
 def complaint(error: Exception, where: str) -> str:
-    """What the user reads of an error; one that is not ours goes to the log as well."""
+    """Return the text of an error for the user; an error that is not an `OgiveError` is logged as well."""
     if isinstance(error, OgiveError):
         return get_message(error)
     log.error(where, exc_info=error)
@@ -58,7 +58,7 @@ def complaint(error: Exception, where: str) -> str:
 
 
 def show_errors(method: _Method) -> _Method:
-    """A callback of a step: what it raises is shown by the step's `notice`, and noted in `session.message`."""
+    """Decorate a step's callback, so that its errors are shown by `notice` and kept in `session.message`."""
 
     @wraps(method)
     def call(self: Any, *args: Any, **options: Any) -> Any:

@@ -19,11 +19,11 @@ from .areas import BELOW, OUTLINE, AreaMap
 _ROW = "row"
 """The property of a drawn outline that leads to the exact one."""
 _WIDTH, _HEIGHT = 1800, 1200
-"""What is drawn around the middle of the map [pixel]: a little more than any window shows."""
+"""The size of the area that is drawn around the middle of the map [pixel]: a little more than any window shows."""
 _SMALLEST = 1.5
 """Side of an outline that is still seen [pixel]."""
 _VERTICES = 60_000
-"""Drawn at a time: about a megabyte for the browser."""
+"""The most vertices that are drawn at a time: about a megabyte for the browser."""
 
 
 class Outlines:
@@ -57,7 +57,7 @@ class Outlines:
         leaflet.observe(self._on_move, ["center", "zoom"])
 
     def exact(self, feature: dict[str, Any]) -> Any:
-        """The outline as the file has it, of one that was drawn."""
+        """Return the outline as the file has it, of one that was drawn."""
         row = feature.get("properties", {}).get(_ROW)
         return feature["geometry"] if row is None else self._frame.geometry[row].__geo_interface__
 
@@ -68,11 +68,11 @@ class Outlines:
         return []
 
     def touches(self, shape: Any) -> bool:
-        """Whether a glacier lies under a shape in longitude and latitude."""
+        """Test whether a glacier lies under a shape in longitude and latitude."""
         return bool(len(self._frame.sindex.query(shape, predicate="intersects")))
 
     def in_view(self) -> dict[str, Any]:
-        """The largest outlines in view as GeoJSON, without what is finer than a pixel."""
+        """Return the largest outlines in view as GeoJSON, without what is finer than a pixel."""
         lat, lon = self._map.center
         pixel = 360 / 256 / 2**self._map.zoom
         tall = pixel * max(math.cos(math.radians(lat)), 0.05)

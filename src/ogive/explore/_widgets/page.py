@@ -16,7 +16,7 @@ _NAMED = "ogive-named-"
 
 
 def assets() -> ipywidgets.HTML:
-    """The stylesheet and the script, as a widget that takes no room."""
+    """Return the stylesheet and the script, as a widget that takes no room."""
     style, script = (Path(__file__).with_name(name).read_text(encoding="utf-8") for name in ("page.css", "page.js"))
     # A browser does not run a script element that a widget inserts, but it does run the handler of a picture.
     loader = f'<img alt="" src="{EMPTY_PICTURE}" onload="{html.escape(script)}">'
@@ -31,12 +31,12 @@ def set_aria_label(widget: Any, name: str) -> Any:
 
 
 def height(less: int) -> str:
-    """The height of a step less so many pixels, in CSS."""
+    """Return the height of a step less so many pixels, in CSS."""
     return f"calc(var(--ogive-height, 600px) - {less}px)"
 
 
 def columns(left: list[Any], right: list[Any], widths: tuple[int, int] = (440, 440)) -> ipywidgets.HBox:
-    """Two columns of at least these widths [pixel], growing in proportion; stacked where the window is narrower."""
+    """Lay out two columns of at least these widths [pixel]; they grow in proportion, and stack in a narrow window."""
     parts = [
         ipywidgets.VBox(children, layout={"flex": f"{width} 1 {width}px", "min_width": "0"}).add_class("ogive-column")
         for children, width in zip((left, right), widths, strict=True)
@@ -52,18 +52,18 @@ def fill_column(column: Any, *parts: Any) -> None:
 
 
 def format_guide(heading: str, entries: dict[str, str]) -> str:
-    """HTML that lists what the user can do, for a place that has no result to show yet."""
+    """Return HTML that lists what the user can do, for a place that has no result to show yet."""
     rows = "".join(f"<p><b>{html.escape(term)}</b><br>{html.escape(text)}</p>" for term, text in entries.items())
     return f'<div class="ogive-guide"><h3>{html.escape(heading)}</h3>{rows}</div>'
 
 
 def line(*children: Any) -> ipywidgets.HBox:
-    """Controls side by side, continued below where they do not fit."""
+    """Lay out controls side by side, continued below where they do not fit."""
     return ipywidgets.HBox(children, layout={"flex_flow": "row wrap", "align_items": "center"})
 
 
 def file_link(path: Path, *, show: bool = False) -> str:
-    """HTML that makes the browser download a file, or `show` it in a new tab; the link does so again."""
+    """Return HTML that makes the browser download a file, or `show` it in a new tab; the link does so again."""
     name = html.escape(path.name)
     if path.stat().st_size > LARGEST_DOWNLOAD:
         limit = f"{LARGEST_DOWNLOAD / 1e6:g} MB"
@@ -72,7 +72,7 @@ def file_link(path: Path, *, show: bool = False) -> str:
 
 
 def content_link(file_name: str, data: bytes, *, show: bool = False) -> str:
-    """As `file_link`, for a file in memory."""
+    """Return a link that downloads or opens a file held in memory, as `file_link` does for one on disk."""
     name, content = html.escape(file_name), base64.b64encode(data).decode()
     action = "Open" if show else "Download"
     return (

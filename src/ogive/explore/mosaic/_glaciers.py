@@ -18,7 +18,7 @@ TABLE = "glaciers.parquet"
 _SMALLEST_PIXELS = 40
 """A smaller outline would hide the colours of its glacier."""
 _MAX_VERTICES = 20_000
-"""Drawn at a time."""
+"""The most vertices of outlines that are drawn at a time."""
 _BATCH_ROWS = 10_000
 _SPEEDS = {"median": "v_median", "mean": "v_mean", "90 %": "v_p90", "error": "v_error"}
 _NO_REMARKS = {"covered": 0.0, "seasonal": 0.0, "incomplete": False, "months": "", "reason": ""}

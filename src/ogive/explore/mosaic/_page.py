@@ -40,10 +40,10 @@ from ._map import NEEDED, PyramidMap, make_layer, values_of
 _MIN_CELL_PIXELS = 1.5
 """A level with smaller cells on the screen is not read."""
 _MAX_WINDOW_CELLS = 1536
-"""Along a side of a window, whatever size the browser reports."""
+"""The most cells along a side of a window, whatever size the browser reports."""
 _TOP_PIXELS = 4
 _GLACIER_SHARE = 0.85
-"""Of the map's width or height that a glacier fills after going to it."""
+"""The share of the map's width or height that a glacier fills after zooming to it."""
 _MIN_VIEW_CELLS = 20
 _BOOKMARKED = ("year", "layer", "scale", "low", "high", "arrows", "hatch")
 

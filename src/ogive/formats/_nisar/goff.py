@@ -72,7 +72,7 @@ def open_goff(paths: list[str], dem: Any) -> xr.Dataset:
 
 
 def _surface(dem: Any, box: GeoBox) -> xr.DataArray:
-    """The elevations, not yet read."""
+    """Return the elevations, not yet read."""
     if isinstance(dem, str | Path):
         dem = open_geotiff(str(dem) if is_url(dem) else str(Path(dem).absolute()))["band_1"]
     if not isinstance(dem, xr.DataArray) or dem.squeeze().ndim != 2:
@@ -106,7 +106,7 @@ class _Tiles:
 
 
 def _velocities(product: Product, window: tuple[slice, slice], surface: xr.DataArray | None) -> dict[str, Any]:
-    """The fields of `_CELL` in a window of one file."""
+    """Read the fields of `_CELL` in a window of one file."""
     box = product.box[window]
     heights, rise = _terrain(surface, box)
     with open_hdf5(product.path) as file:
@@ -147,7 +147,7 @@ def _is_above_chance(layers: Float, product: Product) -> NDArray[np.bool_]:
 
 
 def _read_centred(file: Any, product: Product, window: tuple[slice, slice], away: Float) -> Float:
-    """The layers in a window, each from where its chips are centred on the cells: `away` (2, layers, y, x) [cells]."""
+    """Read the layers in a window, each from where its chips are centred: `away` (2, layers, y, x) [cells]."""
     # Without a geometry a cell gets no vector anyway.
     away = np.nan_to_num(away)
     margin = int(np.ceil(np.abs(away).max())) + 2
@@ -170,7 +170,7 @@ def _read_centred(file: Any, product: Product, window: tuple[slice, slice], away
 
 
 def _terrain(surface: xr.DataArray | None, box: GeoBox) -> tuple[Float, Float]:
-    """Heights (y, x) [m], and their rise along x and y (2, y, x) [m per metre on the ground]."""
+    """Return the heights (y, x) [m], and their rise along x and y (2, y, x) [m per metre on the ground]."""
     if surface is None:
         return np.zeros(tuple(box.shape)), np.zeros((2, *box.shape))
     heights = resample_elevations(surface, box.pad(_REACH)).astype(np.float64)

@@ -36,9 +36,10 @@ _SPACINGS = tuple(
 )
 _SPEED = "groundTrackVelocity"
 _LAST_RELEASE, _LAST_VERSION = 5023, (0, 25)
-"""Up to this release of the mission, and this version of ISCE3, all chips share their first pixel, not their centre."""
+"""The last release of the mission, and version of ISCE3, in which all chips share their first pixel, not their
+centre."""
 _NO_RELEASE = "A10000"
-"""What ISCE3 writes outside the mission."""
+"""The release name that ISCE3 writes outside the mission."""
 _ROWS = 256
 """Rows of a layer that are read at once in search of a variance."""
 _LENGTHS = (
@@ -61,17 +62,18 @@ class Product:
     path: str
     box: GeoBox
     dates: tuple[np.datetime64, np.datetime64]
-    """Of the reference image and the secondary one."""
+    """The dates of the reference image and the secondary one."""
     layers: tuple[str, ...]
-    """Their groups, the smallest chip first."""
+    """The groups of the layers in the file, the smallest chip first."""
     chips: tuple[tuple[int, int], ...]
-    """Of the layers, in range and along track [pixels of the radar]."""
+    """The chip size of each layer, in range and along track [pixels of the radar]."""
     spacing: tuple[float, float] | None = None
-    """Of these pixels, in range [m] and along track [s], if the larger chips lie off their cells; else None."""
+    """The radar's pixel spacing in range [m] and along track [s], if the larger chips lie off their cells; else
+    None."""
 
 
 def is_nisar(path: str) -> bool:
-    """Whether a file is a product of NISAR: by its name, or by what it holds."""
+    """Test whether a file is a product of NISAR: by its name, or by what it holds."""
     if Path(path).suffix.lower() not in (".h5", ".nc"):
         return False
     with suppress(StoreError), open_hdf5(path) as file:
@@ -81,7 +83,7 @@ def is_nisar(path: str) -> bool:
 
 @contextmanager
 def open_hdf5(path: str) -> Iterator[Any]:
-    """The HDF5 file; what goes wrong while it is read becomes a StoreError that names it."""
+    """Open an HDF5 file; an error while it is read becomes a StoreError that names it."""
     assert_installed(path, "h5py", extra="netcdf", error=StoreError)
     import h5py
 
@@ -138,7 +140,10 @@ def _keep_weighted(file: Any, layers: list[str]) -> list[str]:
 
 
 def _find_empty_variance(layer: Any) -> str:
-    """The name of a variance that no offset of a layer has; "" if there is none. Sound files are read only in part."""
+    """Return the name of a variance that no offset of a layer has; "" if there is none.
+
+    Sound files are read only in part.
+    """
     offsets, lacking, any_offset = layer[_LENGTHS[0]], list(_LENGTHS[2:4]), False
     for start in sorted(range(0, len(offsets), _ROWS), key=lambda row: abs(2 * row + _ROWS - len(offsets))):
         rows = slice(start, start + _ROWS)
@@ -151,7 +156,7 @@ def _find_empty_variance(layer: Any) -> str:
 
 
 def _check_centres(file: Any, layers: list[str]) -> tuple[list[str], tuple[float, float] | None]:
-    """The layers that can be put in their place, and the spacing of the radar's pixels if they have to be moved."""
+    """Return the layers that can be put in their place, and the radar's pixel spacing if they have to be moved."""
     off_centre = _is_off_centre(file)
     if off_centre is False:
         return layers, None
@@ -164,7 +169,7 @@ def _check_centres(file: Any, layers: list[str]) -> tuple[list[str], tuple[float
 
 
 def _is_off_centre(file: Any) -> bool | None:
-    """Whether the processor that wrote a file gave all chips the same first pixel; None where that is not known."""
+    """Test whether a file's processor gave all chips the same first pixel; None where that is not known."""
     release, version = (
         _text(file[name][()]) if name in file else ""
         for name in (f"{_ABOUT}/compositeReleaseId", f"{_PROCESSING}/algorithms/softwareVersion")
@@ -213,7 +218,7 @@ def _check_maps(file: Any, layer: str, box: GeoBox) -> None:
 
 
 def read_layers(file: Any, product: Product, window: tuple[slice, slice]) -> Float:
-    """Two offsets, three terms of their covariance and the correlation, (6, layers, y, x); NaN outside the swaths."""
+    """Read two offsets, three terms of their covariance and the correlation, (6, layers, y, x); NaN off the swaths."""
     maps = np.array([[file[f"{layer}/{name}"][window] for layer in product.layers] for name in _MAPS], np.float64)
     if "mask" in file[_OFFSETS]:
         # Three digits: water, and the subswath in each image. Water stays: fronts advance and tongues float.
@@ -223,7 +228,7 @@ def read_layers(file: Any, product: Product, window: tuple[slice, slice]) -> Flo
 
 
 def read_lags(file: Any, product: Product, box: GeoBox, heights: Float) -> Float:
-    """How far the centre of each layer's chip lies beyond its cell, in range and along track: (2, layers, y, x) [m]."""
+    """Return the offset of each layer's chip centre from its cell, in range and along track: (2, layers, y, x) [m]."""
     assert product.spacing is not None
     # The grid is that of the smallest chip of the file, also where that layer is not used.
     smallest = np.min([_chip(file, name) for name in file[_WINDOWS] if name.startswith("layer")], 0)
@@ -233,7 +238,7 @@ def read_lags(file: Any, product: Product, box: GeoBox, heights: Float) -> Float
 
 
 def read_directions(file: Any, box: GeoBox, heights: Float) -> tuple[Float, Float]:
-    """Line of sight and direction of flight at the cells of a grid, along its x and y: (2, y, x) each."""
+    """Read the line of sight and direction of flight at the cells of a grid, along its x and y: (2, y, x) each."""
     (levels, y, x), vectors = _read_cubes(file, box, _VECTORS)
     # Though named X and Y, they point east and north, which on a polar map can be anywhere.
     projection = pyproj.Proj(str(box.crs))
@@ -245,7 +250,7 @@ def read_directions(file: Any, box: GeoBox, heights: Float) -> tuple[Float, Floa
 
 
 def _read_cubes(file: Any, box: GeoBox, names: Sequence[str]) -> tuple[tuple[Float, ...], Float]:
-    """The nodes of the radar's geometry around a grid, and some of its quantities there: (height, y, x, names)."""
+    """Read the nodes of the radar's geometry around a grid, and some of its quantities there: (height, y, x, names)."""
     cubes, cells = file[_GEOMETRY], grid.coordinates(box)
     levels, y, x = (cubes[name][()].astype(np.float64) for name in _AXES)
     rows, columns = _around(y, cells["y"].values), _around(x, cells["x"].values)
@@ -253,7 +258,7 @@ def _read_cubes(file: Any, box: GeoBox, names: Sequence[str]) -> tuple[tuple[Flo
 
 
 def _at_cells(nodes: tuple[Float, ...], values: Any, box: GeoBox, heights: Float) -> Any:
-    """Values of the nodes, interpolated to the cells of a grid at their heights."""
+    """Return the values of the nodes, interpolated to the cells of a grid at their heights."""
     from scipy.interpolate import RegularGridInterpolator  # 0.3 s, which every start would pay
 
     cells = grid.coordinates(box)
@@ -262,6 +267,6 @@ def _at_cells(nodes: tuple[Float, ...], values: Any, box: GeoBox, heights: Float
 
 
 def _around(nodes: Float, places: Float) -> slice:
-    """The nodes between which some places lie."""
+    """Return the nodes between which some places lie."""
     ends = np.abs(nodes[:, None] - places[[0, -1]]).argmin(0)
     return slice(max(int(ends.min()) - 1, 0), int(ends.max()) + 2)

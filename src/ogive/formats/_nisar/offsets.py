@@ -17,13 +17,13 @@ class Offsets(NamedTuple):
     """Displacements with two components, NaN where there is none."""
 
     shift: Float
-    """(2, ...) [m]"""
+    """The two components of the offset, (2, ...) [m]."""
     covariance: Float
     """(3, ...) variance of the first component, that of the second, and their covariance [m^2]."""
 
 
 def merge_layers(layers: Offsets) -> tuple[Offsets, Float]:
-    """One offset from the layers that agree, weighted by their errors; and the weights (layers, y, x).
+    """Merge the layers that agree into one offset, weighted by their errors; also return the weights (layers, y, x).
 
     The finest layer that another one confirms leads, so a chance match of a small chip is outvoted. Where none is
     confirmed the finest leads, because large chips smear shear margins.
@@ -56,7 +56,7 @@ def merge_layers(layers: Offsets) -> tuple[Offsets, Float]:
 
 
 def resample(layer: Float, trusted: NDArray[np.bool_], away: Float, margin: int) -> Float:
-    """A layer at places beside its cells: the nearest sample, its offsets continued along their local slope.
+    """Resample a layer at places beside its cells: the nearest sample, its offsets continued along their local slope.
 
     The slope is the median of six differences around the sample. Unlike in bilinear interpolation, a false match or a
     gap thus stays in one cell, and the variances remain nearly true.
@@ -94,7 +94,7 @@ def resample(layer: Float, trusted: NDArray[np.bool_], away: Float, margin: int)
 
 
 def on_map(offsets: Offsets, sight: Float, flight: Float, rise: Float) -> Offsets:
-    """Horizontal motion of ice that flows parallel to its surface; NaN in shadow, and in or near layover.
+    """Return the horizontal motion of ice that flows parallel to its surface; NaN in shadow, and in or near layover.
 
     Parameters
     ----------

@@ -33,7 +33,7 @@ class Sums(NamedTuple):
     blocks: NDArray[np.float32]
     """(products, rows, columns, displacements); a block stands at its indices modulo rows and columns."""
     columns: NDArray[np.float32]
-    """(products, columns, displacements), likewise."""
+    """(products, columns, displacements); a column stands at its index modulo columns."""
     block_keys: NDArray[np.int64]
     column_keys: NDArray[np.int64]
     """(..., 2): what each place of the caches holds, -1 for nothing; and its stride, which is 0 where one vector stands

@@ -23,7 +23,7 @@ from .simd import LANES, TURN, column_sums, lead, row_correlations
 
 U = np.uint64
 NONE = np.int64(0)
-"""As an argument: for a plain 0 a function would be compiled once more."""
+"""Zero as an argument of compiled functions: for a plain 0 they would be compiled once more."""
 _TILE_BYTES = 8_000_000
 """All correlations of a tile: the cache is still faster than the memory, and of a lower tile more is overlap."""
 _TILE_POINTS = 176
@@ -124,7 +124,10 @@ def _search(
 
 @njit(**JIT)
 def _cut(image: Any, y: Any, x: Any, columns: Any, skip: Any, out: Any) -> Any:
-    """A part of an image, flat, from (y, x), in each row behind `skip` columns; 0 there and beyond the image."""
+    """Copy a part of an image from (y, x) into a flat array.
+
+    Each row begins with `skip` columns of 0, and values beyond the image are 0.
+    """
     out[:] = 0
     n = min(columns - skip, image.shape[1] - x)
     for row in range(min(out.size // columns, image.shape[0] - y)):
@@ -135,7 +138,7 @@ def _cut(image: Any, y: Any, x: Any, columns: Any, skip: Any, out: Any) -> Any:
 
 @njit(**JIT)
 def _sums(one: Any, two: Any, shift: Any, length: Any, chip: Any, deep: Any, columns: Any, work: Any, sums: Any) -> Any:
-    """Products of a tile at one displacement, `shift` in image 2, summed down the chips, from row TURN of `sums` on."""
+    """Sum a tile's products down the chips at one displacement, `shift` in image 2, from row TURN of `sums` on."""
     for x in range(U(0), columns, U(LANES)):
         column_sums(
             one, x, columns, two, shift + x, length, deep // U(TURN), work, chip, sums, U(TURN) * columns + x, columns
@@ -157,7 +160,10 @@ def _surface(
     to: Any,
     pitch: Any,
 ) -> Any:
-    """Correlations of a tile at one displacement, `shift` in the tables of image 2, into c[to + row * pitch + x]."""
+    """Compute a tile's correlations at one displacement into c[to + row * pitch + x].
+
+    The displacement is `shift` in the tables of image 2.
+    """
     gap1, gap2 = U(level1.size // 2), U(level2.size // 2)
     for y in range(rows):
         row_correlations(

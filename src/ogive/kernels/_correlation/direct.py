@@ -32,7 +32,7 @@ from .products import count_masked, pitch_of
 from .quality import MIN_SEARCHED, MIN_VALID
 
 POWERS = ((1, 1), (0, 1), (0, 2), (0, 0), (1, 0), (2, 0))
-"""Of images a and b in the six sums: a b, b, b b, 1, a, a a."""
+"""The powers of images a and b in the six sums: a b, b, b b, 1, a, a a."""
 AB, B, BB, N, A, AA = range(6)
 SKIPPED, WANTED, OPEN, DONE = range(4)
 """States of a cell for one chip size: not asked for; asked for; asked for, and a larger chip follows if it fails;
@@ -55,7 +55,10 @@ class Points(NamedTuple):
 
 
 class Fallback(NamedTuple):
-    """When a larger chip is searched along with a smaller one. It is a forecast, and decides nothing."""
+    """The thresholds at which a larger chip is searched along with a smaller one.
+
+    They only forecast the need, and decide nothing.
+    """
 
     min_correlation: float
     max_peak_ratio: float
@@ -172,7 +175,7 @@ def _correlation(n: Any, first: Any, second: Any, ab: Any, rounding: Any) -> Any
 
 @njit(**LEAN, forceinline=True)
 def _centre_product(n: Any, ab: Any, a: Any, b: Any) -> Any:
-    """n ab - a b; what rounding takes from the second product is given back, as the two may almost cancel."""
+    """Return n ab - a b, with the rounding error of the second product restored, as the two may almost cancel."""
     less = -1 * a * b
     return multiply_add(n, ab, less) - multiply_add(a, b, less)
 

@@ -35,7 +35,7 @@ def search_fft(first: Scene, second: Scene, g: Geometry, kind: NDArray[np.uint8]
 
 
 def _windows(image: NDArray[np.float32], y: NDArray[np.int64], x: NDArray[np.int64], width: int) -> NDArray[np.float32]:
-    """Squares of an image, each less its mean: (_BATCH, width, width), 0 for the points that are not there."""
+    """Return squares of an image, each less its mean: (_BATCH, width, width), 0 for the points that are not there."""
     out = np.zeros((_BATCH, width, width), np.float32)
     squares = sliding_window_view(image, (width, width))[y, x]
     out[: y.size] = squares - squares.mean((1, 2), np.float64, keepdims=True)
@@ -43,7 +43,7 @@ def _windows(image: NDArray[np.float32], y: NDArray[np.int64], x: NDArray[np.int
 
 
 def _products(chips: NDArray[np.float32], windows: NDArray[np.float32]) -> NDArray[np.float32]:
-    """Sums of chip * window at all displacements: (_BATCH, size, size)."""
+    """Compute the sums of chip * window at all displacements: (_BATCH, size, size)."""
     n = fft.next_fast_len(windows.shape[1], real=True)
     spectrum = fft.rfft2(windows, (n, n))
     spectrum *= fft.rfft2(chips, (n, n)).conj()
@@ -52,7 +52,7 @@ def _products(chips: NDArray[np.float32], windows: NDArray[np.float32]) -> NDArr
 
 
 def _chip_levels(chips: NDArray[np.float32]) -> NDArray[np.float32]:
-    """The `moments` of chips whose mean is taken off: (2, _BATCH)."""
+    """Compute the `moments` of chips whose mean is taken off: (2, _BATCH)."""
     sums, squares = chips.sum((1, 2), np.float64), np.einsum("kij,kij->k", chips, chips, dtype=np.float64)
     mean = sums / chips.shape[1]
     spread = squares - mean**2
@@ -61,7 +61,7 @@ def _chip_levels(chips: NDArray[np.float32]) -> NDArray[np.float32]:
 
 
 def _levels(windows: NDArray[np.float32], chip: int) -> NDArray[np.float32]:
-    """The `moments` of the chips in each window: (2, size, size, _BATCH)."""
+    """Compute the `moments` of the chips in each window: (2, size, size, _BATCH)."""
     width = windows.shape[1]
     # One below the other, the windows are one image; the chips that span two of them are left out.
     moments = tabulate(windows.reshape(-1, width), chip)
@@ -71,7 +71,7 @@ def _levels(windows: NDArray[np.float32], chip: int) -> NDArray[np.float32]:
 def _read(
     products: NDArray[np.float32], first: NDArray[np.float32], second: NDArray[np.float32]
 ) -> NDArray[np.float32]:
-    """The peaks (8, _BATCH) of a batch, from its products and the tables of both images."""
+    """Return the peaks (8, _BATCH) of a batch, from its products and the tables of both images."""
     size = products.shape[1]
     c = ((products.transpose(1, 2, 0) - first[0] * second[0]) * (first[1] * second[1])).ravel()
     out = np.empty((8, _BATCH), np.float32)

@@ -23,17 +23,17 @@ class Pass(NamedTuple):
     """Chips that are searched alike."""
 
     limit: int
-    """Half the width of their windows [px]."""
+    """Half the width of the search windows [px]."""
     wanted: NDArray[np.bool_]
-    """(sizes, ny, nx)."""
+    """The cells that are searched with each chip size, (sizes, ny, nx)."""
     centre: NDArray[np.int64] | None = None
     """(2, ny, nx): the displacement that each is searched round [px]; by default none."""
     precise: bool = False
-    """With the six sums of masked chips, in float64."""
+    """Whether to use the six sums of masked chips, in float64."""
 
 
 def bounding_box(cells: NDArray[np.bool_]) -> tuple[slice, slice]:
-    """Rows and columns that hold all of these cells; there must be one.
+    """Return the rows and columns that hold all of these cells; there must be one.
 
     Examples
     --------
@@ -164,12 +164,12 @@ class Geometry:
         return tuple(replace(self, chips=(chip,), origin=self.first(chip)) for chip in self.chips)
 
     def corners(self, chip: int, shape: tuple[int, int]) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-        """First pixels of the chips of all cells: y (ny, 1) and x (1, nx)."""
+        """Return the first pixels of the chips of all cells: y (ny, 1) and x (1, nx)."""
         y, x = (self.first(chip) + self.step * np.arange(n) for n in shape)
         return y[:, None], x[None]
 
     def first(self, chip: int) -> int:
-        """First pixel of a chip of cell (0, 0)."""
+        """Return the first pixel of a chip of cell (0, 0)."""
         return self.origin + (self.chips[-1] - chip) // 2
 
 
@@ -201,13 +201,13 @@ class Scene:
         return scene
 
     def count_masked(self, y: NDArray[np.int64], x: NDArray[np.int64], width: int) -> NDArray[np.int32]:
-        """Masked pixels in the squares of that width that begin at (y, x); both broadcast."""
+        """Count the masked pixels in the squares of `width` that begin at (y, x); both broadcast."""
         if self.invalid is None:
             return np.zeros(np.broadcast_shapes(y.shape, x.shape), np.int32)
         return _tables.count_in_squares(self.invalid, y * self.invalid.shape[1] + x, width)
 
     def faint(self, chip: int, shape: tuple[int, ...]) -> NDArray[np.bool_]:
-        """Cells of little contrast on a high level, such as bright snow unfiltered."""
+        """Return the cells of little contrast on a high level, such as bright snow unfiltered."""
         out = np.empty(shape, np.bool_)
         _tables.faint(self.image, self.valid, self.geometry.first(chip), self.geometry.step, chip, out)
         return out

@@ -142,7 +142,7 @@ def _report(c: Any, strides: Any, size: Any, corner: Any, place: Any, heights: A
 
 @njit(**LEAN)
 def _levels(c: Any, at: Any, pitch: Any) -> Any:
-    """`level` of a correlation and of those on both sides; NaN where one is NOTHING."""
+    """Return the `level` of a correlation and of those on both sides; NaN where one is NOTHING."""
     left, middle, right = c[at - pitch], c[at], c[at + pitch]
     if left > SOMETHING and middle > SOMETHING and right > SOMETHING:
         return level(left), level(middle), level(right)

@@ -56,7 +56,8 @@ class Room(NamedTuple):
     square: NDArray[np.float32]
     """A part of a block of image 1."""
     strip: NDArray[np.float32]
-    """The pixels of image 2 that they meet at one vector of displacements across, and at all displacements down."""
+    """The pixels of image 2 that a block's pixels meet at one vector of displacements across, and at all displacements
+    down."""
     ones: NDArray[np.float32]
     """A strip without masked pixels."""
 

@@ -20,7 +20,7 @@ GRADIENT = ("dxdx", "dxdy", "dydx", "dydy")
 
 
 class Rules(NamedTuple):
-    """How the peaks of a match are judged and refined; for the names see `NCC`."""
+    """The settings by which the peaks of a match are tested and refined; `NCC` explains the names."""
 
     least: NDArray[np.float64]
     """Least number of common pixels of each chip."""
@@ -29,7 +29,7 @@ class Rules(NamedTuple):
     strides: Sequence[int]
     """Distances of the neighbours that judge each chip size [cells]."""
     tolerance: float
-    """How much they may differ [px]."""
+    """The largest difference between a vector and a neighbour that agrees with it [px]."""
     refine: str
     margin: int
 
@@ -37,7 +37,7 @@ class Rules(NamedTuple):
 def flag_peaks(
     peaks: NDArray[np.float32], kind: NDArray[np.uint8], min_correlation: float, max_peak_ratio: float
 ) -> dict[str, NDArray[Any]]:
-    """Displacements, quality and flags of one chip size.
+    """Return the displacements, quality and flags of one chip size.
 
     Parameters
     ----------
@@ -80,7 +80,7 @@ def flag_peaks(
 
 
 def median_of_nine(field: NDArray[np.float32]) -> NDArray[np.float32]:
-    """Median of the values in 3 x 3 cells; NaN where there is none."""
+    """Return the median of the values in 3 x 3 cells; NaN where there is none."""
     padded = np.pad(field, 1, constant_values=np.nan)
     nine = [padded[j : j + field.shape[0], i : i + field.shape[1]] for j in range(3) for i in range(3)]
     ordered = np.sort(np.stack(nine), axis=0)  # NaN last

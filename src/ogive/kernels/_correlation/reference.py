@@ -15,7 +15,7 @@ def surface(
     second_valid: NDArray[np.bool_],
     min_pixels: int,
 ) -> NDArray[np.float64]:
-    """Correlation of one chip with every displacement of its search window.
+    """Compute the correlation of one chip with every displacement of its search window.
 
     Parameters
     ----------

@@ -28,7 +28,7 @@ log = logging.getLogger("ogive")
 STACK_BYTES = 2_000_000
 """Summed surfaces of the cells of a stack that are searched together."""
 _NARROW_BLOCK_PX = 8
-"""Narrower blocks take longer to add up than to multiply."""
+"""The narrowest block that chips share; narrower ones take longer to add up than to multiply."""
 Cells = NDArray[np.bool_]
 Kinds = NDArray[np.uint8]
 Peaks = NDArray[np.float32]
@@ -84,7 +84,7 @@ class Pair:
 
     @cached_property
     def factors(self) -> tuple[Factor, Factor]:
-        """Both images, as the products read them."""
+        """Both images, in the layout that the products read."""
         return make_factor(self.first), make_factor(self.second)
 
     @cached_property

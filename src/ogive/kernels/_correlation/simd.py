@@ -27,7 +27,7 @@ def _number(value: int) -> Any:
 
 
 def _memory(context: Any, builder: Any, signature: Any, arguments: Any) -> tuple[Any, Any]:
-    """What loads sixteen values from an index on of the k-th argument, a flat array, and what stores them there."""
+    """Return two functions that load and store sixteen values from an index on, in the k-th argument, a flat array."""
 
     data = {
         k: context.make_array(kind)(context, builder, arguments[k]).data
@@ -67,12 +67,15 @@ class _Stream:
 
 
 def _widths(chip: int) -> list[int]:
-    """Widths of the sums that lead to a chip's, each of two of half the width and, if odd, a single value."""
+    """Return the widths of the sums that lead to a chip's.
+
+    Each sum is made of two of half the width and, if the width is odd, a single value.
+    """
     return [chip >> k for k in range(chip.bit_length() - 2, -1, -1)]
 
 
 def _delays(chip: int) -> list[int]:
-    """How far back `_box` looks, on one stream after the other."""
+    """Return the delays with which `_box` reads its streams, one stream after the other."""
     return [n for width in _widths(chip) for n in (width // 2, *(1,) * (width % 2))]
 
 
@@ -105,7 +108,7 @@ def _column_sums(
     at_out: Any,
     row_out: Any,
 ) -> Any:
-    """`out[at_out + y row_out + lane] = sum of a * b` over rows y, y + 1, ... of a chip, for y = 0, 1, ...
+    """Compute `out[at_out + y row_out + lane] = sum of a * b` over rows y, y + 1, ... of a chip, for y = 0, 1, ...
 
     `turns` is how many times TURN rows are multiplied; they are fewer than chips from before y = 0 on, where up to
     TURN - 1 rows of no meaning are written. `work` has room for sixteen values of each of these rows, and of as many as
@@ -171,7 +174,7 @@ def _row_correlations(
     at_out: Any,
     vectors: Any,
 ) -> Any:
-    """Correlations of sixteen times `vectors` points in a row, from column sums.
+    """Compute the correlations of sixteen times `vectors` points in a row, from column sums.
 
     A chip's last column is `lead(chip)` columns after `at` and its point. `one` and `two` hold the means of images 1
     and 2 at the points, and a gap further on the inverses: c = (ab - a b) * (inverse a * inverse b), as in
@@ -219,10 +222,10 @@ def _row_correlations(
 
 
 def lead(chip: int) -> int:
-    """Columns that `row_correlations` reads before the first point's chip ends: whole vectors."""
+    """Return how many columns `row_correlations` reads before the first point's chip ends: whole vectors."""
     return -(-(chip - 1) // LANES) * LANES
 
 
 column_sums: Any = _column_sums
 row_correlations: Any = _row_correlations
-"""As compiled code calls them: without the first argument, which numba adds."""
+"""The intrinsics as compiled code calls them: without the first argument, which numba adds."""

@@ -14,7 +14,7 @@ FAINT = 0.25
 
 
 def zero_invalid(image: NDArray[np.float32], valid: NDArray[np.bool_]) -> tuple[NDArray[np.float32], NDArray[np.bool_]]:
-    """A copy with 0 where the image is not valid or not finite, and the pixels that are both.
+    """Return a copy with 0 where the image is not valid or not finite, and the pixels that are both.
 
     Examples
     --------
@@ -31,7 +31,7 @@ def zero_invalid(image: NDArray[np.float32], valid: NDArray[np.bool_]) -> tuple[
 
 @njit(**LEAN)
 def faint(image: Any, valid: Any, first: Any, step: Any, chip: Any, out: Any) -> Any:
-    """Which chips are `FAINT`, by 5 x 5 of their pixels."""
+    """Mark the chips that are `FAINT`, judged by 5 x 5 of their pixels."""
     for i in range(out.shape[0]):
         for j in range(out.shape[1]):
             low, high, alike = np.inf, -np.inf, 0
@@ -47,7 +47,7 @@ def faint(image: Any, valid: Any, first: Any, step: Any, chip: Any, out: Any) ->
 
 
 def erode(valid: NDArray[np.bool_], reach: int) -> NDArray[np.bool_]:
-    """The pixels without a masked one in the square of that reach around them; beyond the image nothing is masked."""
+    """Erode a mask: keep the pixels without a masked one within `reach`; beyond the image nothing is masked."""
     out, line = allocate_padded(valid.shape, np.bool_, blank=False), np.ones(valid.shape[1] + 2 * reach, np.uint8)
     _erode(np.require(valid, np.bool_, ["C", "W"]).view(np.uint8), reach, line, out.view(np.uint8))
     return out
@@ -55,7 +55,7 @@ def erode(valid: NDArray[np.bool_], reach: int) -> NDArray[np.bool_]:
 
 @njit(**LEAN)
 def _erode(valid: Any, reach: Any, line: Any, out: Any) -> Any:
-    """Down the columns into `line`, whose ends stay valid; then along it."""
+    """Erode a mask down the columns into `line`, whose ends stay valid, and then along it."""
     (height, width), middle = valid.shape, line[reach:]
     for y in range(height):
         own, kept = valid[y], out[y]
@@ -74,7 +74,7 @@ def _erode(valid: Any, reach: Any, line: Any, out: Any) -> Any:
 
 
 def integral(valid: NDArray[np.bool_]) -> NDArray[np.int32]:
-    """Integral image of the pixels that are not valid: one row and column larger."""
+    """Return the integral image of the pixels that are not valid: one row and column larger."""
     out = np.empty((valid.shape[0] + 1, valid.shape[1] + 1), np.int32)
     out[0] = 0
     _integrate(valid, np.zeros_like(out[0]), out)
@@ -83,7 +83,10 @@ def integral(valid: NDArray[np.bool_]) -> NDArray[np.int32]:
 
 @njit(**LEAN)
 def _integrate(valid: Any, along: Any, out: Any) -> Any:
-    """The counts `along` a row are made anew only where it differs from the one above."""
+    """Fill the integral image of a mask.
+
+    The counts `along` a row are made again only where it differs from the one above.
+    """
     for y in range(valid.shape[0]):
         differs, count = y == 0, 0
         for x in range(valid.shape[1] if y else 0):
@@ -112,7 +115,7 @@ def _count_in_squares(counts: Any, corners: Any, width: Any, down: Any, out: Any
 
 @njit(**JIT)
 def downsample(image: Any, valid: Any, factor: Any) -> Any:
-    """Means over factor x factor pixels, of the valid ones; valid where half of them are."""
+    """Return the means over factor x factor pixels, of the valid ones; valid where half of them are."""
     h, w = image.shape[0] // factor, image.shape[1] // factor
     out, usable = np.zeros((h, w), np.float32), np.zeros((h, w), np.bool_)
     for y in range(h):

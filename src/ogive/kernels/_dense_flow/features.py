@@ -23,7 +23,7 @@ Mask = NDArray[np.bool_]
 
 
 def features(image: Planes, valid: Mask, bound: float) -> tuple[Planes, Mask]:
-    """Sobel gradient (y, x) of every pixel over its local strength E, the root mean square of a component nearby.
+    """Return each pixel's Sobel gradient (y, x) over its strength E, the root mean square of a component nearby.
 
     Several bands are one gradient of so many more components: its length and E are those of all bands together, so that
     a band without contrast, flat or saturated, has hardly a part in it, and all together weigh as much as one.
@@ -68,7 +68,7 @@ def features(image: Planes, valid: Mask, bound: float) -> tuple[Planes, Mask]:
 
 
 def _sum_boxes(plane: Planes) -> Planes:
-    """Sums over STRENGTH px on each side, from the centre outwards: no bit depends on where the window begins."""
+    """Sum over STRENGTH px on each side, from the centre outwards: no bit depends on where the window begins."""
     for axis in (0, 1):
         wide = np.pad(plane, [(STRENGTH, STRENGTH) if k == axis else (0, 0) for k in (0, 1)])
         parts = [
@@ -83,7 +83,7 @@ def _sum_boxes(plane: Planes) -> Planes:
 
 @njit(**JIT)
 def halve(planes: Any, valid: Any) -> Any:
-    """Feature planes and their mask at twice the pixel size: a binomial mean (1, 3, 3, 1) of the valid pixels.
+    """Return feature planes and their mask at twice the pixel size: a binomial mean (1, 3, 3, 1) of the valid pixels.
 
     A coarse pixel is valid where half of the weight is.
     """
@@ -111,7 +111,7 @@ def halve(planes: Any, valid: Any) -> Any:
 
 @njit(**JIT)
 def slopes(planes: Any, valid: Any) -> Any:
-    """Central differences of the planes (along y, along x of each), and where all of their pixels are valid."""
+    """Return the planes' central differences (along y, along x of each), and where all their pixels are valid."""
     n, h, w = planes.shape
     out, ok = np.zeros((2 * n, h, w), np.float32), np.zeros((h, w), np.bool_)
     for y in range(1, h - 1):
@@ -126,7 +126,7 @@ def slopes(planes: Any, valid: Any) -> Any:
 
 @njit(**JIT)
 def can_sample(valid: Any) -> Any:
-    """True at (y, x) where the sixteen pixels round positions in y ... y + 1, x ... x + 1 are valid."""
+    """Return True at (y, x) where the sixteen pixels round positions in y ... y + 1, x ... x + 1 are valid."""
     h, w = valid.shape
     out = np.zeros((h, w), np.bool_)
     for y in range(1, h - 2):

@@ -25,18 +25,18 @@ def rim(flow: Any) -> Any:
 
 
 def still(shape: tuple[int, ...]) -> NDArray[np.float32]:
-    """No motion in a window of that shape."""
+    """Return a field without motion for a window of that shape."""
     return np.zeros((2, shape[0] + 2 * RIM, shape[1] + 2 * RIM), np.float32)
 
 
 def inner(flow: NDArray[np.float32], margin: int) -> NDArray[np.float32]:
-    """The field of a window that has so many pixels less on each side; beyond it stands what was there."""
+    """Crop a field by some pixels on each side; its border holds the values that were there."""
     return np.ascontiguousarray(flow[:, margin : flow.shape[1] - margin, margin : flow.shape[2] - margin])
 
 
 @njit(**JIT)
 def upsample(flow: Any) -> Any:
-    """The flow at half the pixel size: between its four nearest pixels, and twice as large."""
+    """Return the flow at half the pixel size: between its four nearest pixels, and twice as large."""
     _, h, w = flow.shape
     h, w = h - 2 * RIM, w - 2 * RIM
     out = np.empty((2, 2 * h + 2 * RIM, 2 * w + 2 * RIM), np.float32)
@@ -58,7 +58,10 @@ def upsample(flow: Any) -> Any:
 
 @njit(**JIT)
 def fill_gaps(cells: Any, reach: Any) -> Any:
-    """Median of the vectors in 5 x 5 cells; where these are too few, the mean of those `reach` cells around; or 0."""
+    """Fill gaps with the median of the vectors in 5 x 5 cells.
+
+    Where these are too few, take the mean of those `reach` cells around, or else 0.
+    """
     _, ny, nx = cells.shape
     out, values = np.zeros(cells.shape, np.float32), np.empty((2, 25), np.float32)
     for i in range(ny):
@@ -93,7 +96,10 @@ def _middle(ordered: Any) -> Any:
 
 @njit(**JIT)
 def spread(cells: Any, first: Any, step: Any, pixel: Any, shape: Any) -> Any:
-    """A field of pixels so large, in their own unit, between the cells; the first cell begins at fine pixel `first`."""
+    """Interpolate cells to a field whose pixels are `pixel` fine pixels wide, in the unit of these wider pixels.
+
+    The first cell begins at fine pixel `first`.
+    """
     _, ny, nx = cells.shape
     h, w = shape
     out = np.empty((2, h + 2 * RIM, w + 2 * RIM), np.float32)

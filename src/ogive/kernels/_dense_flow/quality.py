@@ -17,8 +17,8 @@ PLANES = 8
 BLOCK = 6
 """Width of the blocks whose sums of slope times residual are taken for independent [px]."""
 SPREAD = 3.0
-"""Error of a vector by that of its blocks' sums, from synthetic glaciers: the field has fitted part of what it errs by,
-and what is wrong over more than a block no block shows. 3.0, 2.8 and 3.3 at the three levels of `flow_pairs`."""
+"""The error of a vector per that of its blocks' sums, from synthetic glaciers: 3.0, 2.8 and 3.3 at the three levels of
+`flow_pairs`. The field has fitted part of its own error, and no block shows an error that spans several."""
 INTERPOLATION = 0.01
 """Error of sampling image 2 between its pixels [px]."""
 WIDEST = 64
@@ -29,8 +29,11 @@ Planes = NDArray[np.float32]
 
 @njit(**JIT)
 def evidence(one: Any, rise: Any, known: Any, two: Any, seen: Any, flow: Any, limit: Any, fall: Any, spare: Any) -> Any:
-    """At every pixel but the outermost `spare`: products ab, aa, bb of the features; weighted squares yy, yx, xx of the
-    slopes; weighted slopes times residual y, x."""
+    """Compute the terms of the quality at every pixel but the outermost `spare`.
+
+    They are the products ab, aa, bb of the features; the weighted squares yy, yx, xx of the slopes; and the weighted
+    slopes times the residual, y and x.
+    """
     h, w = known.shape
     out = np.zeros((PLANES, h, w), np.float32)
     for y in range(spare, h - spare):
@@ -50,7 +53,10 @@ def evidence(one: Any, rise: Any, known: Any, two: Any, seen: Any, flow: Any, li
 
 @njit(**JIT)
 def windows(planes: Any, first: Any, step: Any, width: Any, block: Any, shape: Any) -> Any:
-    """Sums over the windows of all cells, and of products of their blocks' sums of the last two planes (yy, yx, xx)."""
+    """Sum the planes over the windows of all cells.
+
+    Also sum the products (yy, yx, xx) of their blocks' sums of the last two planes.
+    """
     ny, nx = shape
     out = np.zeros((PLANES + 3, ny, nx), np.float32)
     sums = np.zeros(PLANES, np.float32)
@@ -80,18 +86,18 @@ class Shares:
         self.table[1:, 1:] = mask.cumsum(0, np.int32).cumsum(1, np.int32)
 
     def __call__(self, y: NDArray[np.int64], x: NDArray[np.int64], width: int) -> Planes:
-        """In squares of that width that begin at (y, x); both broadcast."""
+        """Return the means over squares of `width` that begin at (y, x); both broadcast."""
         t, v, u = self.table, y + width, x + width
         return np.asarray((t[v, u] - t[y, u] - t[v, x] + t[y, x]) / F(width * width), np.float32)
 
     def beside(self, y: NDArray[np.int64], x: NDArray[np.int64], width: int) -> Planes:
-        """The least of nine squares up to a pixel from there."""
+        """Return the least mean of the nine squares that begin up to a pixel from (y, x)."""
         around = [self(y + j, x + i, width) for j in (-1, 0, 1) for i in (-1, 0, 1)]
         return np.asarray(np.min(around, axis=0), np.float32)
 
 
 def centres(flow: Planes, first: int, step: int, shape: tuple[int, int]) -> Planes:
-    """The field at the centres of the cells (2, ny, nx): a pixel, or the mean of the four round it."""
+    """Return the field at the centres of the cells (2, ny, nx): a pixel, or the mean of the four round it."""
     y, x = (first + RIM + (step - 1) // 2 + step * np.arange(n) for n in shape)
     more = (step + 1) % 2
     rows = flow[:, y] + flow[:, y + more]
@@ -99,15 +105,18 @@ def centres(flow: Planes, first: int, step: int, shape: tuple[int, int]) -> Plan
 
 
 def with_errors(found: dict[str, Any], sigma: Planes, first: int, step: int) -> dict[str, Any]:
-    """Vectors with the errors of a network, a field like the displacements, instead of the data's own."""
+    """Return the vectors with the errors of a network, a field like the displacements, instead of the data's own."""
     for name, error in zip(("dy", "dx"), centres(sigma, first, step, found["dy"].shape)):
         found[f"{name}_error"] = np.where(np.isfinite(found[f"{name}_error"]), error, F(np.nan))
     return found
 
 
 def resolution(sums: Planes, width: int, alpha: np.float32) -> Planes:
-    """Effective resolution of vectors [px]: four times the smoothing length sqrt(alpha / j), within two of which lies
-    72 % of what makes a vector; j is the data's hold on its weaker direction."""
+    """Return the effective resolution of vectors [px].
+
+    It is four times the smoothing length sqrt(alpha / j), within two of which lies 72 % of what makes a vector; j is
+    the data's hold on its weaker direction.
+    """
     yy, yx, xx = (plane / F(width * width) for plane in sums[3:6])
     # The smaller eigenvalue as a quotient: the difference of two large numbers would be rounding.
     larger = F(0.5) * ((yy + xx) + np.sqrt((yy - xx) ** 2 + F(4) * yx * yx))
@@ -116,8 +125,11 @@ def resolution(sums: Planes, width: int, alpha: np.float32) -> Planes:
 
 
 def errors(sums: Planes) -> Planes:
-    """1 sigma of dy and dx [px]: the sandwich H^-1 V H^-1 of slopes H and of the blocks' sums of slope times residual V
-    (Liang & Zeger, 1986, doi:10.1093/biomet/73.1.13), times SPREAD; NaN where the data do not hold a vector."""
+    """Return 1 sigma of dy and dx [px]; NaN where the data do not hold a vector.
+
+    It is the sandwich H^-1 V H^-1 of slopes H and of the blocks' sums of slope times residual V (Liang & Zeger, 1986,
+    doi:10.1093/biomet/73.1.13), times SPREAD.
+    """
     yy, yx, xx = sums[3:6].astype(np.float64)
     vyy, vyx, vxx = sums[PLANES:].astype(np.float64)
     det = yy * xx - yx * yx

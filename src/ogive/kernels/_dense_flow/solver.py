@@ -20,7 +20,7 @@ what is smoother, which the start knows already, and slows down the rest."""
 
 
 def accelerations(steps: int) -> NDArray[np.float32]:
-    """Chebyshev's factors for so many steps (Golub & Varga, 1961).
+    """Return Chebyshev's factors for a number of steps (Golub & Varga, 1961).
 
     Examples
     --------
@@ -35,7 +35,7 @@ def accelerations(steps: int) -> NDArray[np.float32]:
 
 @njit(**JIT)
 def _taps(t: Any) -> Any:
-    """Weights of cubic convolution (Keys, 1981) at t of 0 ... 1, and their derivatives."""
+    """Return the weights of cubic convolution (Keys, 1981) at t of 0 ... 1, and their derivatives."""
     t2 = t * t
     t3 = t2 * t
     return (
@@ -52,14 +52,14 @@ def _taps(t: Any) -> Any:
 
 @njit(**JIT)
 def _line(plane: Any, y: Any, x: Any, u: Any) -> Any:
-    """A row's value and derivative at the taps u after (y, x)."""
+    """Return a row's value and derivative at the taps u after (y, x)."""
     a, b, c, d = plane[y, x - 1], plane[y, x], plane[y, x + 1], plane[y, x + 2]
     return u[0] * a + u[1] * b + u[2] * c + u[3] * d, u[4] * a + u[5] * b + u[6] * c + u[7] * d
 
 
 @njit(**JIT)
 def sample(plane: Any, y: Any, x: Any, v: Any, u: Any) -> Any:
-    """Value, derivative along y and along x of a plane; v, u are the taps of the position after (y, x)."""
+    """Return the value, derivative along y and along x of a plane; v, u are the taps of the position after (y, x)."""
     a, ax = _line(plane, y - 1, x, u)
     b, bx = _line(plane, y, x, u)
     c, cx = _line(plane, y + 1, x, u)
@@ -70,7 +70,9 @@ def sample(plane: Any, y: Any, x: Any, v: Any, u: Any) -> Any:
 
 @njit(**JIT)
 def agreement(one: Any, rise: Any, known: Any, two: Any, seen: Any, y: Any, x: Any, v: Any, u: Any) -> Any:
-    """Image 1 at (y, x) beside image 2 at (y + v, x + u): whether both are known, then sums over their planes.
+    """Compare image 1 at (y, x) with image 2 at (y + v, x + u).
+
+    Return whether both are known, and then sums over their planes.
 
     These are the products ab, aa, bb; the residual's square rr; squares of the mean slopes of both yy, yx, xx; slopes
     times residual yr, xr.
@@ -97,7 +99,9 @@ def agreement(one: Any, rise: Any, known: Any, two: Any, seen: Any, y: Any, x: A
 def linearise(
     one: Any, rise: Any, known: Any, two: Any, seen: Any, flow: Any, limit: Any, softness: Any, alpha: Any, out: Any
 ) -> Any:
-    """The relaxation step at the present flow: d = out[3:5] + [[out[0], out[1]], [out[1], out[2]]] (sum of neighbours).
+    """Compute the coefficients of the relaxation step at the present flow.
+
+    The step is d = out[3:5] + [[out[0], out[1]], [out[1], out[2]]] (sum of neighbours).
 
     `softness` is the residual beyond which the weight falls (Charbonnier); infinite: none does.
     """
@@ -122,14 +126,14 @@ def linearise(
 
 @njit(**JIT)
 def _sums(up: Any, mid: Any, low: Any, out: Any) -> Any:
-    """Sums of the four neighbours along a row."""
+    """Compute the sums of the four neighbours along a row."""
     for x in range(U(out.size)):
         out[x] = (up[x + U(1)] + low[x + U(1)]) + (mid[x] + mid[x + U(2)])
 
 
 @njit(**JIT)
 def _step(own: Any, other: Any, p: Any, q: Any, c: Any, omega: Any, out: Any) -> Any:
-    """One component, pushed on by omega beyond what it was two steps ago (`out`)."""
+    """Relax one component by a step, pushed on by omega beyond what it was two steps ago (`out`)."""
     for x in range(U(own.size)):
         new = c[x] + (p[x] * own[x] + q[x] * other[x])
         out[x + U(1)] = omega * (new - out[x + U(1)]) + out[x + U(1)]
@@ -137,7 +141,9 @@ def _step(own: Any, other: Any, p: Any, q: Any, c: Any, omega: Any, out: Any) ->
 
 @njit(**JIT)
 def relax(flow: Any, before: Any, system: Any, omegas: Any) -> Any:
-    """Chebyshev's semi-iteration of Jacobi's method, a step for each of `omegas`; returns flow and the step before it.
+    """Run Chebyshev's semi-iteration of Jacobi's method, a step for each of `omegas`.
+
+    Return the flow and the step before it.
 
     Each step carries what is known a pixel further, and no order of pixels enters.
     """

@@ -30,7 +30,7 @@ class GpuError(OgiveError):
 
 
 class Device(Protocol):
-    """What matching needs of a device. Where its memory is full, it raises MemoryError."""
+    """The operations that matching needs of a device. A device whose memory is full raises MemoryError."""
 
     @property
     def memory(self) -> int:
@@ -40,13 +40,13 @@ class Device(Protocol):
         """Wait until this thread may use it; when the turn ends, all its work is done."""
 
     def put(self, array: NDArray[Any]) -> Any:
-        """A copy of an array, on the device."""
+        """Copy an array to the device."""
 
     def empty(self, shape: tuple[int, ...], dtype: DTypeLike) -> Any:
-        """An array on the device."""
+        """Allocate an array on the device."""
 
     def get(self, array: Any) -> NDArray[Any]:
-        """A copy of an array of the device."""
+        """Copy an array from the device."""
 
     def launch(
         self, name: str, grid: tuple[int, int, int], threads: int, args: tuple[Any, ...], shared: int = 0
@@ -76,7 +76,7 @@ class Gpu:
 
     @contextmanager
     def turn(self) -> Iterator[None]:
-        """A stream of its own for this thread, so that copies and kernels of others do not wait for it."""
+        """Give this thread a stream of its own, so that copies and kernels of others do not wait for it."""
         stream = self._streams.get()
         try:
             with stream:
@@ -95,19 +95,19 @@ class Gpu:
                 self._streams.put(stream)
 
     def put(self, array: NDArray[Any]) -> Any:
-        """A copy of an array, on the device."""
+        """Copy an array to the device."""
         return self._cupy.asarray(np.ascontiguousarray(array))
 
     def empty(self, shape: tuple[int, ...], dtype: DTypeLike) -> Any:
-        """An array on the device."""
+        """Allocate an array on the device."""
         return self._cupy.empty(shape, dtype)
 
     def get(self, array: Any) -> NDArray[Any]:
-        """A copy of an array of the device."""
+        """Copy an array from the device."""
         return np.asarray(self._cupy.asnumpy(array))
 
     def kernel(self, name: str) -> Any:
-        """One of the kernels; all are compiled when the first is asked for."""
+        """Return one of the kernels; all are compiled when the first is asked for."""
         if name not in self._kernels:
             self._kernels[name] = self._module.get_function(name)
         return self._kernels[name]
@@ -120,18 +120,18 @@ class Gpu:
 
 
 class BrokenError(GpuError):
-    """After an illegal access or a failed launch, CUDA refuses every call of a process."""
+    """The GPU is unusable: after an illegal access or a failed launch, CUDA refuses every call of a process."""
 
 
 def cast_argument(argument: Any) -> Any:
-    """Numbers in 32 bits, as the kernels take them: CuPy would pass those of Python in 64."""
+    """Cast a number to 32 bits, as the kernels take it: CuPy would pass those of Python in 64."""
     if isinstance(argument, int | np.integer):
         return np.int32(argument)
     return np.float32(argument) if isinstance(argument, float) else argument
 
 
 def this_worker() -> Any:
-    """The worker of Dask whose task this thread runs, or None."""
+    """Return the worker of Dask whose task this thread runs, or None."""
     try:
         return sys.modules["distributed"].get_worker()
     except (KeyError, ValueError):

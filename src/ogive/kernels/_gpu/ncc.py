@@ -36,27 +36,28 @@ _INSTALL_FIX = register_stored(
 TILE_BYTES, LEAST_BYTES = 512 << 20, 1 << 16
 """Most memory for the sums and surfaces of one tile; how far that is halved where a card has no room."""
 SHARED_FLOATS = 12288
-"""What every card has of shared memory: enough for a chip of 107 px."""
+"""The shared memory that every card has, in floats: enough for a chip of 107 px."""
 APART = 1024
-"""Larger chips that are refined at a time."""
+"""The number of chips that are refined at a time if they are too large for shared memory."""
 MOST_BLOCKS = 16
-"""Along a chip. A card adds up the blocks of each chip anew, which a CPU does not. The limit is not measured."""
+"""The most shared blocks along a chip. Unlike a CPU, a card adds up the blocks of each chip again. The limit is not
+measured."""
 _TRYING = threading.Lock()
 
 
 def suits(geometry: Geometry) -> bool:
-    """Whether a GPU is expected to pay off for these chips and this step."""
+    """Test whether a GPU is expected to pay off for these chips and this step."""
     return bool(geometry.counts[-1] <= MOST_BLOCKS)
 
 
 def available() -> bool:
-    """Whether this process has a GPU that has matched a small pair rightly."""
+    """Test whether this process has a GPU that has matched a small pair rightly."""
     with _TRYING:
         return isinstance(_probe_gpu(), Gpu)
 
 
 def card() -> Gpu:
-    """The GPU of this process.
+    """Return the GPU of this process.
 
     Raises
     ------
@@ -77,7 +78,10 @@ def card() -> Gpu:
 
 @cache
 def _probe_gpu() -> Gpu | str:
-    """The GPU, or what is wrong with it. To count cards is not enough: CuPy may lack a compiler that knows them."""
+    """Return the GPU, or what is wrong with it.
+
+    To count cards is not enough: CuPy may lack a compiler that knows them.
+    """
     try:
         gpu = Gpu()
         if (off := trial(gpu)) < 0.01:
@@ -92,7 +96,7 @@ def _probe_gpu() -> Gpu | str:
 
 
 def trial(device: Device) -> float:
-    """How far a device is off on a small pair of known displacement [px]."""
+    """Return a device's error on a small pair of known displacement [px]."""
     geometry, truth, (y, x) = Geometry((16,), 8, 3, 20), (1.3, -0.6), np.indices((96, 96))
     waves = np.random.default_rng(0).uniform(-1, 1, (30, 3))
     images = [
@@ -108,7 +112,7 @@ def trial(device: Device) -> float:
 def match(
     pairs: Pairs, passes: Sequence[Pass], rules: Rules, fine: Fine | None, device: Device | None
 ) -> Displacements:
-    """As `_ncc_cpu.match`, on a device; by default on the GPU of this process.
+    """Match as `_ncc_cpu.match` does, on a device; by default on the GPU of this process.
 
     Raises
     ------
@@ -155,7 +159,7 @@ def _match_on_device(
 
 
 def _classify(scenes: Scenes, pairs: Pairs, search: Pass, fraction: Any) -> tuple[Any, list[Any]]:
-    """What is asked of each cell, and its classes in each pair."""
+    """Return the search centre and the wanted chips of each cell, and its classes in each pair, on the device."""
     g, (sizes, ny, nx), device = pairs[0][0].geometry, search.wanted.shape, scenes.device
     wishes = np.zeros((2 + sizes, ny, nx), np.int32)
     wishes[2:] = np.where(search.wanted, MASKED if search.precise else CLEAN, EMPTY)
@@ -213,7 +217,7 @@ class Tile(NamedTuple):
 
     @property
     def correlations(self) -> int:
-        """Of one chip size."""
+        """The number of correlations in the tile for one chip size."""
         return self.rows * self.columns * (2 * self.limit + 1) ** 2
 
     def halves(self) -> tuple["Tile", "Tile"]:
@@ -230,7 +234,7 @@ def _products(pairs: Pairs, precise: bool) -> int:
 
 
 def tiles(pairs: Pairs, search: Pass, budget: int) -> Iterator[Tile]:
-    """Tiles that cover the wanted cells, each within so many bytes or of a single cell."""
+    """Yield tiles that cover the wanted cells, each within so many bytes or of a single cell."""
     g, (_, ny, nx), line = pairs[0][0].geometry, search.wanted.shape, pairs[0][0].image.shape[1]
     windows = [(slice(0, ny), slice(0, nx), (0, 0), search.limit)]
     if search.centre is not None:
@@ -268,7 +272,7 @@ def tiles(pairs: Pairs, search: Pass, budget: int) -> Iterator[Tile]:
 def _search_tile(
     scenes: Scenes, pairs: Pairs, tile: Tile, precise: bool, classes: tuple[Any, list[Any]], rules: Rules, judged: Any
 ) -> None:
-    """The peaks of all chip sizes, of the mean surface of the pairs, into `judged`."""
+    """Write into `judged` the peaks of the mean surface of the pairs, for all chip sizes."""
     device, chips, (asked, kinds), (blocks, _, pitch) = scenes.device, pairs[0][0].geometry.chips, classes, tile.sums
     products, form = _products(pairs, precise), "_precise" if precise else ""
     sums = device.empty((products, *tile.sums), np.float64 if precise else np.float32)

@@ -23,7 +23,7 @@ SHARE = 0.5
 
 
 class Shelf:
-    """What the threads of a process keep on their devices."""
+    """A cache of the arrays that the threads of a process keep on their devices."""
 
     def __init__(self) -> None:
         self._lock = threading.RLock()
@@ -31,7 +31,7 @@ class Shelf:
         self.bytes = 0
 
     def get(self, key: Key) -> Any:
-        """An array, or None."""
+        """Return the cached array of a key, or None."""
         with self._lock:
             if key in self._arrays:
                 self._arrays.move_to_end(key)
@@ -62,7 +62,10 @@ SHELF = Shelf()
 
 
 class Scenes:
-    """What one match reads of its scenes; it holds on to that, whatever other threads take off the shelf."""
+    """The device arrays that one match reads of its scenes.
+
+    It holds them even if other threads drop them from the shelf.
+    """
 
     def __init__(self, device: Device) -> None:
         self.device = device
@@ -75,19 +78,19 @@ class Scenes:
         SHELF.shrink(SHARE * self.device.memory)
 
     def image(self, scene: PreparedScene) -> Any:
-        """The filtered image, NaN where masked; search and refinement share it where they have one filter."""
+        """Return the filtered image, NaN where masked; search and refinement share it where they have one filter."""
         valid = True if scene.valid is None else scene.valid
         return self._once(
             scene.image, "image", lambda: self.device.put(np.where(valid, scene.image, np.float32("nan")))
         )
 
     def integrate_mask(self, scene: PreparedScene) -> Any:
-        """The integral image of what is masked, as `masked_in` takes it."""
+        """Return the integral image of what is masked, as `masked_in` takes it."""
         counts = np.full(1, -1, np.int32) if scene.invalid is None else scene.invalid
         return self._once(scene, "masked", partial(self.device.put, counts))
 
     def table(self, scene: PreparedScene, chip: int) -> Any:
-        """Mean and inverse deviation of the chip at every pixel."""
+        """Return the mean and inverse deviation of the chip at every pixel."""
 
         def make() -> Any:
             rows = self._of_pixels(scene, "row_moments", 2, self.image(scene), *scene.image.shape, chip)
@@ -96,7 +99,7 @@ class Scenes:
         return self._once(scene, f"table {chip}", make)
 
     def gradients(self, scene: PreparedScene) -> Any:
-        """What refinement reads of image 1."""
+        """Return the gradients of a scene, which refinement reads of image 1."""
 
         def make() -> Any:
             return self._of_pixels(
@@ -106,7 +109,7 @@ class Scenes:
         return self._once(scene, "gradients", make)
 
     def coefficients(self, scene: PreparedScene) -> Any:
-        """What it reads of image 2."""
+        """Return the spline coefficients of a scene, which refinement reads of image 2."""
 
         def make() -> Any:
             height, width = scene.image.shape

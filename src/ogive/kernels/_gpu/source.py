@@ -11,7 +11,7 @@ from .._refinement import affine, gradient, icgn, refine, scene, sigma
 
 FILES = ("common", "scene", "search", "chip", "neighbours", "refine")
 OPTIONS = ("--fmad=false",)
-"""Of the compiler: left to itself it fuses other products in each version, and the last bits change."""
+"""The compiler's options. By default it fuses different products in each version, which changes the last bits."""
 WARP = 32
 JUDGED = ("dy", "dx", "corr", "snr", "peak_ratio", "flag")
 """Planes of what is known of each chip size."""
@@ -34,7 +34,7 @@ _SHARED = {
 
 @cache
 def source() -> str:
-    """All kernels."""
+    """Return the CUDA source of all kernels."""
     constants = {name: getattr(module, name) for module, names in _SHARED.items() for name in names.split()}
     constants |= {name.upper(): plane for plane, name in enumerate(ANSWERS)}
     constants["POWER_1"], constants["POWER_2"] = zip(*direct.POWERS, strict=True)
@@ -46,7 +46,7 @@ def source() -> str:
 
 
 def _declare_constant(name: str, value: Any) -> str:
-    """A constant in CUDA.
+    """Return the declaration of a constant in CUDA.
 
     Examples
     --------

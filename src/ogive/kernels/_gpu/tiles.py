@@ -7,7 +7,7 @@ from numpy.typing import NDArray
 
 
 def _window(priors: NDArray[np.int64], limit: int, most: int) -> tuple[tuple[int, int], int]:
-    """Offset and radius of the window that holds those around all these priors (2, n)."""
+    """Return the offset and radius of the window that holds those around all these priors (2, n)."""
     low, high = priors.min(1), priors.max(1)
     offset = (low + high) // 2
     radius = int((high - offset).max()) + limit
@@ -19,7 +19,7 @@ def _window(priors: NDArray[np.int64], limit: int, most: int) -> tuple[tuple[int
 def cut_into_tiles(
     prior: NDArray[np.int64], wanted: NDArray[np.bool_], limit: int, most: int, largest: tuple[int, int]
 ) -> Iterator[tuple[slice, slice, tuple[int, int], int]]:
-    """Rows, columns, common offset and radius of tiles that cover all wanted points, none beyond `most` px."""
+    """Yield rows, columns, common offset and radius of tiles that cover all wanted points, none beyond `most` px."""
     ny, nx = wanted.shape
     todo = [
         (slice(y, min(ny, y + largest[0])), slice(x, min(nx, x + largest[1])))

@@ -33,16 +33,16 @@ from .lattice import Cells, Field, Image, Lattice, cut_chips
 PIXELS = scene.TAPS + 3
 """Pixels around a displaced one that its deformed value depends on."""
 _ONE_END = 16
-"""A line with one known end counts like one so many times as long: hardly at all beside one with two."""
+"""A line with one known end counts like a line this many times as long, and so hardly at all beside one with two."""
 
 
 def dilate(cells: Cells, reach: int) -> Cells:
-    """These cells, and those within so many of one."""
+    """Grow a mask of cells by `reach` cells."""
     return ~erode(~cells, reach)
 
 
 def fill_gaps(field: Field, reach: int, stride: int = 1) -> Field:
-    """The field continued into its gaps, along rows, columns and diagonals, as far as `reach` neighbours.
+    """Continue a field into its gaps, along rows, columns and diagonals, as far as `reach` neighbours.
 
     Between two known cells it is linear, as across a shear margin, and short lines count most. Where no line has two
     ends, the nearest values are kept up.
@@ -84,7 +84,7 @@ def _fill(field: Any, gaps: Any, reach: Any, stride: Any, out: Any) -> Any:
 
 @njit(**JIT)
 def _nearest(field: Any, i: Any, j: Any, down: Any, right: Any, reach: Any) -> Any:
-    """Steps to the first vector in a direction, and that vector; zeros where there is none."""
+    """Return the steps to the first vector in a direction, and that vector; zeros where there is none."""
     for count in range(1, reach + 1):
         y, x = i + count * down, j + count * right
         if 0 <= y < field.shape[1] and 0 <= x < field.shape[2] and not math.isnan(field[0, y, x]):
@@ -93,14 +93,14 @@ def _nearest(field: Any, i: Any, j: Any, down: Any, right: Any, reach: Any) -> A
 
 
 def smooth_field(field: Field, stride: int = 1) -> Field:
-    """Weighted means of 3 x 3 cells; gaps take no part, and stay."""
+    """Return the weighted means of 3 x 3 cells; gaps take no part, and stay."""
     out = field.copy()
     _average(np.ascontiguousarray(field), stride, out)
     return out
 
 
 def without_spikes(field: Field, stride: int = 1) -> Field:
-    """Each value replaced by the median of itself and its two neighbours, along the rows and then down the columns.
+    """Replace each value by the median of itself and its two neighbours, along the rows and then down the columns.
 
     Examples
     --------
@@ -132,7 +132,7 @@ def _average(field: Any, stride: Any, out: Any) -> Any:
 
 
 def deform(image: Image, lattice: Lattice, guide: Field, cells: Cells) -> Image:
-    """Image 2 moved back by the guide, at the pixels of these cells; masked where the guide or the image is.
+    """Move image 2 back by the guide, at the pixels of these cells; it is masked where the guide or the image is.
 
     The guide is linear between the middles of the cells; the image is sampled on its cubic spline.
     """
@@ -207,7 +207,7 @@ def _interpolate(spline: Any, usable: Any, at: Any, dy: Any, dx: Any) -> Any:
 
 @njit(**JIT)
 def _between(guide: Any, i: Any, j: Any, down: Any, right: Any) -> Any:
-    """The guide at most a cell away from the middle of cell (i, j)."""
+    """Interpolate the guide at a place at most a cell away from the middle of cell (i, j)."""
     k, m, a, b = i + (1 if down > 0 else -1), j + (1 if right > 0 else -1), abs(down), abs(right)
     own, beside, below, across = (1 - a) * (1 - b), (1 - a) * b, a * (1 - b), a * b
     return (
@@ -217,7 +217,7 @@ def _between(guide: Any, i: Any, j: Any, down: Any, right: Any) -> Any:
 
 
 def compose(guide: Field, rest: Field, step: int) -> Field:
-    """The whole displacement: what was left after deforming, and the guide at the place where that ends."""
+    """Return the whole displacement: what was left after deforming, and the guide at the place where that ends."""
     out = np.full_like(rest, np.nan)
     _compose(np.ascontiguousarray(guide), np.ascontiguousarray(rest), step, out)
     return out

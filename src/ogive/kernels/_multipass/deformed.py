@@ -27,9 +27,11 @@ NAN = np.float32(np.nan)
 MAX_SHEAR_PX = 1.0
 """A chip is matched again if its corners move by more against its middle."""
 MAX_BIAS_PER_NOISE, NEGLIGIBLE_BIAS_PX = 0.35, 0.05
-"""So is a chip in curved flow that smooths away more than this per its noise-to-signal ratio, and more than that."""
+"""A chip in curved flow is matched again if its smoothing bias exceeds both limits: the first times its noise-to-signal
+ratio, and the second [px]."""
 MIN_RESIDUAL_PATCH_SCORE, MIN_RESIDUAL_CORRELATION = 5.0, 0.25
-"""The second match grows from known cells, so a small patch does, with peaks that one unrelated chip in ten reaches."""
+"""The least patch score and correlation of the second match. It grows from known cells, so a small patch is enough,
+with peaks that one unrelated chip in ten reaches."""
 MIN_REPLACING_CORRELATION = 0.5
 """Least correlation with which a second match replaces a first: below it, the deformation is mostly noise."""
 
@@ -41,12 +43,12 @@ class Deformed(NamedTuple):
     filled: Field
     """The first match without its spikes and small gaps."""
     guide: Field
-    """By which image 2 was moved back."""
+    """The field by which image 2 was moved back."""
     rest: Matches
     taken: Cells
-    """Where it is better than the first."""
+    """The cells at which the second match is better than the first."""
     bias: NDArray[np.float32]
-    """What the smallest chip has smoothed away around each cell in the first match [px]."""
+    """The displacement that the smallest chip has smoothed away around each cell in the first match [px]."""
 
 
 def match_deformed(job: Job, rigid: Rigid, beside_margin: Cells) -> Deformed:

@@ -13,7 +13,7 @@ from .lattice import Field, Image, Lattice
 
 
 def fit(pair: Sequence[Image], lattice: Lattice, field: Field, width: int) -> NDArray[np.float32]:
-    """Correlation of the `width` pixels around the middle of each cell, displaced by its vector; NaN without one."""
+    """Correlate the `width` pixels around the middle of each cell, displaced by its vector; NaN without one."""
     out = np.full(lattice.shape, np.nan, np.float32)
     corner = [k + (lattice.step - width) // 2 for k in lattice.corner]
     first, second = (ensure_padded(image.pixels, np.float32) for image in pair)
@@ -23,7 +23,10 @@ def fit(pair: Sequence[Image], lattice: Lattice, field: Field, width: int) -> ND
 
 @njit(**LEAN)
 def _fit(first: Any, second: Any, field: Any, lattice: Any, out: Any) -> Any:
-    """Filtered images have a mean of 0, and masked pixels are 0: they lower the correlation of any vector alike."""
+    """Correlate the middle of each cell.
+
+    Filtered images have a mean of 0, so masked pixels, which are 0, lower any vector's correlation alike.
+    """
     (corner_y, corner_x, step, width), line = lattice, first.shape[1]
     for i in range(out.shape[0]):
         for j in range(out.shape[1]):

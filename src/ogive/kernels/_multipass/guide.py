@@ -18,7 +18,7 @@ from .lattice import Cells, Engine, Field, Image, Lattice, Search, search_cells
 from .patches import in_patches
 
 FACTORS = (2, 4)
-"""By how much the images are reduced: half the size finds narrow glaciers, a quarter finds fast ones."""
+"""The factors by which the images are reduced: half the size finds narrow glaciers, a quarter finds fast ones."""
 FINE_SEARCH_PX = 32
 """Range of the search at half the size [px]."""
 STEP = 8
@@ -28,7 +28,7 @@ MAX_JUMP, MIN_PATCH_CELLS, PATCH_RADIUS = 2.0, 5, 2
 SURE_CORRELATION = 0.6
 """A correlation that unrelated chips of 16 px do not reach."""
 MAX_PEAK_RATIO = 0.95
-"""With a second peak as high as this, as on periodic bands, a chip proposes nothing."""
+"""A chip proposes no displacement if its second peak exceeds this share of the first, as on periodic bands."""
 
 
 class Level(NamedTuple):
@@ -41,7 +41,7 @@ class Level(NamedTuple):
 
 
 def reduce_window(highpassed: Image, origin: tuple[int, int]) -> tuple[Level, ...]:
-    """The levels of a window that begins at the pixel `origin` of its cube.
+    """Return the levels of a window that begins at the pixel `origin` of its cube.
 
     Masked pixels count as 0, the mean of a high-passed image: a wide search then needs one sum instead of six.
     """
@@ -65,7 +65,10 @@ def _downsample(pixels: NDArray[np.float32]) -> NDArray[np.float32]:
 
 @njit(**JIT)
 def _halve(pixels: Any, line: Any, out: Any) -> Any:
-    """Weights 1, 3, 3, 1 in both directions: plain means of 2 x 2 would let fine texture turn into false coarse one."""
+    """Halve an image with weights 1, 3, 3, 1 in both directions.
+
+    Plain means of 2 x 2 would let fine texture turn into false coarse texture.
+    """
     three, scale = np.float32(3), np.float32(1 / 64)
     for y in range(1, out.shape[0] - 1):
         first, second, third, fourth = pixels[2 * y - 1], pixels[2 * y], pixels[2 * y + 1], pixels[2 * y + 2]
@@ -76,12 +79,12 @@ def _halve(pixels: Any, line: Any, out: Any) -> Any:
 
 
 def chip_of(chip: int) -> int:
-    """Width of the reduced chips, for full ones of this width: the same ground at half the size."""
+    """Return the width of the reduced chips, for full ones of this width: the same ground at half the size."""
     return max(16, chip // 16 * 8)
 
 
 def reach_of(chip: int) -> int:
-    """Pixels of image 1 around a place that its guide depends on."""
+    """Return the radius of the pixels of image 1 that the guide at a place depends on [px]."""
     return FACTORS[-1] * ((PATCH_RADIUS + 2) * STEP + (chip_of(chip) - STEP) // 2 + 4)
 
 
@@ -94,7 +97,7 @@ def measure_guide(
     search: int,
     shortcut: bool,
 ) -> tuple[Field, ...]:
-    """Displacements of up to `search` [px] at the wanted cells of a lattice, one field for each level.
+    """Measure displacements of up to `search` [px] at the wanted cells of a lattice, one field for each level.
 
     With the `shortcut`, a cell whose guide is beyond doubt at half the size takes that for both levels.
     """
@@ -123,14 +126,14 @@ def measure_guide(
 
 
 def _has_texture(level: Level) -> Cells:
-    """Cells that are not masked all over."""
+    """Return the cells that are not masked all over."""
     (y, x), (ny, nx) = level.lattice.corner, level.lattice.shape
     pixels = level.image.pixels[y : y + ny * STEP, x : x + nx * STEP]
     return np.asarray((pixels != 0).reshape(ny, STEP, -1).any(1).reshape(ny, nx, STEP).any(2))
 
 
 def _spread(field: Field, corr: Field) -> Field:
-    """Gaps take the vector of the best of the eight cells around: a mean across a margin would fit neither side."""
+    """Fill each gap from the best of the eight cells around: a mean across a margin would fit neither side."""
     ny, nx = corr.shape
     padded = np.pad(np.concatenate([field, corr[None]]), ((0, 0), (1, 1), (1, 1)), constant_values=np.nan)
     out, best = field.copy(), np.where(np.isfinite(field[0]), np.inf, -np.inf)

@@ -19,14 +19,15 @@ MIN_BIAS_PER_NOISE = 0.22
 MAX_WEIGHT = 1.2
 """Largest weight of the half chip. 4/3 would cancel the biases of both, and adds as much noise as it gains."""
 MAX_TRUSTED_ERROR_PX = 0.035
-"""Above this error [px] the weight falls in proportion: shadows and haze move a half chip more than it shows. Without
-that, real pairs that were bent by a known field lose up to a quarter of their accuracy; with it they gain up to 9 %."""
+"""The error above which the half chip's weight falls in proportion [px]. Shadows and haze move a half chip more than
+its error shows. Without this limit, real pairs that were bent by a known field lose up to a quarter of their accuracy;
+with it they gain up to 9 %."""
 MAX_DIFFERENCE_PX = 1.5
 """A half chip that differs by more from the whole [px] has matched other ground."""
 
 
 def estimate_bias(field: Field, plan: Plan) -> NDArray[np.float32]:
-    """What the smallest chip smooths away of this field, in the larger component [px]; NaN beside a gap.
+    """Estimate what the smallest chip smooths away of a field, in the larger component [px]; NaN beside a gap.
 
     Examples
     --------
@@ -41,14 +42,17 @@ def estimate_bias(field: Field, plan: Plan) -> NDArray[np.float32]:
 
 
 def pool_bias(bias: NDArray[np.float32], plan: Plan) -> NDArray[np.float32]:
-    """Its root mean square over 3 x 3 neighbours: steadier, and not zero where the curvature changes its sign."""
+    """Return the root mean square of the bias over 3 x 3 neighbours.
+
+    It is steadier than the bias, and not zero where the curvature changes its sign.
+    """
     return np.asarray(np.sqrt(smooth_field(np.stack([bias, bias]) ** 2, plan.stride)[0]), np.float32)
 
 
 def sharpen(
     refiner: Refiner, plan: Plan, start: Field, whole: Refined, bias: NDArray[np.float32]
 ) -> tuple[Refined, NDArray[np.float32]]:
-    """The refined matches of `whole` chips with their half chips weighed in, and the weight of these.
+    """Return the refined matches of `whole` chips with their half chips weighed in, and the weight of these.
 
     `start` is NaN at cells that may not serve as neighbours; `bias` [px] is NaN at those that stay as they are.
     """

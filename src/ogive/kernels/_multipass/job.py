@@ -24,7 +24,7 @@ class ScenePyramid(NamedTuple):
     highpassed: Image
     levels: tuple[_guide.Level, ...]
     rim: int
-    """Pixels along its edge on which no strip depends."""
+    """The pixels along the edge of the window on which no strip depends."""
     texture: Any = None
     """A `_strips.texture.Texture`, if margins are matched in strips."""
     area: Cells | None = None
@@ -32,7 +32,7 @@ class ScenePyramid(NamedTuple):
 
 
 class Job(NamedTuple):
-    """What all passes share."""
+    """The inputs that all passes share."""
 
     engine: Engine
     pair: Sequence[ScenePyramid]
@@ -41,7 +41,7 @@ class Job(NamedTuple):
     output: tuple[slice, slice]
     """The cells that are asked for."""
     wanted: Cells | None = None
-    """Those of them whose results are used; by default all."""
+    """The output cells whose results are used; by default all."""
     area: Cells | None = None
     """The cells of the lattice that may be searched, from `widen_area`; by default all."""
 
@@ -52,7 +52,7 @@ class Job(NamedTuple):
 
     @property
     def highpassed(self) -> list[Image]:
-        """Both images with a mean of 0, whatever the filter."""
+        """Both images with a mean of 0, whatever the filter is."""
         return [window.highpassed for window in self.pair]
 
     def within(self, margin: int) -> Cells:

@@ -39,12 +39,12 @@ class Lattice(NamedTuple):
     shape: tuple[int, int]
 
     def centres(self, axis: int) -> NDArray[np.float64]:
-        """Middles of the cells along an axis, from the edge of the window [px]."""
+        """Return the middles of the cells along an axis, from the edge of the window [px]."""
         return np.asarray(self.corner[axis] + self.step * (np.arange(self.shape[axis]) + 0.5), np.float64)
 
 
 class Matches(NamedTuple):
-    """What a search has found, for all cells of a lattice."""
+    """The result of a search, for all cells of a lattice."""
 
     field: Field
     flag: NDArray[np.uint16]
@@ -57,12 +57,12 @@ class Matches(NamedTuple):
         return np.asarray(np.isfinite(self.field[0]))
 
     def without(self, cells: Cells, flag: int) -> "Matches":
-        """The same, less the vectors of these cells, which get the flag."""
+        """Return a copy in which the valid vectors of `cells` are removed and get `flag`."""
         lost = cells & self.valid
         return Matches(np.where(lost, np.float32(np.nan), self.field), self.flag | lost * np.uint16(flag), self.quality)
 
     def replace_cells(self, cells: Cells, other: "Matches") -> "Matches":
-        """The same, with the matches of another search at these cells."""
+        """Return a copy that has the matches of another search at `cells`."""
         both: list[Any] = list(zip(self, other, strict=True))
         return Matches(*(np.where(cells, theirs, ours) for ours, theirs in both))
 
@@ -72,7 +72,7 @@ class Search(NamedTuple):
 
     wanted: Cells
     limit: int
-    """Half the width of their windows [px]."""
+    """Half the width of the search windows [px]."""
     centre: NDArray[np.int64] | None = None
     """(2, ny, nx): the displacement that each is searched around [px]; by default none."""
 
@@ -205,7 +205,7 @@ class Refiner:
 def cut_chips(
     image: Image, lattice: Lattice, box: tuple[slice, slice], chip: int, reach: int
 ) -> tuple[NDArray[np.float32], NDArray[np.bool_]]:
-    """Pixels and mask under the chips of a box of cells, and so many pixels around them."""
+    """Return the pixels and mask under the chips of a box of cells, and so many pixels around them."""
     step, rim = lattice.step, (chip - lattice.step) // 2 + reach
     first = [corner + step * cells.start - rim for corner, cells in zip(lattice.corner, box, strict=True)]
     shape = tuple(step * (cells.stop - cells.start) + 2 * rim for cells in box)
@@ -214,7 +214,7 @@ def cut_chips(
 
 
 def cut(plane: NDArray[Any], first: Sequence[int], shape: tuple[int, ...]) -> NDArray[Any]:
-    """A copy of a rectangle of a plane, 0 beyond its edges.
+    """Return a copy of a rectangle of a plane, 0 beyond its edges.
 
     Examples
     --------

@@ -18,13 +18,13 @@ from .plan import HALF_CHIP, Plan
 MIN_JUMP_PX = 1.0
 """Least difference between the two sides [px]."""
 MIN_GAIN = 0.1
-"""By how much one side must correlate better than a ramp between both."""
+"""The least gain in correlation of one side of a margin over a ramp between both sides."""
 MIN_CORRELATION = 0.3
-"""Least correlation of that side."""
+"""The least correlation of the better side of a margin."""
 DECISIVE_GAIN = 0.4
-"""By how much a side must correlate better than a cell's own match to take the cell without a second witness."""
+"""The gain in correlation over a cell's own match with which one side takes the cell without a second witness."""
 MAX_VARIANCE_RATIO = 1.15
-"""A cell's own match is kept if that side leaves more than so many times as much of its variance unexplained."""
+"""A cell keeps its own match if a side's chip leaves more than this many times as much of its variance unexplained."""
 DIRECTIONS = ((0, 1), (1, 0), (1, 1), (1, -1))
 NAN = np.float32(np.nan)
 
@@ -36,11 +36,11 @@ class Margins(NamedTuple):
     source: NDArray[np.int64]
     """(2, ny, nx): from such a cell to the one whose chip lies on its side [cells]."""
     corr: NDArray[np.float32]
-    """How well that chip's match fits the cell."""
+    """The correlation of the cell's pixels at the displacement of its `source`."""
 
 
 def find_margins(pair: Sequence[Image], lattice: Lattice, field: Field, plan: Plan, cells: Cells) -> Margins:
-    """Where two of these cells, side by side or with one between them, each move as the chips farther out do."""
+    """Find margins: two of `cells`, side by side or one apart, that each move as the chips farther out do."""
     shape, fit_of = lattice.shape, partial(_fit, pair, lattice, plan)
     margins = Margins(np.zeros(shape, np.bool_), np.zeros((2, *shape), np.int64), np.zeros(shape, np.float32))
     for direction in plan.stride * np.array(DIRECTIONS):
@@ -70,7 +70,7 @@ def find_margins(pair: Sequence[Image], lattice: Lattice, field: Field, plan: Pl
 def settle_margins(
     pair: Sequence[Image], lattice: Lattice, own: Field, margins: Margins, plan: Plan, cells: Cells
 ) -> tuple[Cells, Cells]:
-    """The cells beside a sharp margin, and those that it runs through.
+    """Return the cells beside a sharp margin, and those that it runs through.
 
     A steep shear margin looks like a jump to rigid chips. There the cell's `own` match, on the deformed image, fits.
     """
@@ -84,7 +84,7 @@ def settle_margins(
 
 
 def estimate_offset(field: Field, source: NDArray[np.int64]) -> Field:
-    """By how much each cell differs from its `source`, if the field goes on as it does beyond that [px]; 0 if unknown.
+    """Estimate how much each cell differs from its `source` [px], by extrapolating the field; 0 if unknown.
 
     Examples
     --------
@@ -101,11 +101,17 @@ def estimate_offset(field: Field, source: NDArray[np.int64]) -> Field:
 
 
 def _fit(pair: Sequence[Image], lattice: Lattice, plan: Plan, field: Field, cells: Cells) -> NDArray[np.float32]:
-    """On 3/8 of a chip: enough to choose between two displacements, and little more than a cell."""
+    """Return the correlation of each cell at its vector, on 3/8 of a chip.
+
+    That is enough to choose between two displacements, and little more than a cell.
+    """
     width = max(8, 3 * plan.chips[0] // 8)
     return fit(pair, lattice, np.where(cells, field, NAN), width + (width - lattice.step) % 2)
 
 
 def _ahead(values: NDArray[Any], count: int, direction: NDArray[np.int64]) -> NDArray[Any]:
-    """At each cell, the value so many neighbours further on. What wraps around lies in the halo."""
+    """Return at each cell the value `count` neighbours further in a direction.
+
+    Values that wrap around lie in the halo.
+    """
     return np.roll(values, tuple(-count * direction), (-2, -1))

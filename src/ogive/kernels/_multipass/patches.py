@@ -13,7 +13,7 @@ from ..subpixel import JIT
 def in_patches(
     field: NDArray[np.float32], weight: NDArray[np.float32], *, jump: float, reach: int, stride: int = 1
 ) -> NDArray[np.bool_]:
-    """The cells whose patch weighs at least 1.
+    """Return the cells whose patch weighs at least 1.
 
     Parameters
     ----------
@@ -44,7 +44,7 @@ def in_patches(
 
 @njit(**JIT)
 def _grow(dy: Any, dx: Any, weight: Any, line: Any, squared: Any, reach: Any, stride: Any, kept: Any) -> Any:
-    """Breadth first from every cell, until the patch is heavy enough."""
+    """Grow a patch breadth first from every cell, until it is heavy enough."""
     side = 2 * reach + 1
     visited, queue = np.full(dy.size, -1, np.int32), np.empty((side * side, 3), np.int64)
     for cell in range(dy.size):

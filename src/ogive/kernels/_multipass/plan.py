@@ -17,10 +17,10 @@ PATCH_RADIUS, LARGE_PATCH_RADIUS, RESIDUAL_PATCH_RADIUS = 6, 8, 3
 GROWTH_RADIUS = 4
 """Neighbours by which the second match may go beyond the first: a gap of two chips is closed from its sides."""
 FILL_RADIUS = 2 * GROWTH_RADIUS
-"""Neighbours by which the field that deforms image 2 is extended, so that it spans such a gap."""
+"""Neighbours by which the field that deforms image 2 is extended, so that it spans a gap of two chips."""
 SMOOTHING_RADII = (1, 2)
-"""Distances of the 3 x 3 neighbours whose means smooth it, to more than a chip's width: the second match cannot see
-finer wiggles, so they would pass into the result."""
+"""Distances of the 3 x 3 neighbours whose means smooth the field that deforms image 2, to more than a chip's width: the
+second match cannot see finer wiggles, so they would pass into the result."""
 RESIDUAL_SEARCH_PX = 4
 """Range of the search on the deformed image [px]."""
 EDGE_RADIUS = 3
@@ -75,12 +75,12 @@ class Plan:
         return max(1, round(chip / (2 * NEIGHBOURS_PER_CHIP * self.cell)))
 
     def witnesses(self, chip: int) -> int:
-        """Cells around one that its refinement asks."""
+        """Return the radius of the neighbours that the refinement of a cell reads [cells]."""
         return refine.reach(chip, self.cell)
 
     @property
     def reaches(self) -> int:
-        """How many times as far the starts must be known: a block of a witness lies between further cells."""
+        """The factor on the distance over which starts must be known: a witness's block lies between further cells."""
         return 2 if self.shortcuts else 1
 
     @property

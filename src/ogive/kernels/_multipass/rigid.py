@@ -43,9 +43,10 @@ WEAK_CORRELATION, WEAK_PEAK_RATIO = 0.4, 0.8
 MAX_CHIP_DIFFERENCE_PX = 3.0
 """A larger chip that differs by more from a valid smaller one has matched other ground: the smaller stays."""
 MIN_CORE_FRACTION = 0.3
-"""Where a first match has failed, the middle of a later chip must reach this share of the correlation of the whole."""
+"""The share of a later chip's correlation that its middle must reach where the first match has failed."""
 MIN_EDGE_CORE_FRACTION = 0.35
-"""Beside a gap, the middle of a chip must reach this share of what the best match nearby has beyond a weak one."""
+"""The least correlation of a chip's middle beside a gap, as a share of the best match nearby less
+`WEAK_CORRELATION`."""
 
 
 class Rigid(NamedTuple):
@@ -54,7 +55,7 @@ class Rigid(NamedTuple):
     matches: Matches
     chips: NDArray[np.int64]
     weak: Cells
-    """Where the smallest chip has failed, or nearly, and no larger one has taken over."""
+    """The cells where the smallest chip has failed, or nearly, and no larger one has taken over."""
 
 
 def match_rigid(job: Job, search: int) -> Rigid:

@@ -23,11 +23,11 @@ class Learned(KernelBase):
     fill: str
     min_correlation: float
     _kind: ClassVar[str]
-    """Whose weights it takes, as their cards say."""
+    """The kernel whose weights this class takes, as their cards name it."""
     _runs: ClassVar[str] = "passes"
-    """What the runs of its network are called."""
+    """The word for the runs of the network in messages."""
     _start: ClassVar[str] = "orientation"
-    """What the solver starts from, as in `HornSchunck`."""
+    """The field that the solver starts from, as in `HornSchunck`."""
 
     def __post_init__(self) -> None:
         read_fields(self)
@@ -36,7 +36,7 @@ class Learned(KernelBase):
         card(self.weights, self._kind)
 
     def halo(self) -> int:
-        """Pixels needed beyond the output cells, on each side."""
+        """Return the pixels needed beyond the output cells, on each side."""
         raise NotImplementedError
 
     @property
@@ -46,11 +46,11 @@ class Learned(KernelBase):
 
     @property
     def origin(self) -> dict[str, str]:
-        """Which network it is, for the provenance of a store."""
+        """The checksums of the network's weights, for the provenance of a store."""
         return {f"weights_sha256{suffix}": sha for suffix, sha in self._card.sha256}
 
     def prepare(self, image: NDArray[np.float32], valid: NDArray[np.bool_]) -> Prepared:
-        """What `HornSchunck` prepares of one window."""
+        """Prepare one window as `HornSchunck` does."""
         check_window(image, self.halo(), self.step, f"search {self.search} and {self._card.passes} {self._runs}")
         return self._solver.prepare(image, valid)
 
@@ -60,7 +60,7 @@ class Learned(KernelBase):
 
     @property
     def _solver(self) -> HornSchunck:
-        """Whose features and field it takes, and whose judgement."""
+        """The `HornSchunck` that supplies the features, the first field and the quality tests."""
         return HornSchunck(
             search=self.search, step=self.step, start=self._start, fill=self.fill, min_correlation=self.min_correlation
         )

@@ -23,7 +23,7 @@ SHIFTS = 2
 BOXES = (1, 3)
 """Steps of Gauss and Newton are taken over so many cells on each side."""
 AROUND = 3
-"""Of the field itself the network sees what differs from the mean of so many cells on each side."""
+"""The network sees the field less its mean over this many cells on each side."""
 EVIDENCE = 8
 """Channels that are those of `_dense_flow.quality.evidence`."""
 SHARE = EVIDENCE + (2 * SHIFTS + 1) ** 2 - 1
@@ -35,7 +35,7 @@ F = np.float32
 
 
 def volume(one: Any, two: Any, flow: NDArray[np.float32], limit: np.float32, fall: np.float32) -> NDArray[np.float32]:
-    """The channels (CHANNELS, h / 4, w / 4) of two levels (h, w) at a field (2, h + 2, w + 2).
+    """Compute the channels (CHANNELS, h / 4, w / 4) of two levels (h, w) at a field (2, h + 2, w + 2).
 
     In this order: correlations and squares ab, aa, bb, weighted squares of slopes yy, yx, xx, weighted slopes times
     residual y, x, all as in `_dense_flow.quality.evidence`; correlations beside the field, row by row, without the
@@ -54,7 +54,7 @@ def volume(one: Any, two: Any, flow: NDArray[np.float32], limit: np.float32, fal
 
 @njit(**JIT)
 def _warp(planes: Any, seen: Any, flow: Any, limit: Any) -> Any:
-    """The planes of image 2 where the field leads, and 1 where that is usable (planes + 1, h, w)."""
+    """Return the planes of image 2 where the field leads, and 1 where that is usable (planes + 1, h, w)."""
     n, h, w = planes.shape
     out = np.zeros((n + 1, h, w), np.float32)
     for y in range(h):
@@ -73,7 +73,7 @@ def _warp(planes: Any, seen: Any, flow: Any, limit: Any) -> Any:
 
 @njit(**JIT)
 def _cells(planes: Any, one: Any, known: Any, moved: Any, out: Any) -> Any:
-    """Means over the usable pixels of each cell: evidence, correlations beside the field, share."""
+    """Compute the means over the usable pixels of each cell: evidence, correlations beside the field, share."""
     _, ny, nx = out.shape
     n, h, w = one.shape
     size = 2 * SHIFTS + 1
@@ -111,7 +111,7 @@ def _gather(row: Any, out: Any) -> Any:
 
 @njit(**JIT)
 def _newton(out: Any) -> Any:
-    """Displacements that minimise the linearised residual within boxes of cells, at most 1 px."""
+    """Compute the displacements that minimise the linearised residual within boxes of cells, at most 1 px."""
     _, ny, nx = out.shape
     sums = np.zeros(5, np.float32)
     for k in range(len(BOXES)):
@@ -134,7 +134,7 @@ def _newton(out: Any) -> Any:
 
 @njit(**JIT)
 def _relative(flow: Any, out: Any) -> Any:
-    """The field at the cells, less its mean over the cells around."""
+    """Compute the field at the cells, less its mean over the cells around."""
     _, ny, nx = out.shape
     cells = np.zeros(out.shape, np.float32)
     for c in range(2):

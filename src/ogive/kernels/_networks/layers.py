@@ -22,7 +22,7 @@ TRANSPOSED, FLIPPED = 0, 1
 
 
 class Kind:
-    """How channels change places and signs when the image is transposed, or turned upside down.
+    """The rule by which channels change places and signs when the image is transposed or turned upside down.
 
     Parameters
     ----------
@@ -39,34 +39,34 @@ class Kind:
 
     @classmethod
     def of(cls, *parts: "Kind") -> "Kind":
-        """Channels of one kind after those of another."""
+        """Join several kinds, the channels of one after those of another."""
         before = np.cumsum([0] + [len(part) for part in parts])
         places = [part.places.numpy() + n for part, n in zip(parts, before)]
         return cls(np.concatenate(places, 1), np.concatenate([part.signs.numpy() for part in parts], 1))
 
 
 def scalars(n: int) -> Kind:
-    """Channels without a direction."""
+    """Return channels without a direction."""
     return Kind(np.tile(np.arange(n), (2, 1)), np.ones((2, n)))
 
 
 def make_axis_channels() -> Kind:
-    """A size along y and one along x."""
+    """Return channels for a size along y and one along x."""
     return Kind(np.array([[1, 0], [0, 1]]), np.ones((2, 2)))
 
 
 def vector() -> Kind:
-    """Components along y and x."""
+    """Return channels for components along y and x."""
     return Kind(np.array([[1, 0], [0, 1]]), np.array([[1, 1], [-1, 1]]))
 
 
 def tensor() -> Kind:
-    """Components yy, yx, xx."""
+    """Return channels for the components yy, yx, xx."""
     return Kind(np.array([[2, 1, 0], [0, 1, 2]]), np.array([[1, 1, 1], [1, -1, 1]]))
 
 
 def beside(reach: int, *, middle: bool = False) -> Kind:
-    """Values at whole-pixel shifts around, row by row, with or without the middle one."""
+    """Return channels for values at whole-pixel shifts around, row by row, with or without the middle one."""
     around = range(-reach, reach + 1)
     shifts = [(y, x) for y in around for x in around if middle or (y, x) != (0, 0)]
     places = [[shifts.index((x, y)) for y, x in shifts], [shifts.index((-y, x)) for y, x in shifts]]
@@ -74,7 +74,7 @@ def beside(reach: int, *, middle: bool = False) -> Kind:
 
 
 def make_hidden_channels(n: int) -> Kind:
-    """Channels in groups of eight: the same thing seen from each side."""
+    """Return channels in groups of eight: the same thing seen from each side."""
     sides = [np.array(m).reshape(2, 2) for m in ((1, 0, 0, 1), (0, 1, 1, 0))]
     sides = [np.diag(s) @ m for m in sides for s in ((1, 1), (-1, 1), (1, -1), (-1, -1))]
     motions = np.array([[0, 1], [1, 0]]), np.array([[-1, 0], [0, 1]])
@@ -83,13 +83,14 @@ def make_hidden_channels(n: int) -> Kind:
 
 
 VOLUME = Kind.of(scalars(3), tensor(), vector(), beside(SHIFTS), scalars(1), *(vector() for _ in BOXES), vector())
-"""What `cost_volume.volume` gives."""
+"""The channels that `cost_volume.volume` returns."""
 ANSWER = Kind.of(vector(), make_axis_channels())
-"""What the network answers: what the field lacks (y, x) [px], and the logarithm of its error (y, x)."""
+"""The channels of the network's output: the correction of the field (y, x) [px], and the logarithm of its error (y,
+x)."""
 
 
 def symmetric(weight: Tensor, out: Kind, into: Kind) -> Tensor:
-    """Mean of a convolution's weights (out, in, k, k) over the eight motions of the square."""
+    """Compute the mean of a convolution's weights (out, in, k, k) over the eight motions of the square."""
 
     def move(w: Tensor, motion: int) -> Tensor:
         signs = out.signs[motion][:, None] * into.signs[motion]
@@ -105,20 +106,20 @@ def symmetric(weight: Tensor, out: Kind, into: Kind) -> Tensor:
 
 
 class Operations(Protocol):
-    """What a network is made of; training, running in PyTorch and ONNX each have their own."""
+    """The operations that a network is made of; training, PyTorch and ONNX each implement them."""
 
     def convolve(self, name: str, x: Any, apart: int) -> Any:
-        """The convolution of that name over 3 x 3 cells, so far apart; beyond the array is zero."""
+        """Apply the convolution of that name over 3 x 3 cells, `apart` cells apart; beyond the array is zero."""
 
     def relu(self, x: Any) -> Any:
-        """Zero where x is negative."""
+        """Return x with zero where it is negative."""
 
     def add(self, x: Any, y: Any) -> Any:
-        """The sum."""
+        """Return x + y."""
 
 
 def answer(operations: Operations, x: Any, apart: Sequence[int]) -> Any:
-    """Volume (n, channels, h, w) -> answer (n, 4, h, w): residual blocks of two convolutions each."""
+    """Turn a volume (n, channels, h, w) into the output (n, 4, h, w), by residual blocks of two convolutions each."""
     x = operations.relu(operations.convolve("first", x, 1))
     for k, d in enumerate(apart):
         y = operations.relu(operations.convolve(f"block{k}a", x, d))
@@ -127,7 +128,7 @@ def answer(operations: Operations, x: Any, apart: Sequence[int]) -> Any:
 
 
 def reach(apart: Sequence[int]) -> int:
-    """Cells on each side that an answer depends on."""
+    """Return the number of cells on each side that an output depends on."""
     return 2 + 2 * sum(apart)
 
 
@@ -140,7 +141,7 @@ class Plain:
         self.weights = weights
 
     def convolve(self, name: str, x: Tensor, apart: int) -> Tensor:
-        """A plain convolution."""
+        """Apply a plain convolution."""
         return functional.conv2d(x, *self.weights[name], padding=apart, dilation=apart)
 
 
@@ -156,7 +157,7 @@ class Convolution(nn.Module):
         self.bias = nn.Parameter(torch.zeros(len(out), 1, 1, 1))
 
     def forward(self) -> tuple[Tensor, Tensor]:
-        """Weights and bias of the plain convolution."""
+        """Return the weights and bias of the plain convolution."""
         bias = symmetric(self.bias, self.out, scalars(1))
         return symmetric(self.weight, self.out, self.into), bias[:, 0, 0, 0]
 
@@ -167,7 +168,7 @@ class Network(nn.Module):
     parts: nn.ModuleDict
 
     def plain(self) -> dict[str, tuple[Tensor, Tensor]]:
-        """Weights and bias of every plain convolution."""
+        """Return the weights and bias of every plain convolution."""
         return {name: part() for name, part in self.parts.items()}
 
 
@@ -196,5 +197,5 @@ class FlowNetwork(Network):
             self.parts[f"block{k}b"] = Convolution(kind, kind, zero=True)
 
     def forward(self, x: Tensor) -> Tensor:
-        """What the field lacks, and the logarithm of its error."""
+        """Return the correction of the field, and the logarithm of its error."""
         return cast(Tensor, answer(Plain(self.plain()), x, self.apart))

@@ -17,9 +17,9 @@ CELL = 4
 RADIUS = 3
 """Positions looked up on each side of the flow, at each level."""
 SPACINGS = (2, 4, 8)
-"""Their distance at each level [px]."""
+"""The distance between the positions that are looked up, at each level [px]."""
 SCALES = (0.05, 0.2, 0.2)
-"""What their correlations are multiplied by."""
+"""The factor on the correlations of each level."""
 SEEN = len(SPACINGS) * (2 * RADIUS + 1) ** 2
 """Correlations of a cell."""
 FARTHEST = SPACINGS[-1] * (RADIUS + 1) + CELL
@@ -31,7 +31,7 @@ NODES = 2 * RADIUS + 2
 
 @njit(**JIT)
 def pool(features: Any) -> Any:
-    """Means of 2 x 2: the features of cells."""
+    """Compute the means of 2 x 2: the features of cells."""
     channels, h, w = features.shape
     out = np.empty((channels, h // 2, w // 2), np.float32)
     for c in range(channels):
@@ -45,7 +45,7 @@ def pool(features: Any) -> Any:
 
 @njit(**JIT)
 def smooth_features(features: Any) -> Any:
-    """Binomial means (1, 2, 1) along y and x; beyond the array is zero."""
+    """Return the binomial means (1, 2, 1) along y and x; beyond the array is zero."""
     channels, h, w = features.shape
     out = np.zeros(features.shape, np.float32)
     row = np.zeros(w + 2, np.float32)
@@ -62,7 +62,7 @@ def smooth_features(features: Any) -> Any:
 
 @njit(**JIT)
 def lookup(fine: Any, fine2: Any, cells: Any, cells2: Any, coarse2: Any, flow: Any, first: Any) -> Any:
-    """Correlations (SEEN, ny, nx) of cells, at each level row by row.
+    """Compute the correlations (SEEN, ny, nx) of cells, at each level row by row.
 
     Parameters
     ----------
@@ -124,7 +124,7 @@ def _correlate(one: Any, y: Any, x: Any, two: Any, v: Any, u: Any, apart: Any, n
 
 @njit(**JIT)
 def _between(nodes: Any, fy: Any, fx: Any, scale: Any, out: Any) -> Any:
-    """Linear between four nodes each, row by row."""
+    """Interpolate linearly between four nodes each, row by row."""
     for a in range(NODES - 1):
         for b in range(NODES - 1):
             above = nodes[a, b] + fx * (nodes[a, b + 1] - nodes[a, b])

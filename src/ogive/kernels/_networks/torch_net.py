@@ -13,7 +13,7 @@ from .layers import Plain, answer
 
 
 def read(content: bytes) -> Callable[[NDArray[np.float32]], NDArray[np.float32]]:
-    """The network of a safetensors file, as a function of an array (channels, h, w)."""
+    """Return the network of a safetensors file, as a function of an array (channels, h, w)."""
     length = int.from_bytes(content[:8], "little")
     apart = json.loads(json.loads(content[8 : 8 + length])["__metadata__"]["apart"])
     arrays = load(content)

@@ -21,18 +21,18 @@ from ...core._runtime.extras import assert_installed
 from ...errors import OgiveError, ParameterError
 
 MODELS = Path(__file__).parent / "models"
-"""Where the shipped ones are."""
+"""The folder of the shipped weights."""
 MOST = 100
 """A card that says more is none; a wrong number must not make a run endless."""
 SUFFIXES = {"onnx": ".onnx", "torch": ".safetensors"}
 """The file of each backend."""
 Network = Callable[..., Any]
-"""Of arrays (channels, h, w); a list of answers, or the only one."""
+"""A loaded network: it takes arrays (channels, h, w), and returns a list of outputs, or the only one."""
 
 
 @dataclass(frozen=True)
 class Card:
-    """What a kernel must know of its network.
+    """The facts about a network that its kernel needs.
 
     Parameters
     ----------
@@ -60,7 +60,7 @@ class Card:
 
 @lru_cache
 def card(weights: str, kernel: str) -> Card:
-    """The card of a shipped network, by name, or of one's own, by the path of its card.
+    """Return the card of a shipped network, by name, or of one's own, by the path of its card.
 
     Raises
     ------
@@ -93,7 +93,7 @@ def card(weights: str, kernel: str) -> Card:
 
 
 def network(card: Card, backend: str) -> Network:
-    """The network as a function of an array (channels, h, w), loaded once for all threads of a process.
+    """Return the network as a function of an array (channels, h, w), loaded once for all threads of a process.
 
     Raises
     ------
@@ -142,7 +142,7 @@ class Graph:
         self._names, self.channels = [place.name for place in places], [place.shape[1] for place in places]
 
     def __call__(self, *seen: NDArray[np.float32]) -> Any:
-        """Its answers to arrays (channels, h, w)."""
+        """Run the network on arrays (channels, h, w)."""
         answers = self._session.run(None, {name: a[None] for name, a in zip(self._names, seen, strict=True)})
         planes = [np.asarray(answer[0], np.float32) for answer in answers]
         return planes if len(planes) > 1 else planes[0]
@@ -154,7 +154,7 @@ Planes = NDArray[np.float32]
 def run_in_patches(
     run: Callable[..., list[Planes]], planes: list[Planes], reach: int, patch: int, width: int = 1
 ) -> list[Planes]:
-    """A network's answers for all cells (of `width` points along y and x) but the outermost `reach`.
+    """Return a network's answers for all cells (of `width` points along y and x) but the outermost `reach`.
 
     It is run on squares of `patch` cells and those that they depend on, always of the same size: the sums of a runtime
     may take another order in an array of another shape.

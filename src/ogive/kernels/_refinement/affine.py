@@ -28,7 +28,7 @@ def dot(work: Any, k: Any, m: Any) -> Any:
 
 @njit(**CHIP)
 def times_offsets(about: Any, work: Any) -> Any:
-    """The planes of gradients times offsets from the centre, less their means."""
+    """Compute the planes of gradients times offsets from the centre, less their means."""
     size, gap = extent(work)
     for out, gradient, offset in ((GYX, GY, X), (GYY, GY, Y), (GXX, GX, X), (GXY, GX, Y)):
         level = about.mean_y if gradient == GY else about.mean_x
@@ -53,7 +53,7 @@ def solve(h: Any, r: Any) -> Any:
 
 @njit(**CHIP)
 def factorise(h: Any) -> Any:
-    """Cholesky factor of a 6 x 6 matrix, in its lower triangle; False if it is not positive definite."""
+    """Put the Cholesky factor of a 6 x 6 matrix into its lower triangle; False if it is not positive definite."""
     for i in range(6):
         for j in range(i + 1):
             s = h[i, j]
@@ -70,7 +70,7 @@ def factorise(h: Any) -> Any:
 
 @njit(**CHIP)
 def variance(k: Any, h: Any, r: Any) -> Any:
-    """Of parameter k, from the factor in `h`."""
+    """Return the variance of parameter k, from the Cholesky factor in `h`."""
     for i in range(6):
         r[i] = i == k
     solve(h, r)
@@ -79,7 +79,7 @@ def variance(k: Any, h: Any, r: Any) -> Any:
 
 @njit(**CHIP)
 def icgn_affine(images: Any, about: Any, chip: Any, dy: Any, dx: Any, work: Any, h: Any) -> Any:
-    """Displacement and velocity gradient of one chip, from the translation: `(dy, dx, e, corr, growth)`.
+    """Compute the displacement and velocity gradient of one chip, from the translation: `(dy, dx, e, corr, growth)`.
 
     After `template`, which returned `about`; leaves the residual. `h` is (7, 6) float64 for passing use. `growth` is
     by what the fitted strain multiplies the variances of dy and dx: much if the valid half of a chip is on one side of

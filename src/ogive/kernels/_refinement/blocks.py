@@ -37,13 +37,13 @@ MAX_SPREAD_PX = 1.0
 MAX_STEP_PX = 0.25
 """A longer step would be off by more than 0.005 px."""
 _OFFSETS = np.arange(BLOCK, dtype=np.float32) - np.float32((BLOCK - 1) / 2)
-"""Of its pixels from its middle."""
+"""The offsets of a block's pixels from its middle."""
 _SUMS = 3 * BLOCK
 """Room for the sums of a block, in either pass."""
 _NEW, _SUMMED, _UNFIT = range(3)
 """States of a block."""
 _PAIRS = np.array([(0, 0), (0, 0), *LAGS])
-"""How far apart the pixels of each sum of `sum_residual` are."""
+"""The offset between the two pixels of each sum of `sum_residual`."""
 
 
 class Blocks(NamedTuple):

@@ -13,8 +13,8 @@ HALF = 2
 MIN_NEIGHBOURS = 8
 """Least number of the 25 behind a plane."""
 MIN_SPREAD = 4.0
-"""Least spread of those neighbours across their narrower direction [cells² of the pattern]: two adjacent rows of five
-have 2.5, three rows of three 6."""
+"""The least spread of a cell's valid neighbours across their narrower direction [cells² of the pattern]: two adjacent
+rows of five have 2.5, three rows of three 6."""
 SWEEPS = 4
 """Times the neighbours are corrected for their own strain; each leaves about a fifth of the error."""
 KNOWN, FIELD, LEVER = 0, 1, 3
@@ -25,19 +25,19 @@ class Cells(NamedTuple):
     """Registered cells as their neighbours see them."""
 
     planes: NDArray[np.float64]
-    """With a margin of `HALF` neighbours; all 0 where a cell does not count."""
+    """The planes of the cells, with a margin of `HALF` neighbours; all are 0 where a cell does not count."""
     space: int
     distance: float
-    """Between neighbours: in cells, and in pixels."""
+    """The distance between neighbours in pixels; `space` is that distance in cells."""
 
 
 def stride(chip: int, step: int) -> int:
-    """Spacing of the neighbours [cells]: the five span one chip."""
+    """Return the spacing of the neighbours [cells]: the five span one chip."""
     return max(1, (chip + 2 * step) // (4 * step))
 
 
 def cells_of(field: NDArray[Any], known: NDArray[np.bool_], leverage: NDArray[Any], space: int, step: int) -> Cells:
-    """From dy, dx (2, ny, nx) [px], the cells that count, and their leverage (2, 4, ny, nx) [px per px/px]."""
+    """Build `Cells` from dy, dx (2, ny, nx) [px], the `known` cells, and leverage (2, 4, ny, nx) [px per px/px]."""
     (ny, nx), margin = known.shape, HALF * space
     planes = np.zeros((LEVER + 8, ny + 2 * margin, round_to_vectors(nx) + 2 * margin))
     inner = planes[:, margin:-margin, margin : margin + nx]
@@ -48,7 +48,7 @@ def cells_of(field: NDArray[Any], known: NDArray[np.bool_], leverage: NDArray[An
 
 
 def surfaces(cells: Cells, wanted: NDArray[np.bool_]) -> NDArray[np.float64]:
-    """Velocity gradient and second derivatives of the displacement, at least at the cells wanted.
+    """Compute the velocity gradient and second derivatives of the displacement, at least at the cells wanted.
 
     A neighbour's displacement is that of its centre plus what its own strain adds; that is taken off with the gradient
     found so far, and the surface fitted again. So no neighbour's neighbours are needed.
@@ -66,7 +66,7 @@ def surfaces(cells: Cells, wanted: NDArray[np.bool_]) -> NDArray[np.float64]:
 
 
 def scatter(cells: Cells, surface: NDArray[np.float64], half: int) -> NDArray[np.float64]:
-    """Mean squares by which the neighbours up to `half` away are off the `surfaces`: of dy and dx [px²], or NaN."""
+    """Return the mean squared misfit of the `surfaces` to neighbours up to `half` away: of dy and dx [px²], or NaN."""
     out = np.full((2, *surface.shape[1:]), np.nan)
     _scatter(cells, surface, half, np.empty((10, WIDTH)), np.empty((3, (2 * HALF + 1) ** 2, WIDTH)), out)
     return out
@@ -74,7 +74,7 @@ def scatter(cells: Cells, surface: NDArray[np.float64], half: int) -> NDArray[np
 
 @njit(**LEAN)
 def _gather(cells: Any, i: Any, j: Any, surface: Any, out: Any) -> Any:
-    """Of the neighbours of a vector of cells: whether they count, dy and dx less what their own strain adds."""
+    """Gather the neighbours of a vector of cells: whether they count, and dy and dx less what their strain adds."""
     planes, space, distance = cells
     gap, side = planes.shape[1] * planes.shape[2], 2 * HALF + 1
     for k in range(side):
@@ -95,7 +95,7 @@ def _gather(cells: Any, i: Any, j: Any, surface: Any, out: Any) -> Any:
 
 @njit(**LEAN)
 def _moments(neighbours: Any, plane: Any) -> Any:
-    """Sums of what `_gather` gave times 1, k, m, k², k m, m²; k rows down, m to the right."""
+    """Compute the sums of what `_gather` gave times 1, k, m, k², k m, m²; k rows down, m to the right."""
     s = sk = sm = skk = skm = smm = double(0)
     for k in range(-HALF, HALF + 1):
         at = (plane * 25 + 12 + 5 * k) * WIDTH
@@ -122,7 +122,7 @@ def _surfaces(cells: Any, wanted: Any, surface: Any, neighbours: Any, out: Any) 
 
 @njit(**LEAN)
 def _fit(neighbours: Any, distance: Any, unknown: Any, surface: Any) -> Any:
-    """Gradient and second derivatives of a vector of cells."""
+    """Compute the gradient and second derivatives of a vector of cells."""
     n, sk, sm, skk, skm, smm = _moments(neighbours, np.int64(0))
     # The normal equations of a plane, centred on the valid neighbours and multiplied by n to avoid a division.
     kk, km, mm = n * skk - sk * sk, n * skm - sk * sm, n * smm - sm * sm

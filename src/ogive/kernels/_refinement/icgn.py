@@ -46,7 +46,7 @@ weight where nothing is masked; gradients times offsets, for the affine fit alon
 
 
 class Images(NamedTuple):
-    """What is read of a pair, each (h, w) with room behind; the masks are eroded."""
+    """The arrays that refinement reads of a pair, each (h, w) with padding behind it; the masks are eroded."""
 
     first: NDArray[np.float32]
     gy: NDArray[np.float32]
@@ -81,9 +81,10 @@ ITERATIONS = 10
 TOLERANCE = 1e-7
 """Squared step at which the iteration has settled [px²]."""
 FORESEEN = 4e-6
-"""The same for a step that has been lengthened by what others would have followed: a tenth of it may be left."""
+"""The squared step at which the iteration has settled if the step was lengthened to anticipate later ones [px²]. A
+tenth of such a step may be left."""
 SHORTEST, LONGEST = 1.0, 1.5
-"""How much a step may be lengthened."""
+"""The least and the largest factor by which a step is lengthened."""
 MOVE = 1.5
 """Farthest a refined position may be from where it started, in each direction [px]."""
 STRETCH = 4.0
@@ -93,7 +94,10 @@ MIN_PIXELS, MIN_SHARE = 32, 0.25
 
 
 def planes(width: int) -> NDArray[np.float32]:
-    """`work` for chips of that width: (planes, rows, pitch). Rows of zeros below let pixels apart be multiplied."""
+    """Return `work` as (planes, rows, pitch) for chips of that width.
+
+    Rows of zeros below let pixels apart be multiplied.
+    """
     work, half = allocate_padded((GXX + 1, width + 3, round_to_vectors(width))), (width - 1) / 2
     work[[W, WHOLE], :width, :width] = 1
     work[Y, :width] = np.arange(width)[:, None] - half
@@ -103,13 +107,13 @@ def planes(width: int) -> NDArray[np.float32]:
 
 @njit(**CHIP)
 def extent(work: Any) -> Any:
-    """Values of a chip, and the distance between planes."""
+    """Return the number of values of a chip, and the distance between planes."""
     return (work.shape[1] - 3) * work.shape[2], work.shape[1] * work.shape[2]
 
 
 @njit(**CHIP)
 def taps(t: Any) -> Any:
-    """Cubic B-spline weights of the coefficients at -1, 0, 1, 2 for the positions t in 0 ... 1."""
+    """Return the cubic B-spline weights of the coefficients at -1, 0, 1, 2 for the positions t in 0 ... 1."""
     r = 1 - t
     tt, rr = t * t, r * r
     return rr * (r * (1 / 6)), tt * (0.5 * t - 1) + 2 / 3, rr * (0.5 * r - 1) + 2 / 3, tt * (t * (1 / 6))
@@ -117,21 +121,21 @@ def taps(t: Any) -> Any:
 
 @njit(**CHIP)
 def _along(second: Any, at: Any, tap: Any, level: Any) -> Any:
-    """The spline along a row, less a level."""
+    """Return the spline along a row, less a level."""
     summed = tap[0] * load(second, at) - level + tap[1] * load(second, at + 1)
     return summed + tap[2] * load(second, at + 2) + tap[3] * load(second, at + 3)
 
 
 @njit(**CHIP)
 def stretch(width: Any, e: Any) -> Any:
-    """Most that `e` moves a corner of the chip against its centre: (y, x) [px]."""
+    """Return the largest motion that `e` gives a corner of the chip against its centre: (y, x) [px]."""
     half = 0.5 * (width - 1)
     return half * (abs(e[2]) + abs(e[3])), half * (abs(e[0]) + abs(e[1]))
 
 
 @njit(**CHIP)
 def bound_displacement(width: Any, dy: Any, dx: Any, e: Any, more: Any) -> Any:
-    """Least and largest whole pixel of the displacement within a sheared chip, and so much `more`: of dy, then dx."""
+    """Return the least and largest whole-pixel displacement within a sheared chip, widened by `more`: dy, then dx."""
     ry, rx = stretch(width, e)
     return (
         math.floor(dy - ry - more),
@@ -143,7 +147,7 @@ def bound_displacement(width: Any, dy: Any, dx: Any, e: Any, more: Any) -> Any:
 
 @njit(**CHIP)
 def fits(shape: Any, chip: Any, dy: Any, dx: Any, e: Any) -> Any:
-    """Whether the chip, displaced by (dy, dx) and sheared by `e`, lies in the window with its spline taps."""
+    """Test whether the chip, displaced by (dy, dx) and sheared by `e`, lies in the window with its spline taps."""
     y, x, width = chip
     up, down, left, right = bound_displacement(width, dy, dx, e, 0.0)
     return (y + up >= 1) & (x + left >= 1) & (y + down + width + 2 <= shape[0]) & (x + right + width + 2 <= shape[1])
@@ -151,7 +155,10 @@ def fits(shape: Any, chip: Any, dy: Any, dx: Any, e: Any) -> Any:
 
 @njit(**CHIP)
 def _whole_pixels(moved: Any, most: Any) -> Any:
-    """Displacements that rise or fall along the lanes, rounded down within 0 ... most; the least, and the largest."""
+    """Round displacements down within 0 ... most, and also return the least and the largest.
+
+    The displacements must rise or fall along the lanes.
+    """
     whole = smaller(larger(floor(moved), 0), most)
     first, last = int(lane(whole, 0)), int(lane(whole, WIDTH - 1))
     return whole, min(first, last), max(first, last)
@@ -210,7 +217,7 @@ def template(images: Any, masked: Any, chip: Any, dy: Any, dx: Any, e: Any, work
 
 @njit(**CHIP, forceinline=True)
 def _subtract_means(images: Any, weighted: Any, chip: Any, work: Any) -> Any:
-    """Planes T, GY and GX, less their means, and their sums."""
+    """Subtract their means from planes T, GY and GX, and return their sums."""
     (y0, x0, width), line, (_, gap) = chip, images.first.shape[1], extent(work)
     # 1. The means. A level of their order comes off first, so that nothing is lost on bright snow.
     level = images.first[y0 + width // 2, x0 + width // 2]
@@ -260,7 +267,7 @@ def sample(second: Any, chip: Any, dy: Any, dx: Any, work: Any) -> Any:
 
 @njit(**CHIP)
 def products(work: Any) -> Any:
-    """Weighted sums of G, G², G T, G GY, G GX."""
+    """Compute the weighted sums of G, G², G T, G GY, G GX."""
     size, gap = extent(work)
     s = ss = st = sy = sx = single(0)
     for q in range(0, size, WIDTH):
@@ -275,14 +282,14 @@ def products(work: Any) -> Any:
 
 @njit(**CHIP)
 def solve_shift(about: Any, along_y: Any, along_x: Any) -> Any:
-    """The displacement (dy, dx) that explains these products of a difference with the gradients."""
+    """Return the displacement (dy, dx) that explains these products of a difference with the gradients."""
     inverse = 1 / (about.yy * about.xx - about.yx * about.yx)
     return (about.xx * along_y - about.yx * along_x) * inverse, (about.yy * along_x - about.yx * along_y) * inverse
 
 
 @njit(**CHIP)
 def step(about: Any, sums: Any) -> Any:
-    """One Gauss-Newton step: `(py, px, corr)` from the template's and the sample's sums; corr < -1 if there is none."""
+    """Return one Gauss-Newton step `(py, px, corr)` from the template's and the sample's sums; corr < -1 if none."""
     s, ss, st, sy, sx = sums
     spread = ss - s * s / about.pixels
     # A variance at the level of rounding is none.
@@ -297,13 +304,13 @@ def step(about: Any, sums: Any) -> Any:
 
 @njit(**CHIP)
 def holds(corr: Any, moved_y: Any, moved_x: Any) -> Any:
-    """Whether there was a step, and it has not led too far from the start."""
+    """Test whether there was a step, and it has not led too far from the start."""
     return (corr >= -1.001) & (abs(moved_y) <= MOVE) & (abs(moved_x) <= MOVE)
 
 
 @njit(**CHIP)
 def icgn(images: Any, masked: Any, chip: Any, dy: Any, dx: Any, work: Any) -> Any:
-    """Displacement of one chip from a start (dy, dx) within `MOVE` px; `masked`: whether a pixel in reach is.
+    """Register one chip from a start (dy, dx) within `MOVE` px; `masked` says whether a pixel in reach is masked.
 
     Returns
     -------
@@ -341,7 +348,9 @@ def icgn(images: Any, masked: Any, chip: Any, dy: Any, dx: Any, work: Any) -> An
 
 @njit(**CHIP)
 def icgn_fixed(images: Any, about: Any, chip: Any, dy: Any, dx: Any, e: Any, rounds: Any, work: Any) -> Any:
-    """As `icgn`, of a chip sheared by the given `e`, in a few rounds from a good start, after `template`.
+    """Register a chip that is sheared by a fixed `e`, in a few rounds from a good start.
+
+    Call `template` first; see `icgn`.
 
     Returns `(dy, dx, corr, left)`; corr = -2: failed.
     """
@@ -364,7 +373,7 @@ def icgn_fixed(images: Any, about: Any, chip: Any, dy: Any, dx: Any, e: Any, rou
 
 @njit(**CHIP)
 def _displace(e: Any, bend: Any, y: Any, x: Any) -> Any:
-    """Displacement (dy, dx) relative to the centre at the offsets (y, x)."""
+    """Return the displacement (dy, dx) relative to the centre at the offsets (y, x)."""
     return (
         multiply_add(y, e[3] + 0.5 * bend[5] * y, x * (e[2] + 0.5 * bend[3] * x + bend[4] * y)),
         multiply_add(y, e[1] + 0.5 * bend[2] * y, x * (e[0] + 0.5 * bend[0] * x + bend[1] * y)),
@@ -373,7 +382,7 @@ def _displace(e: Any, bend: Any, y: Any, x: Any) -> Any:
 
 @njit(**CHIP)
 def offset(about: Any, e: Any, bend: Any, work: Any) -> Any:
-    """`(dy, dx)` by which the translation of a deformed chip differs from its centre's, to first order.
+    """Return `(dy, dx)` by which the translation of a deformed chip differs from its centre's, to first order.
 
     It is the mean of the displacements, weighted by the texture.
     """
@@ -390,7 +399,7 @@ def offset(about: Any, e: Any, bend: Any, work: Any) -> Any:
 
 @njit(**CHIP)
 def leverage(about: Any, work: Any) -> Any:
-    """`offset` for a unit of each of the four elements of the gradient."""
+    """Return the `offset` for a unit of each of the four elements of the gradient."""
     width, (_, gap) = work.shape[1] - 3, extent(work)
     yyx = yyy = yxx = yxy = xxx = xxy = yx = yy = xx = xy = single(0)
     for i in range(0, width, WIDTH):
@@ -415,7 +424,7 @@ def leverage(about: Any, work: Any) -> Any:
 
 @njit(**CHIP)
 def residual(about: Any, sums: Any, cy: Any, cx: Any, work: Any) -> Any:
-    """Plane G becomes the normalised difference of the chips, less what a displacement of (cy, cx) explains of it."""
+    """Turn plane G into the normalised difference of the chips, less what a displacement of (cy, cx) explains of it."""
     size, gap = extent(work)
     scale, mean = math.sqrt(about.tt / (sums[1] - sums[0] * sums[0] / about.pixels)), sums[0] / about.pixels
     for q in range(0, size, WIDTH):

@@ -51,7 +51,7 @@ ABOUT = len(UNKNOWN)
 
 
 class Grid(NamedTuple):
-    """What is known of the cells, each (ny, nx, ...) float64."""
+    """The state of the cells during refinement, each array (ny, nx, ...) float64."""
 
     vector: NDArray[np.float64]
     """dy, dx, correlation, iterations."""
@@ -62,11 +62,11 @@ class Grid(NamedTuple):
     strain: NDArray[np.float64]
     """The four elements of the gradient."""
     variance: NDArray[np.float64]
-    """Of dy and dx."""
+    """The variances of dy and dx."""
 
 
 class Room(NamedTuple):
-    """What chips of one width are worked on in."""
+    """The scratch arrays for chips of one width."""
 
     work: NDArray[np.float32]
     columns: NDArray[np.float32]
@@ -76,7 +76,7 @@ class Room(NamedTuple):
 
 
 def reach(chip: int, step: int) -> int:
-    """Cells around a cell on which its refined displacement depends."""
+    """Return the radius of the cells on which a cell's refined displacement depends [cells]."""
     return gradient.HALF * gradient.stride(chip, step)
 
 
@@ -95,7 +95,7 @@ def refine(
     only: NDArray[np.bool_] | None = None,
     guide: NDArray[Any] | None = None,
 ) -> dict[str, NDArray[Any]]:
-    """Displacements refined on the images, with strain and errors.
+    """Refine displacements on the images, and estimate their strain and errors.
 
     Parameters
     ----------
@@ -185,7 +185,7 @@ def refine(
 
 
 def _images(first: Scene, second: Scene) -> tuple[Images, tuple[NDArray[np.int32], ...]]:
-    """What is read of a pair, and the integral images of what is masked, empty where nothing is."""
+    """Return a pair's arrays for refinement, and the integral images of its masks, empty where nothing is masked."""
     # Where nothing is masked, nobody looks at the masks.
     every = allocate_padded(
         first.image.shape if (first.usable is None) != (second.usable is None) else (0, 0), np.bool_
@@ -202,12 +202,12 @@ def _room(width: int, line: int) -> Room:
 
 
 def _corners(e: Any, width: int) -> Any:
-    """Most that planes of gradients move a corner of their chips against its centre [px]."""
+    """Return the largest motion that planes of gradients give a corner of their chips against its centre [px]."""
     return (width - 1) / 2 * np.maximum(abs(e[0]) + abs(e[1]), abs(e[2]) + abs(e[3]))
 
 
 def _looks_sheared(dy: NDArray[Any], dx: NDArray[Any], width: int, step: int) -> NDArray[np.bool_]:
-    """Chips that will most likely be registered sheared, by the starts of their neighbours on both sides."""
+    """Return the chips that will most likely be registered sheared, by the starts of their neighbours on both sides."""
     likely, far = np.zeros(dy.shape, np.bool_), reach(width, step)
     if width < CURVED and min(dy.shape) > 2 * far:
         before, own, after = slice(None, -2 * far), slice(far, -far), slice(2 * far, None)
@@ -225,7 +225,7 @@ def _estimate_field_variance(
     variance: NDArray[np.float64],
     width: int,
 ) -> NDArray[np.float64]:
-    """What the field around each chip adds to the variances of its dy and dx [px²].
+    """Estimate what the field around each chip adds to the variances of its dy and dx [px²].
 
     The error of its strain, by the lever of its texture. Of a chip that is not corrected for curvature all of its
     effect, less what noise alone would show. Of one that is, the noise that the correction brings, and by how much its
@@ -244,7 +244,7 @@ def _estimate_field_variance(
 
 @njit(**CHIP)
 def _sees_mask(counts: Any, chip: Any, dy: Any, dx: Any, e: Any) -> Any:
-    """Whether a pixel that this chip may touch in image 1 or 2 is masked."""
+    """Test whether a pixel that this chip may touch in image 1 or 2 is masked."""
     y, x, width = chip
     up, down, left, right = icgn.bound_displacement(width, dy, dx, e, MOVE)
     in_second = _any_masked(counts[1], y + up, y + down + width, x + left, x + right + width)
@@ -357,7 +357,10 @@ def _correct_shared(images: Any, place: Any, wanted: Any, surface: Any, sums: An
 
 @njit(**CHIP)
 def _deformation(q: Any, width: Any) -> Any:
-    """From the surface at a cell: e, bend, how far its corners move [px], and whether these are known."""
+    """Return a chip's deformation from the surface at its cell.
+
+    The values are the gradient e, the bend, the motion of the corners [px], and whether these are known.
+    """
     e = q[0], q[1], q[2], q[3]
     ry, rx = icgn.stretch(width, e)
     if not (ry <= STRETCH) & (rx <= STRETCH):
@@ -368,7 +371,7 @@ def _deformation(q: Any, width: Any) -> Any:
 
 @njit(**CHIP)
 def _compute_shift(e: Any, lever: Any) -> Any:
-    """What the gradient `e` adds to the displacement of a chip: (dy, dx) [px]."""
+    """Return the displacement (dy, dx) that the gradient `e` adds to a chip [px]."""
     ky = kx = 0.0
     for k in range(4):
         ky += e[k] * lever[k, 0]

@@ -32,7 +32,7 @@ class Scene:
 
     @cached_property
     def gradients(self) -> tuple[NDArray[np.float32], NDArray[np.float32]]:
-        """Along y and x, for the role of image 1."""
+        """The gradients along y and x, which are needed when the scene is image 1."""
         return gradients(self.image)
 
     @cached_property
@@ -56,12 +56,12 @@ class Scene:
 
 
 def prepare(image: NDArray[np.float32], valid: NDArray[np.bool_] | None = None) -> Scene:
-    """A scene window for `refine`: filtered image, 0 where masked, and its mask."""
+    """Prepare a scene window for `refine` from its filtered image, which is 0 where masked, and its mask."""
     return Scene(ensure_padded(image, np.float32), valid)
 
 
 def gradients(image: NDArray[np.float32]) -> tuple[NDArray[np.float32], NDArray[np.float32]]:
-    """Derivatives along y and x: central differences over 7 pixels; 0 where those leave the window.
+    """Compute the derivatives along y and x: central differences over 7 pixels; 0 where those leave the window.
 
     Examples
     --------
@@ -78,7 +78,7 @@ def gradients(image: NDArray[np.float32]) -> tuple[NDArray[np.float32], NDArray[
 
 
 def spline(image: NDArray[np.float32]) -> NDArray[np.float32]:
-    """Coefficients of the cubic B-spline through the pixels.
+    """Compute the coefficients of the cubic B-spline through the pixels.
 
     The inverse of the spline's (1, 4, 1) / 6 is cut off after `TAPS` pixels, so that a coefficient depends on its
     surroundings alone; Unser, Aldroubi & Eden (1993), doi:10.1109/78.193220. Edges are mirrored.
@@ -102,7 +102,7 @@ def spline(image: NDArray[np.float32]) -> NDArray[np.float32]:
 
 @njit(**LEAN)
 def _derivative(image: Any, pitch: Any, out: Any) -> Any:
-    """Of a flat image along pixels that lie `pitch` apart."""
+    """Differentiate a flat image along pixels that lie `pitch` apart."""
     a, b, c = np.float32(45 / 60), np.float32(9 / 60), np.float32(1 / 60)
     one, two, three = np.uint64(pitch), np.uint64(2 * pitch), np.uint64(3 * pitch)
     for k in range(three, np.uint64(image.size) - three):
@@ -112,7 +112,7 @@ def _derivative(image: Any, pitch: Any, out: Any) -> Any:
 
 @njit(**LEAN)
 def _prefilter(image: Any, rows: Any, columns: Any, line: Any, out: Any) -> Any:
-    """`rows` and `columns` say where those of the mirrored image lie."""
+    """Compute the spline's coefficients; `rows` and `columns` say where those of the mirrored image lie."""
     height, width = out.shape
     for y in range(height):
         for start in range(0, width, WIDTH):

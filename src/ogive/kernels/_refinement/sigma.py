@@ -18,7 +18,7 @@ from .icgn import CHIP, GX, GY, G, W, extent
 LAGS = ((0, 1), (0, 2), (1, -2), (1, -1), (1, 0), (1, 1), (1, 2), (2, -2), (2, -1), (2, 0), (2, 1), (2, 2))
 """Half of the pixel pairs up to two apart in y and x; the others are their mirror images."""
 SIDEWAYS = (0, 0, *(kx for _, kx in LAGS))
-"""How far apart along x the pixels of each sum of `sum_residual` are."""
+"""The offset along x between the two pixels of each sum of `sum_residual`."""
 STENCIL = np.array([-1.0, 9.0, -45.0, 0.0, 45.0, -9.0, 1.0]) / 60
 """The derivative that `gradients` takes."""
 NOISE = (float(STENCIL @ STENCIL), float(2 * STENCIL[1:] @ STENCIL[:-1]), float(2 * STENCIL[2:] @ STENCIL[:-2]))
@@ -33,7 +33,7 @@ LEAST_SHARE = 0.1
 
 @njit(**LEAN)
 def _sum_lag(gy: Any, gx: Any, at: Any, lag: Any, pitch: Any, rows: Any) -> Any:
-    """Sums down a vector of columns of the gradients times those `lag` values on: yy, yx in both orders, xx."""
+    """Sum down a vector of columns the gradients times those `lag` values on: yy, yx in both orders, xx."""
     sums = single(0), single(0), single(0), single(0)
     for j in range(rows):
         q = at + j * pitch
@@ -43,7 +43,7 @@ def _sum_lag(gy: Any, gx: Any, at: Any, lag: Any, pitch: Any, rows: Any) -> Any:
 
 @njit(**LEAN)
 def _sum_lags_below(gy: Any, gx: Any, at: Any, beside: Any, pitch: Any, rows: Any) -> Any:
-    """`_sum_lag` one and two rows down at once, which reads each row only once."""
+    """Compute `_sum_lag` one and two rows down at once, which reads each row only once."""
     near = far = single(0), single(0), single(0), single(0)
     below = load(gy, at + pitch + beside), load(gx, at + pitch + beside)
     for j in range(rows - 2):
@@ -68,14 +68,14 @@ def _four(y: Any, x: Any, other: Any, sums: Any) -> Any:
 
 @njit(**LEAN)
 def _within(values: Any, first: Any, width: Any) -> Any:
-    """The lanes whose columns, from `first` on, lie in 0 ... width - 1; the others are 0."""
+    """Keep the lanes whose columns, from `first` on, lie in 0 ... width - 1; set the others to 0."""
     column = numbers() + first
     return where((column >= 0) & (column < width), values, 0)
 
 
 @njit(**LEAN)
 def whole_lags(images: Any, chip: Any, about: Any, columns: Any, done: Any, lags: Any) -> Any:
-    """As `sum_masked_lags`, of a chip without masked pixels.
+    """Compute the sums of `sum_masked_lags` for a chip without masked pixels.
 
     Chips side by side share the sums down their `columns` (lag, yy yx xx, x). Those before `done` are made; returns
     how far they are now.
@@ -113,7 +113,7 @@ def whole_lags(images: Any, chip: Any, about: Any, columns: Any, done: Any, lags
 
 @njit(**CHIP)
 def sum_masked_lags(width: Any, work: Any, lags: Any) -> Any:
-    """Sums over pixels apart: their number, squared gradients yy, yx, xx (yx of both orders together); (12, 4)."""
+    """Sum over lagged pixels their number and the gradients' products yy, yx (in both orders), xx; (12, 4)."""
     pitch, (_, gap) = work.shape[2], extent(work)
     for k in range(len(LAGS)):
         ky, kx = LAGS[k]
@@ -131,7 +131,7 @@ def sum_masked_lags(width: Any, work: Any, lags: Any) -> Any:
 
 @njit(**CHIP)
 def sum_residual(width: Any, work: Any, spare: Any, out: Any) -> Any:
-    """Sums over the residual in plane G: squares, fourth powers, then products of pixels `LAGS` apart.
+    """Compute the sums over the residual in plane G: squares, fourth powers, then products of pixels `LAGS` apart.
 
     `spare` has room for a vector of each.
     """
@@ -195,7 +195,7 @@ def remove_strain(chip: Any, about: Any, lags: Any, e: Any, shift: Any, seen: An
 
 @njit(**LEAN)
 def variances(about: Any, lags: Any, seen: Any) -> Any:
-    """Variances of dy and dx [px²] from sums over a chip's gradients (`about`, `lags`) and residual; NaN if none.
+    """Return the variances of dy and dx [px²], or NaN, from sums over gradients (`about`, `lags`) and residual.
 
     Removing mean, gain and displacement from a residual makes its autocorrelation smaller than that of the noise. By
     how much is known for white noise, and added back.

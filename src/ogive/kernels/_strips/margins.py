@@ -22,18 +22,23 @@ Index = tuple[Any, ...]
 """Rows and columns of some cells."""
 
 MIN_WIDTH_PX = 7
-"""Narrower ice is not matched: an outline is seldom right to a pixel, and the pixels on both margins are mixed."""
+"""The narrowest ice that is matched: an outline is seldom right to a pixel, and the pixels on both margins are
+mixed."""
 MIN_MISFIT_PX, MIN_MISFIT_SIGMAS = 0.1, 3.5
-"""A cell is suspect if its own pixels move so much otherwise than its chip: the scatter of real rock, and its noise."""
+"""A cell is suspect if its own pixels move differently from its chip by these limits: the scatter of real rock, and its
+noise."""
 MISFIT_PER_RISE = np.float32(0.6)
 """Distance to the peak [px], per rise of the correlation over one pixel, for a texture as fine as that of strips."""
 MIN_TROUGH_DEPTH, MIN_STEP_HEIGHT = 0.2, 0.5
-"""A cell is also suspect if its correlation lies so far below that on both sides, or on one."""
+"""A cell is suspect if its correlation lies below that on both sides by the first value, or on one side by the
+second."""
 LOST_FRACTION, MIN_COHERENCE = 0.5, 0.25
-"""Below this share of the better side, its chip has matched other ground, if the direction is so coherent: a glacier is
-a band, and a patch of snow or haze is not."""
+"""The limits at which a cell's chip has matched other ground. Its correlation is below `LOST_FRACTION` of the better
+side's, and the coherence of the direction is above `MIN_COHERENCE`: a glacier is a band, and a patch of snow or haze is
+not."""
 MAX_GRADIENT = 0.8
-"""Larger steps count alike for the direction, so that a few chips that have jumped do not decide it."""
+"""The gradient above which all steps count alike for the direction, so that a few chips that have jumped do not decide
+it."""
 _ALONG = 3
 """Neighbours to each side over which a misfit must persist."""
 
@@ -45,19 +50,19 @@ class Outlined(NamedTuple):
     is_inner: Cells
     """Ice 3 px or more inside the outline, where a strip does not fail for lack of pixels."""
     crossed: dict[int, Cells]
-    """For each width of a chip, the cells where it holds both ice and other ground."""
+    """The cells whose chip holds both ice and other ground, by the width of the chip."""
     too_narrow: Cells
     direction: Real
     """(3, ny, nx): real and imaginary part, and the mean magnitude."""
 
 
 class Motion(NamedTuple):
-    """How the pixels of each cell itself agree with the vector of its chip."""
+    """The agreement of each cell's own pixels with the vector of its chip."""
 
     suspect: Cells
-    """They move otherwise, or do not match, along a line."""
+    """The cells along a line whose own pixels move differently from their chip, or do not match."""
     lost: Cells
-    """They do not match, while those beside them do."""
+    """The cells whose own pixels do not match, while those beside them do."""
     direction: Real
 
 

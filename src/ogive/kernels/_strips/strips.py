@@ -20,7 +20,7 @@ NARROW, WIDE = (6.0, 34.0), (11.0, 48.0)
 """Half the width and half the length of a strip [px], and of the one that is tried where it fails. Weights fall to zero
 there, so half the width is also what a strip resolves, and is stored as the size of its chip."""
 REFERENCE_CHIP_PX = 32
-"""With larger chips, which users choose for a faint surface, strips grow in proportion."""
+"""The chip size above which strips grow in proportion; users choose larger chips for a faint surface."""
 DAMPING = np.array([1e-3, 0.05, 0.15, 0.5, 1.5, 1e-3, 0.5, 2.0, 1.0, 5.0])
 """Pull of each term towards zero, in pixels of unit gradient. Shear and curvature of the flow along the strip are
 nearly free; the others are held where the margin leaves few pixels."""
@@ -34,8 +34,8 @@ in steady flow one strip in a thousand does."""
 MIN_RADIUS_PX = 40.0
 """The sharpest bend of a strip."""
 SHEAR, FARTHER_PX = 0.5, 12
-"""Further searches: at this shear [px/px], as the fit converges from half of it, and so far along the margin. The
-latter find fast, narrow ice that has no outline."""
+"""The additional searches lie at this shear [px/px], as the fit converges from half of it, and so far along the margin.
+The latter find fast, narrow ice that has no outline."""
 MIN_PEAK_SIGMAS, MIN_NEAR_PEAK_SIGMAS = 5.5, 4.4
 """Least correlation, times the root of the number of independent pixels: anywhere, and within 2 px of the chip."""
 MIN_CORE_FRACTION = 0.5

@@ -36,7 +36,7 @@ class Outline:
 
     ice: NDArray[np.bool_]
     cache: dict[Any, Any] = field(default_factory=dict)
-    """What the pairs of a block derive from it."""
+    """The values that the pairs of a block derive from the outline."""
 
     @cached_property
     def sides(self) -> NDArray[np.uint8]:
@@ -48,7 +48,7 @@ class Outline:
 
 
 class Texture(NamedTuple):
-    """What strips need of a scene window."""
+    """The filtered image and the outline that strips need of a scene window."""
 
     image: Image
     outline: Outline

@@ -53,7 +53,7 @@ class TileSource:
 
 
 def step_of(source: TileSource) -> int:
-    """Pixels along a cell of the labels; refuses what does not belong together."""
+    """Return the side of a cell of the labels [px]; refuse sources that do not belong together."""
     own, labels = grid.geobox_of(source.cube), grid.geobox_of(source.velocity)
     if grid.geobox_of(source.ice) != own:
         raise GridError("ice", rule="must lie on the grid of the cube", fix=advise("{masks.ice(outlines, cube)}"))
@@ -79,7 +79,7 @@ def step_of(source: TileSource) -> int:
 
 
 def windows_of(source: TileSource, size: int, stride: int, step: int, min_ice: float) -> list[tuple[int, int]]:
-    """First row and column of the tiles with enough ice."""
+    """Return the first row and column of the tiles with enough ice."""
     ice = source.ice.transpose("y", "x").values
     height, width = (n // step * step for n in ice.shape)
     corners = [
@@ -101,7 +101,7 @@ def pairs_of(
     ratios: Sequence[float],
     seed: int,
 ) -> tuple[list[dict[str, Any]], int]:
-    """All pairs that are exported, each with its split, and how many are left out because they would join two."""
+    """Return the pairs to export, each with its split, and how many are left out because they would join two."""
     areas = _areas(sources, windows, size)
     pairs, years, tiles = [], [], Counter[tuple[Year, Year]]()
     for number, source in enumerate(sources):
@@ -142,7 +142,7 @@ def _crs(box: GeoBox) -> str:
 
 
 def _areas(sources: Sequence[TileSource], windows: Sequence[list[tuple[int, int]]], size: int) -> list[int]:
-    """A number for each source; those of one glacier, or whose tiles overlap on the ground, have the same."""
+    """Return a number for each source; sources of one glacier, or whose tiles overlap on the ground, share it."""
     ground = []
     for source, corners in zip(sources, windows, strict=True):
         box = grid.geobox_of(source.cube)
@@ -159,7 +159,7 @@ def _areas(sources: Sequence[TileSource], windows: Sequence[list[tuple[int, int]
 def tiles_of(
     source: TileSource, pairs: Sequence[tuple[int, dict[str, Any]]], corner: tuple[int, int], size: int, step: int
 ) -> Iterator[tuple[int, dict[str, Any]]]:
-    """The tiles of all pairs in one window, with the number of each pair."""
+    """Yield the tiles of all pairs in one window, with the number of each pair."""
     y, x = corner
     rows, columns, cells = slice(y, y + size), slice(x, x + size), size // step
     position = {name: k for k, name in enumerate(source.cube["scene_id"].values.tolist())}
@@ -190,7 +190,7 @@ def tiles_of(
 def _labels(
     source: TileSource, layers: list[int], corner: tuple[int, int], cells: int
 ) -> tuple[NDArray[np.float32], NDArray[np.float32]]:
-    """Displacements and their errors in one window, (pairs, 2, y, x) [px, dy down]."""
+    """Return the displacements and their errors in one window, (pairs, 2, y, x) [px, dy down]."""
     velocity, (y, x) = source.velocity, corner
     names = [n for n in (*_LABELS, *_DATES) if n in velocity]
     part = velocity[names].isel(mid_date=layers, y=slice(y, y + cells), x=slice(x, x + cells)).compute()

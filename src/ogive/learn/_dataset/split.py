@@ -16,13 +16,13 @@ from ...errors import ParameterError
 SPLITS = ("train", "validation", "test")
 Unit = TypeVar("Unit", bound=Hashable)
 _EMPTY = np.array([5.0, 1.0, 1.0])
-"""What it costs to leave a split empty: nothing else costs more than 4."""
+"""The cost of leaving each split empty; nothing else costs more than 4."""
 _FEW = 8
-"""So many glacier-years are tried in all 3^8 ways."""
+"""The most glacier-years for which all 3^8 ways to split them are tried."""
 
 
 def assign(tiles: Mapping[tuple[Unit, Unit], int], ratios: Sequence[float], seed: int) -> dict[Unit, str]:
-    """A split for each glacier-year: as near to the ratios, and with as few pairs left out, as whole years allow.
+    """Assign each glacier-year a split: as near to the ratios, and with as few pairs left out, as whole years allow.
 
     Parameters
     ----------
@@ -70,7 +70,7 @@ def assign(tiles: Mapping[tuple[Unit, Unit], int], ratios: Sequence[float], seed
 
 
 def _costs(ways: NDArray[Any], joined: NDArray[Any], counts: Any, shares: Any) -> NDArray[np.float64]:
-    """What each way (ways, units) to split costs [share of all tiles]."""
+    """Return the cost of each way (ways, units) to split [share of all tiles]."""
     first, second = ways[:, joined[0]], ways[:, joined[1]]
     kept = np.stack([((first == k) & (second == k)) @ counts for k in range(len(SPLITS))], 1)
     every, empty = kept.sum(1, keepdims=True), (kept == 0) & (shares > 0)
@@ -79,7 +79,7 @@ def _costs(ways: NDArray[Any], joined: NDArray[Any], counts: Any, shares: Any) -
 
 
 def _optimise_split(units: int, joined: NDArray[Any], counts: Any, shares: Any) -> NDArray[Any]:
-    """The best way that single moves, and moves of two joined years, lead to from all in train."""
+    """Return the best way that single moves, and moves of two joined years, lead to from all in train."""
     best = np.zeros(units, np.int64)
     moves = [[k] for k in range(units)] + [[int(a), int(b)] for a, b in joined.T if a != b]
     cost = np.inf

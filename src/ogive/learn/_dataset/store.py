@@ -49,7 +49,7 @@ class Split:
         self.done = 0
 
     def add(self, tile: Mapping[str, Any]) -> None:
-        """One more tile."""
+        """Add one tile."""
         self.held.append(tile)
         if len(self.held) == SHARD:
             self.flush()
@@ -63,7 +63,7 @@ class Split:
 
 
 def free(path: str | Path) -> Path:
-    """The folder for new tiles; refused where something lies there."""
+    """Return the folder for new tiles; refused where something lies there."""
     if is_url(path):
         raise StoreError(str(path), rule="tiles are written to a folder", fix="write them here, then copy the folder")
     target = Path(expand_home(path)).absolute()
@@ -74,7 +74,7 @@ def free(path: str | Path) -> Path:
 
 
 def open_group(path: str | Path) -> Any:
-    """The group of a store of tiles; refused where there is none."""
+    """Open the group of a store of tiles; refuse a path without one."""
     try:
         root: Any = zarr.open_group(expand_home(path), mode="r")
     except FileNotFoundError:

@@ -22,7 +22,7 @@ from .fjords import COLUMNS, ROWS, SHAPE, cover, draw_line, draw_scale
 _FJORD_SEEDS = (1000, 1450)
 """Tests and benchmarks use lower seeds."""
 _CONDITIONS = (*CONDITIONS, *("melange", "melange", "tabular", "cloud") * 2)
-"""Those that mislead come more often."""
+"""The conditions of synthetic fjords; the misleading ones come more often."""
 _EXACT_PX, _DRAWN_PX = 0.5, 0.9
 """The width of a label, 1 sigma."""
 
@@ -35,7 +35,7 @@ class Scene(NamedTuple):
 
 
 class Sample(NamedTuple):
-    """What the network sees, and what it should answer."""
+    """The inputs of the network, and the outputs that it should give."""
 
     inputs: Maps
     front: Maps

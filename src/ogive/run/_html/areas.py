@@ -17,7 +17,7 @@ from ..config import AREAS, RunConfig
 from ..report import Chapter, Exhibit, format_value
 
 MOST_ROWS, MOST_PANELS = 40, 4
-"""Of each kind of place in the report: a page. The files hold all."""
+"""The most rows and panels for each kind of place in the report, which fill a page. The files hold all."""
 _HEADINGS = {
     "name": "Name",
     "start": "From",
@@ -76,7 +76,7 @@ def report_areas(config: RunConfig, dataset: xr.Dataset) -> Chapter:
 
 
 def readable_table(table: pd.DataFrame, *, across: bool = True) -> pd.DataFrame:
-    """The main columns of `areas.table` or `change_table` under headings in words; `across`: those of gates, too."""
+    """Return the main columns of `areas.table` or `change_table` under plain headings; `across` adds those of gates."""
     shown = pd.DataFrame(
         {name: table[name] for name in _HEADINGS if name in table and (across or "normal" not in name)}
     )
@@ -90,7 +90,7 @@ def readable_table(table: pd.DataFrame, *, across: bool = True) -> pd.DataFrame:
 
 
 def _rank_places(kind: str, places: gpd.GeoDataFrame, table: pd.DataFrame, column: str) -> list[int]:
-    """Positions of the places: those with values first; glaciers by their size, others in their order."""
+    """Return the positions of the places: those with values first; glaciers by their size, others in their order."""
     empty = ~have_values(places, table, column)
     sizes = places.area.fillna(0).to_numpy() * (kind == "glaciers")
     return sorted(range(len(places)), key=lambda k: (empty[k], -sizes[k]))
@@ -122,7 +122,7 @@ def _describe_means(
 
 
 def have_values(places: gpd.GeoDataFrame, table: pd.DataFrame, column: str = "v") -> NDArray[np.bool_]:
-    """For each place, whether any of its rows in the table has a value."""
+    """Test for each place whether any of its rows in the table has a value."""
     return np.asarray(table[column].notna().to_numpy().reshape(len(places), -1).any(axis=1))
 
 
@@ -144,7 +144,7 @@ def _summarise(config: RunConfig, dataset: xr.Dataset, results: AreaResults) -> 
 
 
 def describe_change(change: xr.Dataset) -> str:
-    """A map of `areas.change` in a sentence."""
+    """Describe a map of `areas.change` in a sentence."""
     periods = f"From {change.attrs['before']} to {change.attrs['after']}"
     cells = int(change["dv"].count())
     if not cells:

@@ -19,7 +19,7 @@ from ...errors import ParameterError
 from ..config import RunConfig
 
 MOST_PIXELS = 1600
-"""Along the longer side: a map has no more dots, and a DEM of 2 m must not fill the memory."""
+"""The most pixels along the longer side: a map has no more dots, and a DEM of 2 m must not fill the memory."""
 _HEIGHTS = re.compile(r"(?<![a-z])((arctic|nasa|g)?dem|dsm|dtm|elevation|srtm)(?![a-z])")
 _SHADED = re.compile(r"shade|relief|browse|ortho|(?<![a-z])hs(?![a-z])")
 
@@ -35,7 +35,7 @@ def read_run_background(config: RunConfig, grid: xr.Dataset) -> tuple[xr.DataArr
 
 
 def background(path: str, grid: xr.Dataset) -> xr.DataArray:
-    """A raster for the map, cut to the grid with a margin, in the grid's coordinate system, `MOST_PIXELS` at most.
+    """Read a raster for the map, cut to the grid with a margin, in its coordinate system, `MOST_PIXELS` at most.
 
     Raises
     ------
@@ -71,7 +71,7 @@ def background(path: str, grid: xr.Dataset) -> xr.DataArray:
 
 
 def is_dem(path: str) -> bool:
-    """Whether the name of a file says that it holds elevations; its values cannot tell them from brightness.
+    """Test whether the name of a file says that it holds elevations; its values cannot tell them from brightness.
 
     Examples
     --------
@@ -83,7 +83,7 @@ def is_dem(path: str) -> bool:
 
 
 def hillshade(dem: xr.DataArray) -> xr.DataArray:
-    """Brightness, 0 to 1, of elevations [m] under a sun 45 degrees high in the upper left of the map."""
+    """Return the brightness, 0 to 1, of elevations [m] under a sun 45 degrees high in the upper left of the map."""
     geobox = grids.geobox_of(dem)
     metres = ground.metres_per_unit(geobox)
     up, right = np.gradient(dem.values, metres * geobox.resolution.y, metres * geobox.resolution.x)

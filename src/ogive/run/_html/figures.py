@@ -17,7 +17,7 @@ from .background import read_run_background
 
 Points = Mapping[str, tuple[float, float]]
 _PAGE_DPI = 140
-"""Of figures without a file of their own: a little more than a dot for each pixel of the page."""
+"""The resolution of figures without a file of their own: a little more than a dot for each pixel of the page."""
 
 
 def list_glacier_ids(config: RunConfig, outlines: gpd.GeoDataFrame | None) -> list[str]:
@@ -28,7 +28,7 @@ def list_glacier_ids(config: RunConfig, outlines: gpd.GeoDataFrame | None) -> li
 def speed_map(
     output: AnyPath, config: RunConfig, mean: xr.Dataset, points: Points, outlines: gpd.GeoDataFrame | None
 ) -> Exhibit:
-    """The mean map; also as `map.png`."""
+    """Draw the mean map, and save it as `map.png`, too."""
     under, credit = read_run_background(config, mean)
     note = f"The mean velocity from all pairs at once (map.zarr). Arrows show its direction only. {credit or ''}"
     figure = view.speed_map(mean, outlines=outlines, background=under)
@@ -37,7 +37,7 @@ def speed_map(
 
 
 def time_series(output: AnyPath, series: xr.Dataset, pairs: xr.Dataset, points: Points) -> Exhibit:
-    """The series at the points; also as `series.png`."""
+    """Draw the series at the points, and save it as `series.png`, too."""
     note = (
         "The time series at each point marked on the map, with its 1σ and 2σ errors. Each thin bar is a valid pair, "
         "from its first to its second date. Shaded periods have no velocity."
@@ -47,7 +47,7 @@ def time_series(output: AnyPath, series: xr.Dataset, pairs: xr.Dataset, points: 
 
 
 def profile(output: AnyPath, mean: xr.Dataset, line: Sequence[tuple[float, float]]) -> tuple[Exhibit, pd.DataFrame]:
-    """Speed along a line, also as `profile.png`, and about a dozen of its values."""
+    """Draw the speed along a line, also as `profile.png`, and list about a dozen of its values."""
     figure, values = view.speed_profile(mean, line)
     note = "The speed of the map along its orange line."
     table = values.iloc[:: max(1, len(values) // 12)].reset_index(drop=True)
@@ -56,7 +56,7 @@ def profile(output: AnyPath, mean: xr.Dataset, line: Sequence[tuple[float, float
 
 
 def flag_map(velocity: xr.Dataset, outlines: gpd.GeoDataFrame | None) -> Exhibit:
-    """Where vectors are missing, and why."""
+    """Draw where vectors are missing, and why."""
     state = "its most frequent state over all pairs" if velocity.sizes["mid_date"] > 1 else "its state"
     note = (
         f"Each cell shows {state}: valid, or the first test that the vector failed. "
@@ -70,7 +70,7 @@ def flag_map(velocity: xr.Dataset, outlines: gpd.GeoDataFrame | None) -> Exhibit
 
 
 def pair_network(velocity: xr.Dataset) -> Exhibit:
-    """Which periods the pairs cover."""
+    """Draw the periods that the pairs cover."""
     note = "Each bar is a pair and each tick a scene. Pairs of separate networks have no scene in common."
     return Exhibit("Pairs in time", style.picture(view.pair_network(velocity), _PAGE_DPI), note)
 

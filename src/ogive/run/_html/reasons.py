@@ -44,7 +44,7 @@ _SOURCES = {
 
 
 def list_reasons(config: RunConfig, raw: xr.Dataset, velocity: xr.Dataset, series: xr.Dataset | None) -> dict[str, str]:
-    """The `notes` of a `RunResult`."""
+    """Return the `notes` of a `RunResult`."""
     choices = load_choices(config.output) or Choices()
     warning = store.search_warning(f"{config.output}/{MATCHES}")
     sunlight, parallax = describe_sunlight(velocity), describe_parallax(velocity)
@@ -132,7 +132,7 @@ def _pairs(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str:
 
 
 def stable_ground(config: RunConfig, velocity: xr.Dataset) -> str:
-    """Where the stable ground of a run comes from, or why it has none."""
+    """Say where the stable ground of a run comes from, or why it has none."""
     uncorrected = provenance.correction(velocity).sentence
     mask = load_ground(config, velocity)
     if mask is not None and "reason" not in mask.attrs:
@@ -192,7 +192,7 @@ def _describe_grid(config: RunConfig, raw: xr.Dataset) -> str:
 
 
 def registration(velocity: xr.Dataset) -> str:
-    """The size of the error that all cells of a pair share, for each of its sources."""
+    """Return the size of the error that all cells of a pair share, for each of its sources."""
     if "registration_source" not in velocity:
         return "An earlier version made these errors, which may lack the offset between the images. Run it again."
     rates = np.sqrt(sum(registration_error(velocity, name).values ** 2 for name in ("vx", "vy")) / 2)

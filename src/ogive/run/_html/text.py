@@ -126,7 +126,7 @@ _FLAGS = {
 
 
 class Windows(NamedTuple):
-    """Of a series: the number of windows, the share of valid values, their mean error per component [meter/year]."""
+    """A series' number of windows, its share of valid values, and their mean error per component [meter/year]."""
 
     number: int
     valid: float
@@ -134,7 +134,7 @@ class Windows(NamedTuple):
 
 
 def readable(name: str, table: pd.DataFrame) -> pd.DataFrame:
-    """A table of a run with headings in words and shares in percent; a user's own table as it is.
+    """Return a table of a run with headings in words and shares in percent; a user's own table as it is.
 
     Examples
     --------
@@ -152,7 +152,7 @@ def readable(name: str, table: pd.DataFrame) -> pd.DataFrame:
 
 
 def exhibit(name: str, table: pd.DataFrame) -> Exhibit:
-    """A table of a run with its caption."""
+    """Return a table of a run with its caption."""
     if name == "Flags":
         table = table.assign(meaning=table["reason"].map({flags.MEANINGS[bit]: text for bit, text in _FLAGS.items()}))
     if name == CHECK_TABLE:
@@ -161,14 +161,14 @@ def exhibit(name: str, table: pd.DataFrame) -> Exhibit:
 
 
 def shares_table(shares: Mapping[str, float]) -> Exhibit:
-    """Each share of valid values beside what it counts."""
+    """Return each share of valid values beside what it counts."""
     rows = [(what, 100 * shares[key], counted) for key, (what, counted) in _SHARES.items() if key in shares]
     table = pd.DataFrame(rows, columns=["Quantity", "Valid (%)", "Counted over"])
     return Exhibit("Valid data", table, "The shares differ because they count different things.")
 
 
 def without_advice(coverage: list[str]) -> str:
-    """The lines of `coverage` as a paragraph. Their advice is for whoever runs ogive, and the terminal gives it.
+    """Return the lines of `coverage` as a paragraph. Their advice is for whoever runs ogive, and the terminal gives it.
 
     Examples
     --------
@@ -182,7 +182,7 @@ def without_advice(coverage: list[str]) -> str:
 def findings(
     raw: xr.Dataset, shares: Mapping[str, float], stable: pd.DataFrame | None, windows: Windows | None
 ) -> list[str]:
-    """The findings in sentences: data, coverage, stable ground, series."""
+    """Return the findings in sentences: data, coverage, stable ground, series."""
     first, last = (pd.Timestamp(f(raw[f"acquisition_date_img{k}"].values)) for f, k in ((np.min, 1), (np.max, 2)))
     scenes = set(raw["image_id1"].values) | set(raw["image_id2"].values)
     on_ice = f", and {100 * shares['valid on ice']:.1f} % of those on ice" if "valid on ice" in shares else ""

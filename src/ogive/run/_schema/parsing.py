@@ -50,12 +50,12 @@ _NO_PATHS = {
 """Values that are no path, even if a file has that name: `velocity` is also the default output."""
 _VARIABLE = r"\$(\w+|\{[^}]*\})"
 _QUOTES = " “”„‟‘’«»"
-"""What text programs make of quotation marks, which YAML takes for letters."""
+"""The quotation marks that word processors insert, which YAML takes for letters."""
 _INIT = "ogive init run.yaml"
 
 
 def read(path: Path, model: type[BaseModel]) -> dict[str, Any]:
-    """The sections of a run file, ready to be checked by `model`.
+    """Read the sections of a run file, ready to be checked by `model`.
 
     Raises
     ------
@@ -103,7 +103,7 @@ def convert_paths(section: Any, name: str, convert: Callable[[str], Any]) -> Non
 
 
 def several(value: Any, *, always: bool = False) -> Any:
-    """`a, b` or `[a, b]` typed as text is a list, of numbers where they are numbers; with `always` also one text alone.
+    """Read the text `a, b` or `[a, b]` as a list, of numbers where they are numbers; with `always` also one text alone.
 
     Examples
     --------
@@ -123,7 +123,7 @@ def several(value: Any, *, always: bool = False) -> Any:
 
 
 def _section(content: Mapping[Any, Any], written: Mapping[str, Any], model: type[BaseModel] | None) -> dict[str, Any]:
-    """The fields of a section that have a value; `null` is one where the field knows it."""
+    """Return the fields of a section that have a value; `null` is one where the field knows it."""
     said: dict[str, Any] = {}
     for value, (name, text) in zip(content.values(), written.items(), strict=True):
         kind = Any if model is None or name not in model.model_fields else model.model_fields[name].annotation
@@ -135,7 +135,7 @@ def _section(content: Mapping[Any, Any], written: Mapping[str, Any], model: type
 
 
 def _value(value: Any, text: Any, kind: Any) -> Any:
-    """One value as a field of this type takes it."""
+    """Return one value as a field of this type takes it."""
     kinds = get_args(kind) if get_origin(kind) in (Union, UnionType) else (kind,)
     section = next((k for k in kinds if isinstance(k, type) and issubclass(k, BaseModel)), None)
     if isinstance(value, dict) and (section or kind == dict[str, Any]):
@@ -146,7 +146,7 @@ def _value(value: Any, text: Any, kind: Any) -> Any:
 
 
 def _texts(value: Any, text: Any) -> Any:
-    """What was written, with None where YAML has it."""
+    """Return the values as they were written, with None where YAML reads None."""
     if isinstance(value, dict):
         return {name: _texts(v, t) for v, (name, t) in zip(value.values(), text.items(), strict=True)}
     if isinstance(value, list):
@@ -155,7 +155,7 @@ def _texts(value: Any, text: Any) -> Any:
 
 
 def _path(text: str, folder: Path, always: bool, what: str) -> str:
-    """A path with its variables and its home folder filled in, from the folder of the run file on.
+    """Return a path with its variables and its home folder filled in, from the folder of the run file on.
 
     With `always` it is a path in any case; else a text that is no file may be a name.
     """

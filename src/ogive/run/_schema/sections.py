@@ -90,7 +90,7 @@ class AreasSection(Section):
     @field_validator("polygons", "lines", "gates", mode="before")
     @classmethod
     def _places(cls, given: Any, info: Any) -> Any:
-        """Points as lists; those of a polygon are closed."""
+        """Return points as lists; those of a polygon are closed."""
         closed = info.field_name == "polygons"
         if not isinstance(given, Mapping) or isinstance(given.get("type"), str):
             return parse_points(given, closed) if isinstance(given, list | tuple) else given
@@ -114,12 +114,12 @@ class AreasSection(Section):
         return list(dict.fromkeys(_FORMATS.get(name, name) for name in (str(n).lower().lstrip(".") for n in names)))
 
     def sources(self) -> dict[str, Any]:
-        """The places that are named, by key; for lines and gates, a file stands for its layers of lines."""
+        """Return the places that are named, by key; for lines and gates, a file stands for its layers of lines."""
         named = {kind: getattr(self, kind) for kind in KINDS if getattr(self, kind) is not None}
         return named | {kind: name_layers(named[kind], LINES) for kind in ("lines", "gates") if kind in named}
 
     def column(self, kind: str) -> str | None:
-        """The column with the names in the file of this key."""
+        """Return the column with the names in the file of this key."""
         if isinstance(self.names, dict):
             return self.names.get(kind)
         return self.names if isinstance(getattr(self, kind), str) else None
@@ -159,7 +159,7 @@ class ChangeSection(Section):
 
 
 def parse_points(place: Any, closed: bool) -> Any:
-    """A list of points in the form in which `run.json` holds it; a box or GeoJSON as it is."""
+    """Return a list of points in the form in which `run.json` holds it; a box or GeoJSON as it is."""
     if not isinstance(place, list | tuple):
         return place
     points = [list(point) if isinstance(point, tuple) else several(point) for point in place]

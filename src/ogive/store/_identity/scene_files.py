@@ -26,7 +26,7 @@ from .._preflight.shared_files import find_scene_files
 log = logging.getLogger("ogive")
 
 Record = dict[str, dict[str, Any]]
-"""By scene id: `shift`, and `files`, which maps names to `sampled` bytes and `checksum`."""
+"""A record for each scene id: `shift`, and `files`, which maps names to `sampled` bytes and `checksum`."""
 
 _BUDGET_BYTES = 2**29
 """Bytes read from all files of a job together; a file that exceeds its part is sampled."""

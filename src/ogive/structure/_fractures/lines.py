@@ -43,18 +43,21 @@ class Rule(NamedTuple):
 
 
 _RULES = {2: Rule(0.025, 0.15, 8.0, 0.8), 4: Rule(0.03, 0.4, 16.0, 7.0), 8: Rule(0.04, 0.6, 20.0, 16.0)}
-"""By the distance of the flanks. The multiples of the roughness lie above the strongest line in noise and cloud."""
+"""The rule for each distance of the flanks. The multiples of the roughness lie above the strongest line in noise and
+cloud."""
 _WALL_RULE = Rule(0.07, 0.5, 1.6, 0.3)
-"""For sunlit walls in stretched images, whose faintest relief has the contrast of a crevasse. Brightness is white."""
+"""The rule for sunlit walls in stretched images, whose faintest relief has the contrast of a crevasse. It is applied
+with white as the brightness."""
 _STRETCHED_DARK_CONTRAST = 0.4
-"""Asked in addition of dark lines in a stretched image, as a share of white."""
+"""The additional contrast that dark lines need in a stretched image, as a share of white."""
 _ALIGNMENT = (0.17, 0.37)
 """The alignments between which a rule passes from `roughness` to `aligned`."""
 _CLEAR_SKEW = 1.5
 """The skew beyond which the surroundings, not the kind of image, decide between dark and bright lines."""
 _BRIGHT_CONTRAST, _BRIGHT_SPREAD = 0.15, 20.0
-"""Asked in addition of bright lines that the user did not ask for, against ice on water: a share of the brightness,
-which faint streaks lack, and a multiple of the spread as far as the gradients disagree, as in a row of icebergs."""
+"""The additional contrast that bright lines need unless the user asked for them, which excludes ice on water. It is a
+share of the brightness, which faint streaks lack, and a multiple of the spread as far as the gradients disagree, as in
+a row of icebergs."""
 _WEAK_SHARE, _WEAK_REACH_PX = 0.5, 6
 """A pixel near a line needs only this share of the least contrast, so that lines keep their tapering ends."""
 _ROUGH_CONTRAST = 0.1

@@ -13,7 +13,7 @@ from .box import Box, Floats
 _REACH_M = 1000.0
 """The ice within this distance behind the front gives its speed."""
 _PERCENTILE, _MARGIN = 90, 1.5
-"""The speeds of that ice that count, and a factor for the dates on which it was faster."""
+"""The percentile of the speeds behind the front that counts, and a factor for the dates on which the ice was faster."""
 _MIN_VECTORS = 10
 _UNCHECKED = "the advance is not checked: there is no velocity within 1 km behind the front"
 

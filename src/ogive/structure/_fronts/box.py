@@ -15,7 +15,8 @@ from ...errors import ParameterError
 Floats = NDArray[np.float64]
 
 DEFAULT_WIDTH_M = 1000.0
-"""Within the walls of most calving glaciers, and wide enough to average over single calving events."""
+"""The default width of the box: within the walls of most calving glaciers, and enough to average over single calving
+events."""
 _STRIPS = 200
 _NODES = 2000
 """Points along the centreline at which distances on the map are converted to those on the ground."""
@@ -39,7 +40,7 @@ class Box(NamedTuple):
     """The distance of the centreline's first point [m]."""
     on_map: Floats
     on_ground: Floats
-    """Distances of the same points from the first, in units of the map and in metres."""
+    """Distances of the centreline's nodes from the first, in units of the map and in metres."""
 
     @classmethod
     def along(cls, centreline: Any, width: float, geobox: GeoBox) -> "Box":

@@ -26,7 +26,7 @@ _FLOOR, _IN_GAP = 1e-4, 0.03
 """The least probability of a pixel, so that no single row bars a path; and the share of a row's probability of showing
 no front that each of its hidden pixels gets, so that a path runs through a cloud and not around it."""
 _BEND_COST, _SIDE_GAIN = 0.35, 0.03
-"""In log-likelihood: the cost of a step of one column between rows, and the gain of a pixel on its proper side."""
+"""The cost of a step of one column between rows, and the gain of a pixel on its proper side, in log-likelihood."""
 _NEAR_PX, _RIVAL_PX = 3, 6
 """Evidence within the first distance supports a path. A path beyond the second is another answer."""
 _MIN_ROW_SUPPORT, _MIN_SUPPORT, _MIN_LEAD = 0.15, 0.35, 1.0
@@ -52,16 +52,17 @@ class Edge(NamedTuple):
     columns: Floats
     reason: str
     error: float = np.nan
-    """Of the mean of the columns [px]."""
+    """The error of the mean of the columns [px]."""
 
 
 class Evidence(NamedTuple):
-    """What an image says of each pixel of the box."""
+    """The evidence of an image at each pixel of the box."""
 
     front: Maps
-    """The probability that it is the front of its row. What a row lacks to 1 is the probability that it shows none."""
+    """The probability that a pixel is the front of its row. What a row lacks to 1 is the probability that it shows
+    none."""
     glacier: Maps
-    """From -1 (fjord) to 1."""
+    """The class of the pixel, from -1 (fjord) to 1 (glacier)."""
     image: Floats
 
 

@@ -25,9 +25,10 @@ from .tables import to_days
 
 _DATES = ("acquisition_date_img1", "acquisition_date_img2")
 _LOST_COST = 3.0
-"""Of a front beyond the end of the pattern. A rival is one within about 1, and a place without an edge costs 8."""
+"""The cost of a front beyond the end of the pattern. A rival is one within about 1, and a place without an edge costs
+8."""
 _KEPT_COST = 0.5
-"""Of a front with matches beyond it. It cannot decide alone, or the far side of rigid melange would win."""
+"""The cost of a front with matches beyond it. It must not decide alone, or the far side of rigid melange would win."""
 _NEAR_DAYS = 30.0
 """A pair that does not hold a scene stands for it within this time: one missed pass of Landsat."""
 _TRIES = 3
@@ -37,26 +38,26 @@ _START_PX = 50
 _SHIFT_PX = 1.0
 """Raw matches hold the misregistration of their scenes, so a smaller displacement has no direction."""
 _SLOWEST = 0.25
-"""What moves at less than this share of the glacier's speed is rock or fast sea ice."""
+"""A surface that moves at less than this share of the glacier's speed is rock or fast sea ice."""
 _CHIP_CELLS = 4
 """The width of a chip, if the velocity does not give it."""
 
 
 class _Pattern(NamedTuple):
-    """How far one pair follows the glacier, in the box's points of its first scene."""
+    """The extent to which one pair follows the glacier, in the box's points of its first scene."""
 
     end: Floats
     """(row, 1): the column at which the matches end; NaN in a row with too few."""
     is_lost: NDArray[np.bool_]
     """(row, column): where the surface was seen, and did not move with the glacier."""
     speed: float
-    """Near that end [px/day]."""
+    """The speed near the end of the matches [px/day]."""
     chip: float
-    """[px]."""
+    """The width of a chip [px]."""
 
 
 class Expectation(NamedTuple):
-    """What the pairs around a date say of its front."""
+    """The front that the pairs around a date suggest."""
 
     prior: Floats
     """(row, column): its log-likelihood."""

@@ -19,7 +19,7 @@ Weights = Mapping[str, Maps]
 MODEL = Path(__file__).with_name("front-net-1.npz")
 """The shipped weights. The JSON file beside them has their training command, and credits their data."""
 CHANNELS = (8, 16, 32, 40, 40)
-"""Of each level; a level has half the resolution of the one before."""
+"""The channels of each level; a level has half the resolution of the one before."""
 N_INPUTS = 4
 _START_PX = 30
 """The beginning of the centreline, whose brightness is taken as the glacier's."""

@@ -17,11 +17,12 @@ from .flow import Flow
 OUTRUNS = "with this edge the front would advance faster than ice flows: it may be melange, a moraine or a shadow"
 UNMATCHED = "the ice behind the edge does not keep its pattern, and may be melange"
 _FASTEST_M_PER_DAY = 46.0
-"""Stands in for an unknown speed: Jakobshavn Isbrae in the summer of 2012 (Joughin and others 2014)."""
+"""The speed that is assumed if none is known: Jakobshavn Isbrae in the summer of 2012 (Joughin and others 2014)."""
 _NEIGHBOURS = 3
 """Dates with a front that count on each side of a scene."""
 _COST, _RAMP_PX = 4.0, 3.0
-"""Of a place that two neighbours rule out, half that of one without an edge; and the distance over which it sets in."""
+"""The cost of a place that two neighbours rule out, half that of one without an edge; and the distance over which it
+sets in."""
 _PLACING_PX = 1.0
 """The least error of a front against that of another scene."""
 

@@ -27,19 +27,20 @@ WARNINGS = WATER | MASK_OVERRULED
 
 # Reflectances.
 DARK_RED, DARK_SWIR = 0.08, 0.04
-"""Below both lie shadow and clear water. Dirty ice in the sun is brighter in red, forest and basalt in shortwave."""
+"""Shadow and clear water lie below both reflectances. Dirty ice in the sun is brighter in red, forest and basalt in
+shortwave."""
 WATER_NIR_OVER_RED, WATER_NIR, WATER_SWIR = 0.5, 0.11, 0.05
 """Water absorbs near infrared, and ice keeps more than half. Very silty lakes fail this test, and pass for ice."""
 SNOW_RED, SNOW_SWIR, SNOW_RATIO = 0.3, 0.15, 4.0
-"""What is this bright in red and this dark in shortwave is snow, whatever the cloud mask says."""
+"""A pixel this bright in red, this dark in shortwave and above this ratio is snow, whatever the cloud mask says."""
 CLOUD_RED, CLOUD_SWIR = 0.5, 0.3
-"""What is brighter than both is cloud, whatever the cloud mask says."""
+"""A pixel brighter than both reflectances is cloud, whatever the cloud mask says."""
 MAX_RED, MAX_SWIR = 7.0, 2.0
-"""Larger values are digital numbers. A saturated pixel of Sentinel-2 has 6.5."""
+"""The largest reflectances; larger values are digital numbers. A saturated pixel of Sentinel-2 has 6.5."""
 _MIN_SWIR = 0.005
 """Corrections for the atmosphere leave zero and less over ice."""
 _UNSEEN, _CLOUDY, _SNOW_UNDER_MASK, _DARK, _DIM, _WATER, _LIT = range(7)
-"""What a scene shows at a pixel, from the least to the most telling. Dim is turbid water, or snow in shadow."""
+"""The states of a pixel in a scene, from the least to the most informative. Dim is turbid water, or snow in shadow."""
 
 
 class Rules(NamedTuple):

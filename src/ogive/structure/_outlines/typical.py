@@ -28,11 +28,11 @@ MEDIAN_EFFICIENCY = 1.2533
 UNRESOLVED_PX = 0.05
 """A displacement that stays in any average, because light and surface change [px of the images]."""
 MIN_SCATTER_COUNT = 5
-"""Fewer values do not show their scatter."""
+"""The fewest values from which a scatter is estimated."""
 _DEFAULT_CHIP_PX = 32
 _FIRST_SHARE, _CLIP_ROUNDS = 0.8, 20
 _CLIPPED_SIGMA = 0.985
-"""What is left of the standard deviation of a normal distribution when it is clipped again and again."""
+"""The share of a normal distribution's standard deviation that is left after repeated clipping."""
 
 
 def find_chip(velocity: xr.Dataset) -> float:

@@ -24,7 +24,7 @@ _CLEAR = 6
 _MAX_UNSEEN = 16.0
 """The most samples by which a rift is taken to go on beyond a blunt end."""
 _BLUNT = 4.0
-"""An end counts as blunt if that adds so many samples to its error."""
+"""An end counts as blunt if the rift may go on unseen for more than this many samples, and more than its error."""
 _AXIS = 24
 """Samples on each side of the line."""
 

@@ -18,7 +18,8 @@ from .pixels import Scene
 FOUND = 5.0
 """Strength, in standard deviations of the ice around, that shows a line where none is known."""
 _CONTINUED, _RESUMED = 3.0, 4.0
-"""The same for a line that is being followed, and beyond a gap in it."""
+"""The least strength of a line that is being followed, and of one beyond a gap, in standard deviations of the ice
+around."""
 _FAINTEST = 0.06
 """Share of its usual strength below which a rift has ended: what goes on is a drift or a flow stripe."""
 STEP = 3

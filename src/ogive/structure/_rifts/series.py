@@ -13,7 +13,7 @@ from .opening import Band
 from .pixels import Scene
 
 _MISPLACED_PX = 6.0
-"""By so much two scenes may be misplaced against each other."""
+"""The largest misregistration between two scenes that is allowed for."""
 _RELATIVE_VELOCITY_ERROR = 0.3
 """The share by which the ice may have moved otherwise than the velocity says."""
 _MIN_FOUND, _MIN_FOUND_EARLIER = 0.7, 0.4
@@ -27,7 +27,7 @@ HIDDEN_START = "the start is under cloud or has no data"
 
 @dataclass(frozen=True)
 class Known:
-    """What is known of a rift after a scene, in the pixels of that scene.
+    """The state of a rift after a scene, in the pixels of that scene.
 
     Attributes
     ----------

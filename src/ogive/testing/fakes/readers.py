@@ -13,7 +13,7 @@ from ...cube._io.assets import Asset
 
 @dataclass
 class FakeReader:
-    """Stands in for odc-stac and stackstac in tests.
+    """A reader that replaces odc-stac and stackstac in tests.
 
     Parameters
     ----------
@@ -58,10 +58,10 @@ class FakeReader:
         return np.where(inside, values, np.float32(np.nan))
 
     def __getstate__(self) -> dict[str, object]:
-        """Locks do not travel."""
+        """Return the state without the lock, which cannot be pickled."""
         return {k: v for k, v in self.__dict__.items() if k != "_lock"}
 
     def __setstate__(self, state: dict[str, object]) -> None:
-        """A new lock where it arrives."""
+        """Restore the state, with a new lock."""
         self.__dict__.update(state)
         self._lock = threading.Lock()

@@ -23,7 +23,7 @@ Tasks are pickled even on their way to a thread, so the counter cannot travel wi
 
 
 def lazy_velocity(shape: tuple[int, int, int] = (4, 40, 48), chunks: tuple[int, int, int] = (2, 20, 24)) -> xr.Dataset:
-    """A velocity of random numbers, quick to compute; its first block has no valid value.
+    """Make a velocity of random numbers, quick to compute; its first block has no valid value.
 
     Parameters
     ----------
@@ -67,7 +67,7 @@ def lazy_velocity(shape: tuple[int, int, int] = (4, 40, 48), chunks: tuple[int, 
 
 
 def velocity_of_pairs(first: int, last: int) -> xr.Dataset:
-    """Some pairs of one random velocity, as they are written to a store or appended to it, in batches of 4.
+    """Make some pairs of one random velocity, as they are written to a store or appended to it, in batches of 4.
 
     Dates run backwards, and each image has a longer name than the one before.
 
@@ -93,7 +93,7 @@ def _record_block(block: NDArray[np.float32], block_info: Any = None) -> NDArray
 
 
 def contents(path: str | Path) -> dict[str, str]:
-    """Every object of a store by its checksum, and every row of its ledger without time and memory taken.
+    """Return every object of a store by its checksum, and every row of its ledger without time and memory taken.
 
     Two stores with equal contents are byte-identical. The name of the job and the suspects of a block are left out:
     they say how values were asked for, not what they are.

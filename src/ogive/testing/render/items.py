@@ -25,7 +25,7 @@ LANDSAT_SCALE, LANDSAT_OFFSET = 2e-5, -0.1
 
 
 def processing_baseline(time: np.datetime64) -> str:
-    """Processing baseline of a Sentinel-2 scene.
+    """Return the processing baseline of a Sentinel-2 scene.
 
     Examples
     --------
@@ -44,7 +44,7 @@ def make_item(
     tile: str | None = None,
     footprint: BaseGeometry | None = None,
 ) -> pystac.Item:
-    """One item.
+    """Make the STAC item of one scene.
 
     Parameters
     ----------
@@ -168,7 +168,7 @@ def _asset(key: str, href: str, box: GeoBox, *, after_offset: bool) -> pystac.As
 
 
 def collections() -> list[pystac.Collection]:
-    """The two collections, without items.
+    """Make the two collections, without items.
 
     Examples
     --------

@@ -15,7 +15,7 @@ _HEIGHT = 450.0  # m above ground
 
 
 def sun_position(time: Any, latitude: float, longitude: float) -> tuple[float, float]:
-    """Azimuth (from north, clockwise) and elevation of the sun [degrees], good to about half a degree.
+    """Return the azimuth (from north, clockwise) and elevation of the sun [degrees], good to about half a degree.
 
     Declination and equation of time by their leading harmonics (Spencer 1971).
 
@@ -69,7 +69,7 @@ class Sky:
     shadow_offset: tuple[float, float]
 
     def opacity(self, y: ArrayLike, x: ArrayLike) -> tuple[Floats, Floats, Floats]:
-        """Opacity (0 … 1) of clouds, of cloud shadows and of cirrus at (y, x)."""
+        """Return the opacity (0 … 1) of clouds, of cloud shadows and of cirrus at (y, x)."""
         zero = np.zeros(np.broadcast(np.asarray(y), np.asarray(x)).shape)
         cloud, shadow, cirrus = zero, zero, zero
         if self.cloud is not None:
@@ -80,7 +80,7 @@ class Sky:
         return cloud, shadow * (1 - cloud), cirrus
 
     def over(self, reflectance: Floats, y: ArrayLike, x: ArrayLike) -> Floats:
-        """The reflectance that a sensor above the clouds sees; (y, x) are those of the reflectance."""
+        """Return the reflectance that a sensor above the clouds sees; (y, x) are those of the reflectance."""
         cloud, shadow, cirrus = self.opacity(y, x)
         seen = reflectance * (1 - 0.65 * shadow)
         if self.glow is not None:
@@ -96,7 +96,7 @@ def make_sky(
     cirrus: bool,
     sun: tuple[float, float],
 ) -> Sky:
-    """Random clouds over a rectangle.
+    """Make random clouds over a rectangle.
 
     Parameters
     ----------

@@ -30,7 +30,7 @@ _ICE_CONTRAST = 0.055  # standard deviation of the reflectance of clean ice
 
 @dataclass(frozen=True)
 class Ground:
-    """What a sensor would see without sky and noise.
+    """The surface as a sensor would see it without sky and noise.
 
     Attributes
     ----------
@@ -81,7 +81,7 @@ class Surface:
     relief: StandingRelief | None = None
 
     def at(self, time: Any, y: ArrayLike, x: ArrayLike, *, sun: tuple[float, float]) -> Ground:
-        """The ground at (y, x) on one date.
+        """Return the ground at (y, x) on one date.
 
         Parameters
         ----------
@@ -107,7 +107,7 @@ class Surface:
         return Ground(reflectance, snow & ~water, water)
 
     def ice(self, time: Any, y: ArrayLike, x: ArrayLike) -> Floats:
-        """Reflectance of the ice surface at (y, x), moved with the ice since the reference date."""
+        """Return the reflectance of the ice surface at (y, x), moved with the ice since the reference date."""
         y, x = np.asarray(y, np.float64), np.asarray(x, np.float64)
         tau = float(season_integral(days(self.reference)) - season_integral(days(time))) / YEAR_DAYS
         # Half a pixel outside the outline (the shared pixels) nothing moves.
@@ -166,7 +166,7 @@ class Surface:
         return tuple(Texture.through(field, like.origin, spacing=like.spacing, order=5) for field in fields)
 
     def _debris(self, y: Floats, x: Floats, rough: Floats) -> Floats:
-        """Share of debris: medial moraines that widen downstream, the margins, the last of the tongue."""
+        """Return the share of debris: medial moraines that widen downstream, the margins, the last of the tongue."""
         n = self.glacier.across(y, x)
         along = np.clip(self.glacier.along(x), 0, 1)
         cover = np.zeros(n.shape)
@@ -178,7 +178,7 @@ class Surface:
         return np.asarray(np.clip(cover * (1 + 0.25 * rough), 0, 1))
 
     def _ogives(self, y: Floats, x: Floats) -> Floats:
-        """Bands that are one year of travel apart, born at the icefall at the western edge."""
+        """Return the bands that are one year of travel apart, born at the icefall at the western edge."""
         g = self.glacier
         if g.speed == 0:
             return np.zeros(np.broadcast(y, x).shape)
@@ -233,7 +233,7 @@ class Surface:
         return {"z": z, "north": -south, "east": east, "bare": bare, "patches": patches, "origin": origin}
 
     def _rock(self, time: Any, sun: tuple[float, float]) -> tuple[Texture, Texture]:
-        """Reflectance and snow share of everything that is not ice, under one sun."""
+        """Return the reflectance and snow share of everything that is not ice, under one sun."""
         t = self._terrain
         azimuth, elevation = np.deg2rad(sun)
         north, east, up = (
@@ -253,7 +253,10 @@ class Surface:
         )
 
     def _snow_share(self, time: Any, height: Floats, softness: float) -> Floats:
-        """Share of snow at a height [m]: snow line lowest (1050 m) in March, highest (3250 m) in September."""
+        """Return the snow share at a height [m].
+
+        The snow line is lowest (1050 m) in March, and highest (3250 m) in September.
+        """
         if not self.snow:
             return np.zeros(np.shape(height))
         line = 2150 - 1100 * np.cos(2 * np.pi * (float(days(time)) - 60) / 365.25)

@@ -17,7 +17,7 @@ class SearchRange(NamedTuple):
     pixels: NDArray[np.float64]
     days: NDArray[np.float64]
     pixel_size: float
-    """[m]"""
+    """The size of a pixel [m]."""
 
     @property
     def speeds(self) -> NDArray[np.float64]:

@@ -18,7 +18,7 @@ _RECENT_REQUESTS = 16
 _SMALL_READ_PX = 512**2
 """The time of a read of fewer pixels is mostly latency."""
 _REQUESTS_PER_HEDGE = 20
-"""So many answers earn one second request, which limits the added load to 5 %."""
+"""The number of responses that earn one second request, which limits the added load to 5 %."""
 _MAX_SAVED_HEDGES = 2
 """Second requests that a host has at the start, and can save up."""
 

@@ -204,7 +204,7 @@ def run_in_background(function: Callable[[], _Result]) -> Future[_Result]:
 
 
 class _Pool:
-    """As many threads as there are calls at a time."""
+    """A pool that has as many threads as there are calls at a time."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()

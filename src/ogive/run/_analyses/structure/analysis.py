@@ -35,7 +35,8 @@ from .report import describe_results
 _NO_ICE_FIX = register_stored(advise("set {stable.ice}"))
 _NO_ICE = f"the run names no ice, so gullies and shadows on rock count as fractures. Fix: {_NO_ICE_FIX}"
 _FRONT_METHOD = 2
-"""Raise it when `find_fronts` gives other lines: runs then find their saved fronts again."""
+"""The version of the method of fronts. Raise it when `find_fronts` gives other lines: runs then find their saved fronts
+again."""
 
 _THRESHOLD = 0.5
 """The probability from which a fracture is mapped, or crevasses are likely."""
