@@ -61,14 +61,14 @@ def asset(request: pytest.FixtureRequest, tmp_path: Path) -> Asset:
 def decoded(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     """How many pixels each read has decoded."""
     counts = []
-    usual = aligned._Source.read
+    usual = aligned._LazyFile.read
 
     def read(self, rows, columns):
         values = usual(self, rows, columns)
         counts.append(values.size)
         return values
 
-    monkeypatch.setattr(aligned._Source, "read", read)
+    monkeypatch.setattr(aligned._LazyFile, "read", read)
     return counts
 
 
@@ -151,14 +151,14 @@ def test_a_file_that_changes_is_read_anew_by_the_next_run(asset: Asset) -> None:
 
 
 def test_a_read_that_fails_leaves_nobody_waiting(asset: Asset, monkeypatch: pytest.MonkeyPatch) -> None:
-    usual, failures = aligned._Source.read, iter([OSError("lost")])
+    usual, failures = aligned._LazyFile.read, iter([OSError("lost")])
 
     def read(self, rows, columns):
         if error := next(failures, None):
             raise error
         return usual(self, rows, columns)
 
-    monkeypatch.setattr(aligned._Source, "read", read)
+    monkeypatch.setattr(aligned._LazyFile, "read", read)
     with cache_policy.run_scope("torn", TileCachePolicy(2**28, margins=WHOLE)), ThreadPoolExecutor(3) as pool:
         reads = [pool.submit(copy_context().run, OdcReader().read, asset, GRID[:300, :300], "cubic") for _ in range(3)]
         errors = [read.exception(timeout=60) for read in reads]

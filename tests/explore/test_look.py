@@ -30,7 +30,7 @@ from support.places import PLACES, box_at
 pytest.importorskip("ipyleaflet", reason="the explorer needs ogive[explore]")
 
 from ogive.explore._session import Session
-from ogive.explore._source import Source
+from ogive.explore._source import ViewedStore
 from ogive.explore._widgets.grid_map import HEIGHT, WIDTH, GridMap
 from ogive.explore.look import HERE, Look
 from ogive.explore.takeaway import TakeAway
@@ -401,14 +401,14 @@ def test_a_large_store_gets_its_overview_first(folder: Path, tmp_path: Path, mon
     monkeypatch.setattr("ogive.explore._source.SMALL", 10)
     store = tmp_path / "series.zarr"
     og.write(og.open_velocity(folder / "other.zarr"), store, progress=False)
-    waiting, may_begin, make_overview = threading.Event(), threading.Event(), Source.make_overview
+    waiting, may_begin, make_overview = threading.Event(), threading.Event(), ViewedStore.make_overview
 
-    def held_back(source: Source) -> None:
+    def held_back(source: ViewedStore) -> None:
         waiting.set()
         may_begin.wait(60)
         make_overview(source)
 
-    monkeypatch.setattr(Source, "make_overview", held_back)
+    monkeypatch.setattr(ViewedStore, "make_overview", held_back)
     look = Look(Session(stores={"series": str(store)}))
     assert waiting.wait(60)
     notice, picture = look.notice.text, look.map.picture.url
@@ -425,12 +425,12 @@ def test_a_large_store_gets_its_overview_first(folder: Path, tmp_path: Path, mon
 
 @pytest.mark.slow
 def test_an_overview_that_fails_is_reported(folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    def fail(source: Source) -> None:
+    def fail(source: ViewedStore) -> None:
         raise ParameterError("overview", rule="needs room on the disk")
 
     monkeypatch.setattr(sys.modules["ogive.products.overview"], "SMALL", 10)
     monkeypatch.setattr("ogive.explore._source.SMALL", 10)
-    monkeypatch.setattr(Source, "make_overview", fail)
+    monkeypatch.setattr(ViewedStore, "make_overview", fail)
     store = shutil.copytree(folder / "other.zarr", tmp_path / "series.zarr")
     look = Look(Session(stores={"series": str(store)}))
     assert look.making is not None

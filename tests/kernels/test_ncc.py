@@ -16,7 +16,7 @@ from ogive import flags
 from ogive.core._jit.simd import WIDTH, round_to_vectors
 from ogive.kernels import NCC
 from ogive.kernels._correlation import direct, peaks, reference, sweep
-from ogive.kernels._correlation.geometry import Geometry, Pass, Scene
+from ogive.kernels._correlation.geometry import Geometry, Pass, SearchScene
 from ogive.kernels._correlation.products import ShiftRange
 from ogive.kernels._correlation.search import Pair
 from ogive.kernels.subpixel import quadric
@@ -188,7 +188,7 @@ def numba_surface(chip: NDArray[Any], search: NDArray[Any]) -> NDArray[np.float3
     # A constant changes nothing, and leaves float32 its digits.
     first[radius : radius + c, radius : radius + c] = chip - chip.mean(dtype=float)
     second[: search.shape[0], : search.shape[1]] = search - search.mean(dtype=float)
-    pair = Pair(*(Scene(image, np.ones(first.shape, bool), geometry) for image in (first, second)))
+    pair = Pair(*(SearchScene(image, np.ones(first.shape, bool), geometry) for image in (first, second)))
     layout, side = sweep.plan_layout(geometry, radius, False, 1), 2 * radius + 1
     sums, points = pair.begin(geometry, Pass(radius, np.ones((1, 1, 1), bool)), layout, NCC(c, radius, c)._rules(1))
     surface = peaks.allocate_surface(side)

@@ -19,7 +19,7 @@ from ogive.kernels._refinement import refine as _refine
 from ogive.kernels._refinement.affine import SMALLEST
 from ogive.kernels._refinement.icgn import planes
 from ogive.kernels._refinement.refine import PIXELS, reach, refine
-from ogive.kernels._refinement.scene import Scene, gradients, prepare, spline
+from ogive.kernels._refinement.scene import RefinementScene, gradients, prepare, spline
 from ogive.testing.pairs import TruthPair, uniform_field
 from ogive.testing.textures import fractal_scene
 from support.matching import cached_pair, nmad
@@ -662,7 +662,7 @@ def test_scenes_make_only_what_their_role_needs() -> None:
     refine(one, two, start, start, start == 0, 32, centre=31.5, step=8)
     assert "coefficients" not in vars(one)
     assert "gradients" not in vars(two)
-    assert Scene(one.image, np.ones(one.image.shape, bool)).usable is None
+    assert RefinementScene(one.image, np.ones(one.image.shape, bool)).usable is None
 
 
 @pytest.mark.parametrize("guess", [False, True])

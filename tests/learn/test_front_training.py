@@ -30,7 +30,7 @@ def test_a_warped_scene_keeps_its_label_on_the_front(folder):
 
 @pytest.mark.long
 def test_numpy_computes_what_pytorch_has_learned():
-    model, inputs = fronts._fit(fronts._Network(), [], 2), samples.draw_sample(np.random.default_rng(1), []).inputs
+    model, inputs = fronts._fit(fronts._FrontNetwork(), [], 2), samples.draw_sample(np.random.default_rng(1), []).inputs
     ours = network.apply_network(inputs, model.export())
     np.testing.assert_allclose(ours, model(torch.from_numpy(inputs.copy()[None]))[0].detach(), atol=1e-4)
 

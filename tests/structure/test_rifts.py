@@ -16,7 +16,7 @@ from ogive.core.grid import georeference
 from ogive.cube import quality
 from ogive.errors import ParameterError
 from ogive.structure import track_rift
-from ogive.structure._rifts.pixels import Scene
+from ogive.structure._rifts.pixels import RiftScene
 from ogive.testing.fractures import Rift
 from support import DATA, ROOT, long
 
@@ -207,8 +207,8 @@ def test_only_tiles_around_the_rift_are_read(cube, first, monkeypatch):
     wide = np.pad(cube["image"].values[0], ((1950, 2000), (1950, 2000)), constant_values=np.nan)
     corner = RIFT.grid.affine
     geobox = GeoBox(wide.shape, Affine(30, 0, corner.c - 1950 * 30, 0, -30, corner.f + 1950 * 30), "EPSG:3031")
-    tiles, read = [], Scene._read
-    monkeypatch.setattr(Scene, "_read", lambda scene, *tile: tiles.append(tile) or read(scene, *tile))
+    tiles, read = [], RiftScene._read
+    monkeypatch.setattr(RiftScene, "_read", lambda scene, *tile: tiles.append(tile) or read(scene, *tile))
     table = track_rift(xr.DataArray(wide, georeference(geobox), ("y", "x")), RIFT.point())
     assert table["length"][0] == pytest.approx(first["length"], abs=first["length_error"])
     assert len(tiles) == len(set(tiles)) < 0.15 * wide.size / 256**2

@@ -22,7 +22,7 @@ _FIGURES = (".png", ".pdf", ".svg")
 _MOST_ROWS, _MOST_PANELS = 60, 6
 """The most rows in the terminal, and the most panels in a figure. Files and JSON hold all."""
 
-Source = Annotated[str, typer.Argument(help="The folder of a run, or a series or velocity store: path or URL.")]
+SourceArgument = Annotated[str, typer.Argument(help="The folder of a run, or a series or velocity store: path or URL.")]
 Table = Annotated[Path | None, typer.Option("--output", "-o", help="Table to write: .csv, .gpkg or .parquet.")]
 Picture = Annotated[Path | None, typer.Option(help="Figure to write: .png, .pdf or .svg.")]
 Names = Annotated[str | None, typer.Option(help="Column with the names; default: rgi_id, name or id.")]
@@ -32,7 +32,7 @@ Overwrite = Annotated[bool, typer.Option("--overwrite", help="Replace existing f
 
 
 def areas(
-    source: Source,
+    source: SourceArgument,
     places: Annotated[str, typer.Argument(help=_PLACES)],
     output: Table = None,
     every: Annotated[str | None, typer.Option(help="year, month or a pandas offset; default: each window.")] = None,
@@ -68,7 +68,7 @@ def areas(
 
 
 def change(
-    source: Source,
+    source: SourceArgument,
     before: Annotated[str, typer.Argument(help="2019, 2019-07, or 2019-06-01/2019-09-01 without its last day.")],
     after: Annotated[str, typer.Argument(help="The later period, likewise.")],
     places: Annotated[str | None, typer.Option(help=_PLACES)] = None,

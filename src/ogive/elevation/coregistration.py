@@ -30,7 +30,7 @@ from ._coregistration.blocks import as_blocks, by_windows, move_stack
 from ._coregistration.comparing import Points
 from ._coregistration.fitting import Rules
 from ._coregistration.ground import Area, AreaMap, StableGround, read_area, touches_grid
-from ._coregistration.network import Network
+from ._coregistration.network import AlignmentNetwork
 from ._coregistration.noise import estimate_noise
 from ._coregistration.reading import find_footprint, list_files
 from ._coregistration.references import Reference, read_reference
@@ -140,7 +140,7 @@ def coregister(
     target = read_reference(reference, dems, [layer.name for layer in layers], geoid)
     # 2. Fit the DEMs on a sample.
     sample = Sample(stable_ground)
-    network = Network(sample, layers, rules)
+    network = AlignmentNetwork(sample, layers, rules)
     target = _align(network, target)
     network.round_moves()
     noise = estimate_noise(sample, network.links)
@@ -273,7 +273,7 @@ def _read_ground(
     return StableGround(geobox.shape.yx, areas.get("stable"), unstable, buffer_px, pixel), areas.get("ice")
 
 
-def _align(network: Network, reference: Reference) -> Reference:
+def _align(network: AlignmentNetwork, reference: Reference) -> Reference:
     """Link the DEMs to the reference, and return it with its name; fail if none can be linked."""
     target, layers = reference.target, network.dems
     if not any(network.cover.values()):
@@ -298,7 +298,7 @@ def _align(network: Network, reference: Reference) -> Reference:
     return reference._replace(name=name)
 
 
-def _map_ground(network: Network, ice: Area | None, tile: int) -> dict[str, xr.Variable]:
+def _map_ground(network: AlignmentNetwork, ice: Area | None, tile: int) -> dict[str, xr.Variable]:
     """Return the lazy maps of stable ground and of ice."""
     counts, stable = network.sample.level_pixels, network.sample.ground
     levelled = [dem for dem in network.dems if dem in network.links and counts.get(dem, 0) >= _MIN_LEVEL_PIXELS]

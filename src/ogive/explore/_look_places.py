@@ -34,7 +34,7 @@ from . import _bookmark
 from ._further import DISCHARGE, GATES, FurtherMap, find_layers
 from ._look_controls import FIGURES, VELOCITY, Controls
 from ._session import Session
-from ._source import Source, open_source
+from ._source import ViewedStore, open_source
 from ._traces import POSITIONS, RIFTS, Traces
 from ._widgets.notice import complaint, show_errors
 
@@ -57,8 +57,8 @@ class Places(Controls):
 
     def __init__(self, session: Session, moved: Callable[[], None]) -> None:
         super().__init__(session, moved)
-        self.sources: dict[str, Source] = {}
-        self.source: Source | None = None
+        self.sources: dict[str, ViewedStore] = {}
+        self.source: ViewedStore | None = None
         self.points: dict[str, tuple[float, float]] = {}
         self.line: pd.DataFrame | None = None
         self.stakes: pd.DataFrame | None = None
@@ -122,7 +122,7 @@ class Places(Controls):
         except OgiveError as error:
             self.notice.error("The map lacks lines. " + get_message(error))
 
-    def open_store(self, name: str) -> Source:
+    def open_store(self, name: str) -> ViewedStore:
         """Return a store of the session, which is opened only once."""
         if name not in self.sources:
             self.sources[name] = open_source(name, self.session.stores[name])
@@ -282,18 +282,18 @@ class Places(Controls):
         self.picture.fill(self.figure)
         self._tell()
 
-    def _open_dated(self, source: Source) -> Source:
+    def _open_dated(self, source: ViewedStore) -> ViewedStore:
         """Open the store that charts through time show."""
         return self.open_store(name_dated_store(source.name, self.session.stores))
 
-    def _series(self, source: Source) -> Figure:
+    def _series(self, source: ViewedStore) -> Figure:
         self.line = None
         sources = {name: self.open_store(name).full for name in (self._open_dated(source).name, *self.beside.value)}
         stakes = None if self.stakes is None else self.stakes[self.stakes["name"].isin(list(self.points))]
         together = len(self.points) > 1
         return plot_series(sources, self.points, pairs=self._velocity(), stakes=stakes, together=together)
 
-    def _trace_flowline(self, source: Source) -> pd.DataFrame:
+    def _trace_flowline(self, source: ViewedStore) -> pd.DataFrame:
         """Return the flow line through the last place, in the median of all dates."""
         if source.maps is None:
             raise ParameterError("flow line", rule="needs the overview", fix="wait until it is made")
@@ -301,27 +301,27 @@ class Places(Controls):
             self.line = flowline(source.median_flow, *self.last[1])
         return self.line
 
-    def _profile(self, source: Source) -> Figure:
+    def _profile(self, source: ViewedStore) -> Figure:
         line = self._trace_flowline(source)[["x", "y"]].to_numpy()
         velocity = source.median_flow if self.when is None else source.coarse()
         title = f"Along the flow line, {maps.time_text(source.full, self.when)}"
         return speed_profile(velocity, line, when=self.when, title=title)
 
-    def _ice_profile(self, source: Source) -> Figure:
+    def _ice_profile(self, source: ViewedStore) -> Figure:
         line, thickness = self._trace_flowline(source), self.open_further("thickness").dataset
         return ice_profile(source.median_flow, thickness, line, title="Along the flow line, median speed")
 
-    def _chart_table(self, _: Source) -> Figure:
+    def _chart_table(self, _: ViewedStore) -> Figure:
         assert self._folder is not None
         file, plot = _TABLES[self.what.value]
         with reading(self._folder / file) as path:
             return plot(path)
 
-    def _hovmoller(self, source: Source) -> Figure:
+    def _hovmoller(self, source: ViewedStore) -> Figure:
         line = self._trace_flowline(source)
         return hovmoller(self._open_dated(source).coarse(), line, anomaly=self.anomaly.value, scale=self.scale.value)
 
-    def _network(self, source: Source) -> Figure:
+    def _network(self, source: ViewedStore) -> Figure:
         """Return the pairs that are valid at the last place."""
         dated = self._open_dated(source).full
         pairs = dated if "mid_date" in dated.dims else self._velocity()

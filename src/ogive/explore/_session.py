@@ -38,7 +38,7 @@ class Session(traitlets.HasTraits):
         Where the user looks, in the coordinate system of the grid.
     view : View or None
         What is looked at, see `ogive.script.View`.
-    shown : (Source, GeoDataFrame or None, str or None) or None
+    shown : (ViewedStore, GeoDataFrame or None, str or None) or None
         The store on the map of Look, the glacier outlines on its grid, and their file.
     regions : Regions or None
         The places and periods of the step Areas, see `ogive.run.script.Regions`.

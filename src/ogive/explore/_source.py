@@ -26,7 +26,7 @@ _MAPPED = ("vx", "vy", "vx_error", "vy_error", "v_error", "count", "flag")
 
 
 @dataclass
-class Source:
+class ViewedStore:
     """One store.
 
     Parameters
@@ -118,7 +118,7 @@ class Source:
         return map_at(self.coarse(), ["vx", "vy"])
 
 
-def open_source(name: str, path: Any) -> Source:
+def open_source(name: str, path: Any) -> ViewedStore:
     """Open a store; `maps` is there if they can be shown at once."""
     full = path if isinstance(path, xr.Dataset) else open_velocity(path)
     maps = read_overview(path, _AS_IT_IS) if is_mosaic(full.attrs) else None
@@ -127,4 +127,4 @@ def open_source(name: str, path: Any) -> Source:
     if maps is None and full["vx"].size <= SMALL and max(full.sizes["x"], full.sizes["y"]) <= _AS_IT_IS:
         unused = [key for key, values in full.data_vars.items() if values.ndim == 3 and key not in _MAPPED]
         maps = full.drop_vars(unused).compute()
-    return Source(name, path, full, quick(full) if maps is None else maps, state(path))
+    return ViewedStore(name, path, full, quick(full) if maps is None else maps, state(path))

@@ -42,7 +42,7 @@ from ._further import FurtherLayer, FurtherMap
 from ._look_controls import NO_DIFFERENCE
 from ._look_places import Places
 from ._session import Session
-from ._source import Source
+from ._source import ViewedStore
 from ._widgets.forms import parse_limit
 from ._widgets.notice import complaint, show_errors
 from ._widgets.page import file_link
@@ -74,7 +74,7 @@ class Look(Places):
     ----------
     widget : ipywidgets.Widget
     title : str
-    source : Source or None
+    source : ViewedStore or None
         What is shown.
     points : dict of str to (x, y)
         The places kept, and the last one.
@@ -95,7 +95,7 @@ class Look(Places):
         self._wanted, self._greeted = dict(session.bookmark), False
         self._reader, self._turn = ThreadPoolExecutor(max_workers=1), 0
         self.reading: Future[None] | None = None
-        self._drawn: Source | None = None
+        self._drawn: ViewedStore | None = None
         self._connect()
         session.observe(lambda _: self.refresh(), "stores")
         session.observe(lambda _: self.place(), "point")
@@ -233,7 +233,7 @@ class Look(Places):
         self.session.backdrop = None if item is None or source is None else _read_image(item, source)
         self.map.set_backdrop(self.session.backdrop)
 
-    def _read_outlines(self, source: Source, folder: AnyPath | None) -> None:
+    def _read_outlines(self, source: ViewedStore, folder: AnyPath | None) -> None:
         """Read the outlines onto the grid of a store; the map is shown even if they cannot be read."""
         self.outlines, self._outlines_file, geobox = None, None, grid.geobox_of(source.full)
         try:
@@ -323,7 +323,7 @@ class Look(Places):
         self.session.drawing = {**colours, "arrows": self.arrows.value, "outlines": self.outlines}
         return replace(shown, norm=norm)
 
-    def _make_overview(self, source: Source) -> None:
+    def _make_overview(self, source: ViewedStore) -> None:
         """Make the overview, then draw the map. Not `show_errors`, which would clear the notice too soon."""
         try:
             source.make_overview()
@@ -374,7 +374,7 @@ class Look(Places):
             self._draw_figure()
 
     @show_errors
-    def _show_median(self, source: Source, name: str) -> None:
+    def _show_median(self, source: ViewedStore, name: str) -> None:
         source.median(name)
         if source is self.source and self.when is None:
             self._draw()
@@ -411,7 +411,7 @@ class Look(Places):
         except Exception as error:  # a thread must never end in silence
             self.notice.error(complaint(error, "Look._show_further_part"))
 
-    def _difference(self, first: Source, second: Source) -> Any:
+    def _difference(self, first: ViewedStore, second: ViewedStore) -> Any:
         """Return the speed of one store less that of the other, at the dates next to each other."""
         other = None if self.when is None else second.nearest(first.dates[self.when])
         speed = map_at(first.coarse(), ["v"], when=self.when)
@@ -422,7 +422,7 @@ class Look(Places):
 # The satellite image under the velocities of a run.
 
 
-def _list_scenes(session: Session, source: Source) -> list[pystac.Item]:
+def _list_scenes(session: Session, source: ViewedStore) -> list[pystac.Item]:
     """List the scenes of the run that made a store. An archive on the network is not searched for them."""
     folder = _results.run_of(source.path)
     if folder is None:
@@ -443,7 +443,7 @@ def _choose_clearest(items: Sequence[pystac.Item], pairs: xr.Dataset | None) -> 
     return max(items, key=lambda item: float(scores.get(item.id, 0.0)))
 
 
-def _read_image(item: pystac.Item, source: Source) -> xr.DataArray:
+def _read_image(item: pystac.Item, source: ViewedStore) -> xr.DataArray:
     """Read a scene (y, x) over the grid of a store, as finely as a screen shows it."""
     cells, folder = grid.geobox_of(source.full), _results.run_of(source.path)
     # Never a whole number of pixels in a cell: a grid that almost coincides with a scene's is refused.

@@ -31,7 +31,7 @@ from ..view.layers import layer
 from ..view.series import plot_series, speed_profile
 from ..view.spacetime import hovmoller
 from ._session import Session
-from ._source import Source
+from ._source import ViewedStore
 from ._widgets import areas as _areas
 from ._widgets.charts import COLUMNS, ChartDownloads, fit_to_map
 from ._widgets.forms import button, label
@@ -75,7 +75,7 @@ class Areas:
 
     def __init__(self, session: Session) -> None:
         self.session, self.notice = session, Notice()
-        self.source: Source | None = None
+        self.source: ViewedStore | None = None
         self.places: dict[str, Any] = {}
         self.means: xr.Dataset | None = None
         self.change: xr.Dataset | None = None

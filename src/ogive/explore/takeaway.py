@@ -31,7 +31,7 @@ from ..view._quantity_map import draw_quantity
 from ..view.animation import speed_animation
 from ..view.layers import layer_map
 from ._session import FILES, Session
-from ._source import Source, open_source
+from ._source import ViewedStore, open_source
 from ._widgets.areas import choice, data_url
 from ._widgets.forms import button
 from ._widgets.notice import Notice, show_errors
@@ -68,7 +68,7 @@ class TakeAway:
     def __init__(self, session: Session) -> None:
         self.session, self.notice = session, Notice()
         self.written: list[Path] = []
-        self._open: dict[str, Source] = {}
+        self._open: dict[str, ViewedStore] = {}
         self.folder = ipywidgets.Text(FILES, description="Folder", layout={"width": "420px"})
         self.replace = ipywidgets.Checkbox(False, description="replace existing files", indent=False)
         self.said, self.list = ipywidgets.HTML(), ipywidgets.HTML(layout={"max_height": "60px", "overflow": "auto"})
@@ -178,7 +178,7 @@ class TakeAway:
             return view
         return View(next(iter(self.session.stores))) if self.session.stores else None
 
-    def _get_view(self) -> tuple[View, Source]:
+    def _get_view(self) -> tuple[View, ViewedStore]:
         view = self._view()
         if view is None:
             raise ParameterError("results", rule="there are none yet", fix="run step 5")

@@ -9,7 +9,7 @@ from numpy.typing import NDArray
 from .. import flags
 from ._contract import Displacements
 from ._correlation import reference
-from ._correlation.geometry import Geometry, Pass, Scene
+from ._correlation.geometry import Geometry, Pass, SearchScene
 from ._correlation.quality import CLEAN, EMPTY, GRADIENT, MASKED, MIN_VALID, Rules, flag_peaks
 from ._correlation.search import Cells, Kinds, Pair, PairSearch, Peaks, search_stack
 from ._correlation.tables import erode
@@ -17,8 +17,8 @@ from ._neighbours import REJECTED, agreement
 from ._refinement import refine
 from ._refinement import scene as _refine_scene
 
-Pairs = Sequence[tuple[Scene, Scene]]
-Fine = tuple[_refine_scene.Scene, _refine_scene.Scene]
+Pairs = Sequence[tuple[SearchScene, SearchScene]]
+Fine = tuple[_refine_scene.RefinementScene, _refine_scene.RefinementScene]
 
 
 def match(pairs: Pairs, passes: Sequence[Pass], rules: Rules, fine: Fine | None, slow: bool = False) -> Displacements:
@@ -95,7 +95,7 @@ def _flag_matches(searches: _Searches, size: int, cells: Cells) -> Displacements
     return table
 
 
-def _classes(first: Scene, second: Scene, g: Geometry, centre: NDArray[np.int64], reach: int) -> Kinds:
+def _classes(first: SearchScene, second: SearchScene, g: Geometry, centre: NDArray[np.int64], reach: int) -> Kinds:
     """Classify each cell as CLEAN, MASKED or EMPTY, from its own chip and search window only."""
     (chip,), shape = g.chips, (centre.shape[1], centre.shape[2])
     kind, (y, x) = np.full(shape, CLEAN, np.uint8), g.corners(chip, shape)

@@ -21,7 +21,7 @@ from ..core._jit.simd import ensure_padded
 from ..errors import ParameterError
 from . import _memory, _ncc_cpu, enhance
 from ._contract import Displacements, KernelBase
-from ._correlation.geometry import Geometry, Pass, Scene, check_centred, check_limits, check_window
+from ._correlation.geometry import Geometry, Pass, SearchScene, check_centred, check_limits, check_window
 from ._correlation.quality import GRADIENT, Rules, median_of_nine
 from ._correlation.tables import downsample, zero_invalid
 from ._gpu import ncc
@@ -45,7 +45,7 @@ Planes = NDArray[np.float32]
 class Prepared(NamedTuple):
     """A scene window, prepared for the search, for the refinement, and at the coarse pixel size."""
 
-    search: Scene
+    search: SearchScene
     fine: Any
     coarse: Any
 
@@ -215,7 +215,7 @@ class NCC(KernelBase):
         coarse = None
         if self._coarse_factor > 1:
             coarse = self._coarse_kernel.prepare(*downsample(clean, valid, self._coarse_factor))
-        return Prepared(Scene(searched[0], searched[1], self._geometry), fine, coarse)
+        return Prepared(SearchScene(searched[0], searched[1], self._geometry), fine, coarse)
 
     def match(self, first: Prepared, second: Prepared, prior: NDArray[np.float32] | None = None) -> Displacements:
         """Return the displacements of the cells between two prepared windows.
@@ -326,7 +326,7 @@ class NCC(KernelBase):
         """Return the distance of neighbours [cells]: a quarter of the chip, so that together they span two chips."""
         return max(1, round(chip / (4 * self.step)))
 
-    def _cells(self, scene: Scene) -> tuple[int, int]:
+    def _cells(self, scene: SearchScene) -> tuple[int, int]:
         """Return the number of rows and columns of cells, including the margin."""
         beyond = self.halo() - self.margin * self.step
         height, width = ((n - 2 * beyond) // self.step for n in scene.image.shape)

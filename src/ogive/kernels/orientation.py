@@ -23,7 +23,7 @@ from ..errors import ParameterError
 from . import enhance
 from ._contract import Displacements, KernelBase
 from ._correlation.block_sums import allocate_sums, sum_chip
-from ._correlation.geometry import Geometry, Scene, check_centred, check_limits, check_window
+from ._correlation.geometry import Geometry, SearchScene, check_centred, check_limits, check_window
 from ._correlation.peaks import NOTHING, allocate_surface, read_peak
 from ._correlation.products import Factor, make_factor, pitch_of
 from ._correlation.quality import MIN_SEARCHED, MIN_VALID
@@ -40,8 +40,8 @@ _ROUNDING = np.float32(1e-6)
 class Directions:
     """One scene window, prepared: which pixels are valid, which have a direction, and z_y and z_x."""
 
-    valid: Scene
-    aimed: Scene
+    valid: SearchScene
+    aimed: SearchScene
     planes: Factor
 
 
@@ -124,7 +124,10 @@ class OrientationCorrelation(KernelBase):
         valid = valid & np.isfinite(image)
         filtered, valid = enhance.get(self.enhance).apply(np.where(valid, image, 0).astype(np.float32), valid)
         planes = directions(filtered, valid)
-        whole, aimed = Scene(filtered, valid, self._geometry), Scene(planes[2], planes[2] > 0, self._geometry)
+        whole, aimed = (
+            SearchScene(filtered, valid, self._geometry),
+            SearchScene(planes[2], planes[2] > 0, self._geometry),
+        )
         return Directions(whole, aimed, make_factor(aimed, planes))
 
     def match(self, first: Directions, second: Directions) -> Displacements:
@@ -161,7 +164,7 @@ class OrientationCorrelation(KernelBase):
     def _geometry(self) -> Geometry:
         return Geometry((self.chip,), self.step, self.search, self.halo() + (self.step - self.chip) // 2)
 
-    def _count_masked(self, scene: Scene, margin: int) -> NDArray[np.int32]:
+    def _count_masked(self, scene: SearchScene, margin: int) -> NDArray[np.int32]:
         """Count the masked pixels in the chip of every cell, widened by a margin."""
         y, x = scene.geometry.corners(self.chip, self.cells(scene.image))
         return scene.count_masked(y - margin, x - margin, self.chip + 2 * margin)

@@ -22,7 +22,7 @@ from ..core._inputs.arguments import read_fields
 from ..core._jit.cache import njit
 from ..errors import ParameterError
 from ._contract import Displacements, KernelBase
-from ._correlation.geometry import Scene
+from ._correlation.geometry import SearchScene
 from ._memory import Footprint
 from .ncc import NCC, Prepared
 from .subpixel import JIT
@@ -132,13 +132,13 @@ class PhaseCorrelation(KernelBase):
 
 
 def refine(
-    first: Scene, second: Scene, corner: NDArray[np.int64], start: NDArray[np.float64], chip: int
+    first: SearchScene, second: SearchScene, corner: NDArray[np.int64], start: NDArray[np.float64], chip: int
 ) -> tuple[NDArray[np.float64], NDArray[np.bool_]]:
     """Refine displacements from the phase of the cross-power spectrum.
 
     Parameters
     ----------
-    first, second : Scene
+    first, second : SearchScene
         Prepared windows; image and mask are used.
     corner : (n, 2) int64
         First pixel of each chip in image 1, y before x.

@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 
 from .. import flags
 from ._contract import Displacements
-from ._correlation.geometry import Pass, Scene
+from ._correlation.geometry import Pass, SearchScene
 from ._correlation.quality import GRADIENT, Rules
 from ._memory import Footprint
 from .ncc import NCC, Prepared
@@ -112,7 +112,9 @@ def _reject(vectors: Displacements, cells: NDArray[np.bool_], flag: int) -> Disp
     return vectors
 
 
-def _misfit(first: Scene, second: Scene, corners: Corners, moved: Corners, chip: int) -> NDArray[np.float64]:
+def _misfit(
+    first: SearchScene, second: SearchScene, corners: Corners, moved: Corners, chip: int
+) -> NDArray[np.float64]:
     """Return squared differences of standardised chips: (3, 3) displacements around `moved`, chips, parts of a chip."""
     template, valid = _standardise(first, corners, chip)
     window, valid_window = _standardise(second, moved - 1, chip + 2)
@@ -130,7 +132,7 @@ def _misfit(first: Scene, second: Scene, corners: Corners, moved: Corners, chip:
     return misfit
 
 
-def _standardise(scene: Scene, corners: Corners, width: int) -> tuple[NDArray[np.float32], NDArray[np.bool_]]:
+def _standardise(scene: SearchScene, corners: Corners, width: int) -> tuple[NDArray[np.float32], NDArray[np.bool_]]:
     """Return the squares of a scene whose valid pixels have mean 0 and variance 1, and which pixels these are."""
     values, valid = (sliding_window_view(plane, (width, width))[*corners] for plane in (scene.image, scene.valid))
     count = np.maximum(valid.sum((1, 2), np.float32, keepdims=True), 1)

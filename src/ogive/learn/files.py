@@ -15,7 +15,7 @@ from torch import Tensor
 from ..core._files import replacing
 from ..core._runtime.extras import assert_installed
 from ..kernels._networks.cost_volume import CHANNELS
-from ..kernels._networks.layers import FlowNetwork, Network, answer
+from ..kernels._networks.layers import FlowNetwork, SymmetricNetwork, answer
 from ..kernels._networks.weights import SUFFIXES
 
 OPSET, IR = 17, 8
@@ -30,7 +30,7 @@ def write(net: FlowNetwork, stem: Path) -> dict[str, str]:
 
 
 def write_both(
-    net: Network, stem: Path, graph: Callable[[Weights], bytes], about: dict[str, str] | None = None
+    net: SymmetricNetwork, stem: Path, graph: Callable[[Weights], bytes], about: dict[str, str] | None = None
 ) -> dict[str, str]:
     """Write any network as `write` does: `graph` makes the ONNX model, and `about` is saved with the weights."""
     with torch.no_grad():

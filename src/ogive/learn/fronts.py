@@ -21,7 +21,7 @@ from torch.nn import functional
 
 from ..core._files import replacing
 from ..structure._fronts.network import CHANNELS, N_INPUTS, Weights
-from ._fronts.samples import Sample, Scene, draw_sample, read_labels
+from ._fronts.samples import LabelledScene, Sample, draw_sample, read_labels
 
 log = logging.getLogger("ogive")
 
@@ -45,7 +45,7 @@ class _Layer(nn.Module):
         return self.convolution if self.norm is None else nn.utils.fuse_conv_bn_eval(self.convolution, self.norm)
 
 
-class _Network(nn.Module):
+class _FrontNetwork(nn.Module):
     """The twin of `apply_network`."""
 
     def __init__(self) -> None:
@@ -94,13 +94,13 @@ def train_fronts(folder: Path, *, steps: int = STEPS, folds: bool = False) -> It
     glaciers = read_labels(folder)
     with torch.random.fork_rng():
         torch.manual_seed(0)
-        synthetic = _fit(_Network(), [], 2 * steps)
+        synthetic = _fit(_FrontNetwork(), [], 2 * steps)
     for left_out in [*(glaciers if folds else ()), ""]:
         used = [scenes for name, scenes in glaciers.items() if name != left_out]
         yield left_out, _fit(copy.deepcopy(synthetic), used, steps).export()
 
 
-def _fit(network: _Network, glaciers: Sequence[Sequence[Scene]], steps: int) -> _Network:
+def _fit(network: _FrontNetwork, glaciers: Sequence[Sequence[LabelledScene]], steps: int) -> _FrontNetwork:
     rng, losses = np.random.default_rng(len(glaciers)), []
     momenta = {
         kernel: torch.zeros_like(kernel) for kernel in network.train().parameters() if kernel.shape[2:] == (3, 3)

@@ -92,7 +92,7 @@ class Plain(nets.Plain):
         return [functional.conv2d(torch.softmax(level, 1), to) for level in seen.chunk(len(SPACINGS), 1)]
 
 
-class Raft(nets.Network):
+class Raft(nets.SymmetricNetwork):
     """The network in training.
 
     Parameters

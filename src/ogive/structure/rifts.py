@@ -32,7 +32,7 @@ from ._fractures.images import read_scenes
 from ._rifts import ridges
 from ._rifts.curves import Places, as_geometry, heading_at, place_at
 from ._rifts.motion import Flow
-from ._rifts.pixels import Scene, ground_length, to_map, to_pixels
+from ._rifts.pixels import RiftScene, ground_length, to_map, to_pixels
 from ._rifts.series import HIDDEN_START, Record, Tracker, has_tip
 from ._velocity import read_velocity
 
@@ -161,10 +161,10 @@ def track_rift(
     place = _read_start(start, geobox)
     towards = None if tip is None else _read_tip(tip, geobox)
 
-    def open_scene(index: int) -> Scene:
+    def open_scene(index: int) -> RiftScene:
         pixels, mask = (scenes[name].variable for name in ("image", "mask"))
         pixels, mask = (v.isel(time=order[index], missing_dims="ignore") for v in (pixels, mask))
-        return Scene(pixels, mask, bright=is_bright)
+        return RiftScene(pixels, mask, bright=is_bright)
 
     tracker = Tracker(
         open_scene,

@@ -30,7 +30,7 @@ _REMOTE_OPEN_OPTIONS = {"OVERVIEW_LEVEL": "NONE"}
 holds the GIL, and a stall there would stop every thread."""
 
 
-class _Source:
+class _LazyFile:
     """A lazily opened file: no request is sent if all its tiles are cached.
 
     A remote file may be open under several addresses (see `hedging`). A request has its dataset to itself, and closes
@@ -45,7 +45,7 @@ class _Source:
         """The open datasets that no request is using, by address."""
         self._is_closed = False
 
-    def __enter__(self) -> "_Source":
+    def __enter__(self) -> "_LazyFile":
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -136,7 +136,7 @@ def read_aligned(
     """
     run, policy = cache_policy.current_run(), cache_policy.current_policy()
     TILE_CACHE.wait((run, name))
-    with _Source(href) as source:
+    with _LazyFile(href) as source:
         # 1. Locate the window in the file.
         layout = TILE_CACHE.layout((run, name), partial(source.layout, crs)) if policy.max_bytes else source.layout(crs)
         position = locate_window(layout.geobox, window, resampling)
@@ -186,7 +186,7 @@ def read_aligned(
 def fill_cache(href: str, name: str, crs: Any, window: GeoBox, resampling: str) -> None:
     """Cache the region around a window for the reads that follow; parameters as in `read_aligned`."""
     run, policy = cache_policy.current_run(), cache_policy.current_policy()
-    with _Source(href) as source:
+    with _LazyFile(href) as source:
         layout = TILE_CACHE.layout((run, name), partial(source.layout, crs))
         position = locate_window(layout.geobox, window, resampling)
         if position is None:

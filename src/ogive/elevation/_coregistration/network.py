@@ -45,7 +45,7 @@ class Link:
     relative_error: float
 
 
-class Network:
+class AlignmentNetwork:
     """The links of the DEMs that are aligned, and the reasons for those that are not."""
 
     def __init__(self, sample: Sample, dems: Sequence[Layer], rules: Rules) -> None:

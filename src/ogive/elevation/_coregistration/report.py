@@ -10,7 +10,7 @@ import xarray as xr
 
 from ...core.kinds import Kind, register_own_kind
 from ...errors import join_names
-from .network import Link, Network
+from .network import AlignmentNetwork, Link
 from .robust import MIN_SPREAD_M
 from .sample import Layer
 
@@ -47,7 +47,7 @@ _NOISY_RATIO = 5.0
 
 
 def describe(
-    network: Network, noise: Mapping[Layer, float], steps: tuple[float, float], *, has_datum: bool
+    network: AlignmentNetwork, noise: Mapping[Layer, float], steps: tuple[float, float], *, has_datum: bool
 ) -> dict[str, xr.Variable]:
     """Return the coordinates; `steps` are the metres along y of a step down, and along x of a step to the right."""
     usual_noise = float(np.median(list(noise.values())))

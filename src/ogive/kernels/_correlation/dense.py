@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from ...core._jit.cache import njit
 from ...core._jit.simd import WIDTH
 from ..subpixel import JIT
-from .geometry import Geometry, Scene
+from .geometry import Geometry, SearchScene
 from .moments import tabulate
 from .peaks import peaks
 from .quality import CLEAN
@@ -30,7 +30,7 @@ _TILE_POINTS = 176
 """Points along a row of a tile, about: beside a chip of 33 px a sixth of the products is overlap."""
 
 
-def search_dense(first: Scene, second: Scene, g: Geometry, kind: NDArray[np.uint8]) -> NDArray[np.float32]:
+def search_dense(first: SearchScene, second: SearchScene, g: Geometry, kind: NDArray[np.uint8]) -> NDArray[np.float32]:
     """Search the CLEAN points of a grid of step 1; (8, ny, nx) as in `peaks`, of no meaning elsewhere."""
     (chip,), clean, start = g.chips, kind == CLEAN, g.origin - g.search
     out, before = np.full((8, *kind.shape), np.nan, np.float32), lead(chip)

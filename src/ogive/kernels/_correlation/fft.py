@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from scipy import fft
 
 from ...core._jit.simd import WIDTH
-from .geometry import Geometry, Scene
+from .geometry import Geometry, SearchScene
 from .moments import FLAT, tabulate
 from .peaks import peaks
 from .quality import CLEAN
@@ -21,7 +21,7 @@ _BATCH = 32
 """Points of one batch: a multiple of any register's length, and their spectra stay within the cache."""
 
 
-def search_fft(first: Scene, second: Scene, g: Geometry, kind: NDArray[np.uint8]) -> NDArray[np.float32]:
+def search_fft(first: SearchScene, second: SearchScene, g: Geometry, kind: NDArray[np.uint8]) -> NDArray[np.float32]:
     """Search the CLEAN points; (8, ny, nx) as in `search`, NaN elsewhere."""
     (chip,), points = g.chips, np.nonzero(kind == CLEAN)
     out = np.full((8, *kind.shape), np.nan, np.float32)

@@ -174,7 +174,7 @@ class Geometry:
 
 
 @dataclass
-class Scene:
+class SearchScene:
     """One scene window, prepared for the search: the filtered image, 0 where masked, and its mask."""
 
     image: NDArray[np.float32]
@@ -188,15 +188,17 @@ class Scene:
             return None
         return _tables.integral(self.valid)
 
-    def with_chip(self, chip: int) -> "Scene":
+    def with_chip(self, chip: int) -> "SearchScene":
         """Return the same window for a search with a narrower chip around the same centres; both share `invalid`."""
-        scene = Scene(self.image, self.valid, replace(self.geometry, chips=(chip,), origin=self.geometry.first(chip)))
+        scene = SearchScene(
+            self.image, self.valid, replace(self.geometry, chips=(chip,), origin=self.geometry.first(chip))
+        )
         scene.invalid = self.invalid
         return scene
 
-    def without_mask(self) -> "Scene":
+    def without_mask(self) -> "SearchScene":
         """Return the same window, with its masked pixels as valid zeros."""
-        scene = Scene(self.image, np.broadcast_to(np.True_, self.image.shape), self.geometry)
+        scene = SearchScene(self.image, np.broadcast_to(np.True_, self.image.shape), self.geometry)
         scene.invalid = None
         return scene
 

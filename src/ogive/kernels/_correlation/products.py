@@ -28,7 +28,7 @@ from ...core._jit.simd import (
     weights,
     zero_vectors,
 )
-from .geometry import Scene
+from .geometry import SearchScene
 
 _TALL, _MIDDLE, _LOW, _ONE = ((0.0,) * rows for rows in (11, 9, 7, 1))
 """Rows of displacements in a band. Eleven sums, four pixels and a row fill the 16 registers of AVX2; fewer than seven
@@ -72,7 +72,7 @@ class ShiftRange(NamedTuple):
     columns: int
 
 
-def make_factor(scene: Scene, planes: NDArray[np.float32] | None = None) -> Factor:
+def make_factor(scene: SearchScene, planes: NDArray[np.float32] | None = None) -> Factor:
     """Return the image of a scene, or other planes (n, h, w) under its mask."""
     pixels = ensure_padded(scene.image, np.float32)[None] if planes is None else ensure_padded(planes, np.float32)
     if scene.invalid is None:

@@ -17,7 +17,7 @@ from .block_sums import Sums, allocate_sums
 from .dense import search_dense
 from .direct import DONE, OPEN, POWERS, SKIPPED, WANTED, Fallback, Points
 from .fft import search_fft
-from .geometry import Geometry, Pass, Scene
+from .geometry import Geometry, Pass, SearchScene
 from .moments import Table, allocate_columns, allocate_table
 from .peaks import allocate_surface
 from .products import Factor, make_factor
@@ -79,7 +79,7 @@ def shares_blocks(geometry: Geometry) -> bool:
 class Pair:
     """Two scenes, and what their searches share; it is made when first needed."""
 
-    def __init__(self, first: Scene, second: Scene) -> None:
+    def __init__(self, first: SearchScene, second: SearchScene) -> None:
         self.first, self.second = first, second
 
     @cached_property

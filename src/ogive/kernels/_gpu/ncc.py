@@ -18,7 +18,7 @@ from ...core._advice import advise, register_stored
 from ...errors import quote_value
 from .._contract import Displacements
 from .._correlation.direct import POWERS
-from .._correlation.geometry import Geometry, Pass, Scene
+from .._correlation.geometry import Geometry, Pass, SearchScene
 from .._correlation.quality import CLEAN, EMPTY, MASKED, Rules
 from .._ncc_cpu import Fine, Pairs
 from .._refinement import refine
@@ -103,7 +103,7 @@ def trial(device: Device) -> float:
         np.sum([np.cos(v * (y - dy) + u * (x - dx) + 3 * p) for v, u, p in waves], 0) for dy, dx in ((0, 0), truth)
     ]
     first, second = (_refine_scene.prepare(image) for image in images)
-    pair = Scene(first.image, y >= 0, geometry), Scene(second.image, y >= 0, geometry)
+    pair = SearchScene(first.image, y >= 0, geometry), SearchScene(second.image, y >= 0, geometry)
     rules = Rules(np.array([16.0]), 0.2, 1.0, [1], 1.0, "translation", 2)
     answers = _match_on_device([pair], [Pass(3, np.ones((1, 5, 5), bool))], rules, (first, second), device, TILE_BYTES)
     return math.hypot(answers["dy"][2, 2] - truth[0], answers["dx"][2, 2] - truth[1])

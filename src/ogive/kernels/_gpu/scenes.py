@@ -17,7 +17,7 @@ from .._correlation import geometry
 from .._refinement import scene as _refine_scene
 from .device import Device, for_each
 
-PreparedScene = geometry.Scene | _refine_scene.Scene
+PreparedScene = geometry.SearchScene | _refine_scene.RefinementScene
 Key = tuple[int, Device, str]
 SHARE = 0.5
 

@@ -9,7 +9,7 @@ from numpy.typing import NDArray
 from ... import flags
 from ...core._jit.simd import allocate_padded
 from .._contract import Displacements
-from .._correlation.geometry import Geometry, Pass, Scene, bounding_box
+from .._correlation.geometry import Geometry, Pass, SearchScene, bounding_box
 from .._correlation.quality import MIN_VALID, Rules
 from .._correlation.tables import erode
 from .._refinement import refine, scene
@@ -18,7 +18,7 @@ from ..ncc import MIN_COMMON
 Cells = NDArray[np.bool_]
 Field = NDArray[np.float32]
 """Displacements (2, ny, nx): dy and dx [px], NaN where there is none."""
-Engine = Callable[[Sequence[tuple[Scene, Scene]], Sequence[Pass], Rules], Displacements]
+Engine = Callable[[Sequence[tuple[SearchScene, SearchScene]], Sequence[Pass], Rules], Displacements]
 """The search of whole pixels on the CPU or on a GPU."""
 QUALITY = ("corr", "snr", "peak_ratio", "valid_fraction")
 
@@ -103,10 +103,10 @@ class Searcher:
         reach: int,
         one_sum: bool = False,
     ) -> None:
-        self._engine, self._shape, self._scenes, self._one_sum = engine, lattice.shape, list[Scene](), one_sum
+        self._engine, self._shape, self._scenes, self._one_sum = engine, lattice.shape, list[SearchScene](), one_sum
         if cells.any():
             self._box, geometry = bounding_box(cells), Geometry((chip,), lattice.step, reach, reach)
-            self._scenes = [Scene(*cut_chips(image, lattice, self._box, chip, reach), geometry) for image in pair]
+            self._scenes = [SearchScene(*cut_chips(image, lattice, self._box, chip, reach), geometry) for image in pair]
 
     def search(self, chip: int, *searches: Search) -> Matches:
         """Return the highest peak of each wanted cell, however low; the other cells get NO_DATA."""
@@ -135,12 +135,14 @@ class Searcher:
         return matches
 
 
-def _search_unmasked(engine: Engine, first: Scene, second: Scene, passes: list[Pass], rules: Rules) -> Displacements:
+def _search_unmasked(
+    engine: Engine, first: SearchScene, second: SearchScene, passes: list[Pass], rules: Rules
+) -> Displacements:
     """Search as if no pixel were masked, and correct the peaks for the share of those that are."""
     (chip,), shape = first.geometry.chips, passes[0].wanted.shape[1:]
     y, x = first.geometry.corners(chip, (shape[0], shape[1]))
 
-    def share_valid(scene: Scene, shift: Any = (0, 0)) -> NDArray[np.float32]:
+    def share_valid(scene: SearchScene, shift: Any = (0, 0)) -> NDArray[np.float32]:
         return np.asarray(1 - scene.count_masked(y + shift[0], x + shift[1], chip) / chip**2, np.float32)
 
     own = share_valid(first)

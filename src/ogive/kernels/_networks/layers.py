@@ -162,7 +162,7 @@ class Convolution(nn.Module):
         return symmetric(self.weight, self.out, self.into), bias[:, 0, 0, 0]
 
 
-class Network(nn.Module):
+class SymmetricNetwork(nn.Module):
     """A network in training, made of convolutions that know no direction."""
 
     parts: nn.ModuleDict
@@ -172,7 +172,7 @@ class Network(nn.Module):
         return {name: part() for name, part in self.parts.items()}
 
 
-class FlowNetwork(Network):
+class FlowNetwork(SymmetricNetwork):
     """The network in training.
 
     Parameters

@@ -26,7 +26,7 @@ MOST = 100
 """A card that says more is none; a wrong number must not make a run endless."""
 SUFFIXES = {"onnx": ".onnx", "torch": ".safetensors"}
 """The file of each backend."""
-Network = Callable[..., Any]
+LoadedNetwork = Callable[..., Any]
 """A loaded network: it takes arrays (channels, h, w), and returns a list of outputs, or the only one."""
 
 
@@ -92,7 +92,7 @@ def card(weights: str, kernel: str) -> Card:
     return Card(path, kernel, passes, reach, spread, sums)
 
 
-def network(card: Card, backend: str) -> Network:
+def network(card: Card, backend: str) -> LoadedNetwork:
     """Return the network as a function of an array (channels, h, w), loaded once for all threads of a process.
 
     Raises
@@ -104,7 +104,7 @@ def network(card: Card, backend: str) -> Network:
 
 
 @lru_cache
-def _load(path: Path, sha256: str, backend: str) -> Network:
+def _load(path: Path, sha256: str, backend: str) -> LoadedNetwork:
     read = _in_onnx if backend == "onnx" else _in_torch
     content = path.read_bytes()
     checksum = hashlib.sha256(content).hexdigest()
@@ -118,7 +118,7 @@ def _load(path: Path, sha256: str, backend: str) -> Network:
     return read(content)
 
 
-def _in_onnx(content: bytes) -> Network:
+def _in_onnx(content: bytes) -> LoadedNetwork:
     assert_installed("learned matching", "onnxruntime", extra="flow")
     import onnxruntime as runtime
 
@@ -179,7 +179,7 @@ def run_in_patches(
     return out
 
 
-def _in_torch(content: bytes) -> Network:
+def _in_torch(content: bytes) -> LoadedNetwork:
     assert_installed("learned matching", "torch", "safetensors", extra="torch")
     from .torch_net import read
 

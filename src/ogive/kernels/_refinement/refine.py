@@ -22,7 +22,7 @@ from ...core._jit.simd import WIDTH, allocate_padded
 from . import blocks, gradient, icgn
 from .affine import SMALLEST, icgn_affine
 from .icgn import CHIP, MOVE, STILL, STRAIGHT, STRETCH, UNKNOWN, Images, Template
-from .scene import TAPS, Scene
+from .scene import TAPS, RefinementScene
 from .sigma import LAGS, SIDEWAYS, remove_strain, sum_masked_lags, sum_residual, variances, whole_lags
 
 Mode = Literal["translation", "fixed", "affine"]
@@ -81,8 +81,8 @@ def reach(chip: int, step: int) -> int:
 
 
 def refine(
-    first: Scene,
-    second: Scene,
+    first: RefinementScene,
+    second: RefinementScene,
     dy: NDArray[Any],
     dx: NDArray[Any],
     accepted: NDArray[np.bool_],
@@ -99,7 +99,7 @@ def refine(
 
     Parameters
     ----------
-    first, second : Scene
+    first, second : RefinementScene
         Image 1 and 2, from `prepare`.
     dy, dx : (ny, nx)
         Start: displacement of each cell's chip [px], right to about a pixel; NaN = leave out.
@@ -184,7 +184,7 @@ def refine(
     return {**out, "iterations": vector[3].astype(np.uint8)}
 
 
-def _images(first: Scene, second: Scene) -> tuple[Images, tuple[NDArray[np.int32], ...]]:
+def _images(first: RefinementScene, second: RefinementScene) -> tuple[Images, tuple[NDArray[np.int32], ...]]:
     """Return a pair's arrays for refinement, and the integral images of its masks, empty where nothing is masked."""
     # Where nothing is masked, nobody looks at the masks.
     every = allocate_padded(

@@ -21,7 +21,7 @@ PREFILTER = tuple(float(w) for w in _POLE ** np.arange(TAPS + 1) / (2 * (_POLE *
 
 
 @dataclass(frozen=True)
-class Scene:
+class RefinementScene:
     """One filtered scene window and what is made of it once for all pairs, when first asked for.
 
     `image` is (h, w) float32, 0 where masked; `valid` (h, w) bool or None where every pixel is.
@@ -55,9 +55,9 @@ class Scene:
         return integral(self.usable)
 
 
-def prepare(image: NDArray[np.float32], valid: NDArray[np.bool_] | None = None) -> Scene:
+def prepare(image: NDArray[np.float32], valid: NDArray[np.bool_] | None = None) -> RefinementScene:
     """Prepare a scene window for `refine` from its filtered image, which is 0 where masked, and its mask."""
-    return Scene(ensure_padded(image, np.float32), valid)
+    return RefinementScene(ensure_padded(image, np.float32), valid)
 
 
 def gradients(image: NDArray[np.float32]) -> tuple[NDArray[np.float32], NDArray[np.float32]]:

@@ -27,7 +27,7 @@ _EXACT_PX, _DRAWN_PX = 0.5, 0.9
 """The width of a label, 1 sigma."""
 
 
-class Scene(NamedTuple):
+class LabelledScene(NamedTuple):
     """A straightened image whose glacier has a brightness of 1, and the column of its front in each row."""
 
     image: Floats
@@ -43,10 +43,10 @@ class Sample(NamedTuple):
     is_glacier: Maps
 
 
-def read_labels(folder: Path) -> dict[str, list[Scene]]:
+def read_labels(folder: Path) -> dict[str, list[LabelledScene]]:
     """Read the scenes of each glacier; `train_fronts` describes the folder."""
     lines = gpd.read_file(folder / "centrelines.geojson").set_index("glacier")
-    glaciers: dict[str, list[Scene]] = {}
+    glaciers: dict[str, list[LabelledScene]] = {}
     for drawn in gpd.read_file(folder / "fronts.geojson").itertuples():
         scene, line = read_scenes(folder / drawn.file, None), lines.loc[[drawn.glacier]]
         box = Box.along(line.geometry, 1.25 * float(line["width"].iloc[0]), grid.geobox_of(scene))
@@ -55,14 +55,16 @@ def read_labels(folder: Path) -> dict[str, list[Scene]]:
         offsets = (np.arange(len(image)) - len(image) // 2) * pixel
         front = np.interp(offsets, box.strips, box.cross(drawn.geometry)) / pixel
         image = fill_gaps(image, np.isnan(image))[np.isfinite(front)]
-        glaciers.setdefault(drawn.glacier, []).append(Scene(image / image[:, :50].mean(), front[np.isfinite(front)]))
+        glaciers.setdefault(drawn.glacier, []).append(
+            LabelledScene(image / image[:, :50].mean(), front[np.isfinite(front)])
+        )
     return glaciers
 
 
-def draw_sample(rng: Generator, glaciers: Sequence[Sequence[Scene]]) -> Sample:
+def draw_sample(rng: Generator, glaciers: Sequence[Sequence[LabelledScene]]) -> Sample:
     """Draw a sample. All glaciers are equally likely; without any, it is synthetic."""
 
-    def pick() -> Scene:
+    def pick() -> LabelledScene:
         scenes = glaciers[int(rng.integers(len(glaciers)))]
         return scenes[int(rng.integers(len(scenes)))]
 
@@ -99,14 +101,14 @@ def draw_sample(rng: Generator, glaciers: Sequence[Sequence[Scene]]) -> Sample:
 
 
 @lru_cache(_FJORD_SEEDS[1] - _FJORD_SEEDS[0])
-def _render_fjord(seed: int) -> Scene:
+def _render_fjord(seed: int) -> LabelledScene:
     fjord = Fjord(seed=seed, bay=seed * 37 % 500 - 250)
     image = fjord.cube([fjord.start], _CONDITIONS[seed % len(_CONDITIONS)])["image"][0, 32:-32]
     front = (fjord.front_x(fjord.start, image["y"].values) - image["x"].values[0]) / fjord.pixel
-    return Scene(image.values / image.values[:, :50].mean(), front)
+    return LabelledScene(image.values / image.values[:, :50].mean(), front)
 
 
-def _warp(rng: Generator, scene: Scene, middle: float, scale: float) -> tuple[Floats, Floats]:
+def _warp(rng: Generator, scene: LabelledScene, middle: float, scale: float) -> tuple[Floats, Floats]:
     """Stretch, shear and bend a scene, with its front around the column `middle`; return image and front (rows, 1)."""
     height, length = scene.image.shape
     rows = ROWS * scale + rng.uniform(*sorted((0, height - SHAPE[0] * scale)))
@@ -123,7 +125,7 @@ def _warp(rng: Generator, scene: Scene, middle: float, scale: float) -> tuple[Fl
     return ndimage.map_coordinates(scene.image, [rows, columns], np.float64, order=2, mode="mirror"), front
 
 
-def _cut_surface(rng: Generator, scene: Scene, middle: float, side: int) -> Floats:
+def _cut_surface(rng: Generator, scene: LabelledScene, middle: float, side: int) -> Floats:
     """Fill a sample with a scene's glacier (`side` -1) or its fjord (1), at a random brightness and contrast."""
     near, far = (scene.front.min() - 4, 0) if side < 0 else (scene.front.max() + 4, scene.image.shape[1] - 1)
     scale = draw_scale(rng, 0.5, 1.3)

@@ -31,7 +31,7 @@ _KEYS_FIX = (
     "valid now, for a public bucket AWS_NO_SIGN_REQUEST=YES; then run the same line again"
 )
 _RIGHTS_FIX = "check the address of the archive and your right to read it, then run the same line again"
-_Scene = tuple[Reader, Asset, Sign | None]
+_SceneFile = tuple[Reader, Asset, Sign | None]
 
 
 class OutOfReachError(StoreError):
@@ -70,7 +70,7 @@ def assert_readable(ds: xr.Dataset, execute: Callable[..., Iterator[tuple[str, A
         if isinstance(error, MissingDriverError):
             rule = "cannot be read where blocks are computed; none was begun"
             raise OutOfReachError("scenes", rule=rule, value=error.problem, fix=error.fix)
-    archives: dict[str, list[_Scene]] = {}
+    archives: dict[str, list[_SceneFile]] = {}
     for stack, scene, asset in files:
         if is_url(asset.href) and asset == scene.bands[0].asset:
             archives.setdefault(urlsplit(asset.href).netloc, []).append((stack.reader, asset, scene.sign))
@@ -103,10 +103,10 @@ def _find_driver_error(name: str) -> MissingDriverError | None:
     return None
 
 
-def why_not(scenes: list[_Scene], settings: dict[str, float]) -> ReadError | None:
+def why_not(scenes: list[_SceneFile], settings: dict[str, float]) -> ReadError | None:
     """Request the first pixel of some scenes at once; return the first error if all fail, else None."""
 
-    def try_read(scene: _Scene) -> ReadError | None:
+    def try_read(scene: _SceneFile) -> ReadError | None:
         reader, asset, sign = scene
         with options.using(**settings):
             try:

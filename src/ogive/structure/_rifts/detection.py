@@ -9,7 +9,7 @@ from . import ridges
 from .curves import Places, cut, heading_at, measure, place_at, project
 from .ends import End, find_end
 from .opening import RESOLVED_PX, Band, fit_band
-from .pixels import Scene
+from .pixels import RiftScene
 from .ridges import Node, half_width, unit_of
 
 _MIN_LENGTH_PX, _MIN_ELONGATION = 20.0, 6.0
@@ -69,7 +69,7 @@ class Detection:
         return self.reverse() if is_reversed else self
 
 
-def trace(scene: Scene, seed: Node, top: int, guide: Places | None = None) -> Detection | None:
+def trace(scene: RiftScene, seed: Node, top: int, guide: Places | None = None) -> Detection | None:
     """Follow a rift both ways from a node; None if it is too short. A guide leads over clouds and past forks."""
     backward = _follow_guided(scene, _turn(seed), top, None if guide is None else guide[::-1])
     forward = _follow_guided(scene, seed, top, guide)
@@ -99,7 +99,7 @@ def _turn(node: Node) -> Node:
     return node._replace(heading=-node.heading)
 
 
-def _follow_guided(scene: Scene, seed: Node, top: int, guide: Places | None) -> tuple[list[Node], list[complex]]:
+def _follow_guided(scene: RiftScene, seed: Node, top: int, guide: Places | None) -> tuple[list[Node], list[complex]]:
     """Return the nodes from a seed to one end, and the vertices of the line, which is the guide where it is hidden."""
     nodes = ridges.follow(scene, seed, top)
     if guide is None:
@@ -129,7 +129,7 @@ def _follow_guided(scene: Scene, seed: Node, top: int, guide: Places | None) -> 
         nodes = further
 
 
-def find_on_guide(scene: Scene, guide: Places, distance: float, scale: int, top: int) -> Node | None:
+def find_on_guide(scene: RiftScene, guide: Places, distance: float, scale: int, top: int) -> Node | None:
     """Return the clear line that runs along a guide at a distance; None if there is none."""
     place, heading = complex(place_at(guide, distance)), complex(heading_at(guide, distance, 12 * unit_of(scale)))
     node = ridges.settle(scene, Node(place, heading, scale, 0.0), top, _NEAR_PX + half_width(scale) / 2)
@@ -138,7 +138,7 @@ def find_on_guide(scene: Scene, guide: Places, distance: float, scale: int, top:
     return node if abs(node.place - place) <= _NEAR_PX + half_width(node.scale) else None
 
 
-def trace_guide(scene: Scene, guide: Places, first: float, scale: int, top: int) -> Detection | None:
+def trace_guide(scene: RiftScene, guide: Places, first: float, scale: int, top: int) -> Detection | None:
     """Trace the rift that lies on a guide, from the clear point that is nearest to the distance `first`."""
     length = measure(guide)[-1]
     distances = np.linspace(0, length, int(np.clip(length / 8, 3, 24)) + 2)[1:-1]
@@ -151,14 +151,14 @@ def trace_guide(scene: Scene, guide: Places, first: float, scale: int, top: int)
     return None
 
 
-def stands_out(scene: Scene, detection: Detection) -> bool:
+def stands_out(scene: RiftScene, detection: Detection) -> bool:
     """Test whether a line is anywhere much stronger than the ice around it, which faint flow stripes are not."""
     nodes = sorted(detection.nodes, key=lambda node: node.strength)
     strong = [nodes[int(share * len(nodes))] for share in (0.9, 0.8, 0.7, 0.6, 0.5)]
     return any(node.strength > _PROMINENT * ridges.estimate_noise(scene, node) for node in strong)
 
 
-def share_found(scene: Scene, detection: Detection, guide: Places) -> float:
+def share_found(scene: RiftScene, detection: Detection, guide: Places) -> float:
     """Return the share of a guide, where it is not hidden, at which the rift was seen."""
     unit = unit_of(detection.scale)
     distances = np.arange(0, measure(guide)[-1], unit)
@@ -170,7 +170,7 @@ def share_found(scene: Scene, detection: Detection, guide: Places) -> float:
     return float(is_found[is_open].mean()) if is_open.any() else 0.0
 
 
-def measure_opening(scene: Scene, detection: Detection, distance: float) -> Band | str:
+def measure_opening(scene: RiftScene, detection: Detection, distance: float) -> Band | str:
     """Measure the opening at a distance along the line, or return the reason why that is impossible."""
     along, length = project(detection.line, detection.places)[0], measure(detection.line)[-1]
     scales = ndimage.median_filter([node.scale for node in detection.nodes], 5, mode="nearest")

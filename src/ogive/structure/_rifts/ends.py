@@ -10,7 +10,7 @@ import numpy as np
 from scipy import linalg, ndimage
 
 from .curves import Floats, Places, measure, straighten
-from .pixels import Scene
+from .pixels import RiftScene
 from .ridges import Node, half_width, side_of, unit_of
 
 _POWERS = np.array([0.05, 0.25, 0.5, 0.7, 1.0, 1.4, 2.0])
@@ -42,7 +42,7 @@ class End(NamedTuple):
         return self.kind in ("closed", "blunt", "open")
 
 
-def find_end(scene: Scene, line: Places, nodes: list[Node]) -> End:
+def find_end(scene: RiftScene, line: Places, nodes: list[Node]) -> End:
     """Locate the last end of a line, which runs through `nodes`."""
     scale = int(np.median([node.scale for node in nodes[-5:]]))
     unit, side, length = unit_of(scale), side_of(scale), measure(line)[-1]

@@ -12,7 +12,7 @@ from ...core._crs import get_transformer
 from ...core._velocity.median_map import map_at
 from . import pixels
 from .curves import Floats, Places, heading_at, measure, place_at, project
-from .pixels import Scene
+from .pixels import RiftScene
 
 _MARGIN_CELLS = 48
 _MAX_GAP_CELLS = 12
@@ -101,7 +101,9 @@ class Match(NamedTuple):
     is_ambiguous: bool
 
 
-def match(before: Scene, after: Scene, line: Places, expected: Places, radius: float, unit: int) -> Match | None:
+def match(
+    before: RiftScene, after: RiftScene, line: Places, expected: Places, radius: float, unit: int
+) -> Match | None:
     """Find the surroundings of `line` in another scene, within `radius` [px] of `expected`; None if nothing fits.
 
     The chips hold the neighbouring rifts too, so the whole pattern has to fit and not just one line of it.
@@ -138,7 +140,7 @@ def match(before: Scene, after: Scene, line: Places, expected: Places, radius: f
     return Match(complex(best), float(distances[fits.argmax()]), bool((rivals > _RIVAL * surface[*peaks[0]]).any()))
 
 
-def _read_pattern(scene: Scene, place: complex, reach: int, unit: int) -> Floats:
+def _read_pattern(scene: RiftScene, place: complex, reach: int, unit: int) -> Floats:
     """Return the fine pattern around a place, limited so that the drifts count beside the rifts; 0 where hidden."""
     axis = unit * np.arange(-reach, reach + 1.0)
     values = scene.sample(place + axis + 1j * axis[:, None], unit)

@@ -11,7 +11,7 @@ from scipy import optimize
 from scipy.special import ndtr
 
 from .curves import Floats, Places, straighten
-from .pixels import Scene
+from .pixels import RiftScene
 from .ridges import half_width, side_of, unit_of
 
 RESOLVED_PX = 2.2
@@ -32,7 +32,7 @@ class Band(NamedTuple):
     blur: float
 
 
-def fit_band(scene: Scene, line: Places, distance: float, scale: int, widest: Band | None = None) -> Band | None:
+def fit_band(scene: RiftScene, line: Places, distance: float, scale: int, widest: Band | None = None) -> Band | None:
     """Measure the opening at a distance along a line, as a mean of five samples; None if it is hidden or not there."""
     unit = unit_of(scale)
     reach = side_of(scale) + half_width(scale) / unit + 2

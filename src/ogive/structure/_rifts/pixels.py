@@ -17,7 +17,7 @@ _MIN_SHADOW_PX = 9
 """Quality bands call a rift's dark floor cloud shadow, so only patches of at least this width hide anything."""
 
 
-class Scene:
+class RiftScene:
     """The brightness of one scene at any place; NaN under cloud, without data and beyond the image.
 
     Parameters

@@ -13,7 +13,7 @@ import numpy as np
 from scipy import ndimage
 
 from .curves import Floats, Places, measure, place_at, straighten
-from .pixels import Scene
+from .pixels import RiftScene
 
 FOUND = 5.0
 """Strength, in standard deviations of the ice around, that shows a line where none is known."""
@@ -82,7 +82,7 @@ def _contrasts(profiles: Floats, scale: int) -> tuple[Floats, Floats]:
 
 
 def _find_lines(
-    scene: Scene, place: complex, headings: Places, scale: int, along: Floats, reach: float
+    scene: RiftScene, place: complex, headings: Places, scale: int, along: Floats, reach: float
 ) -> tuple[Floats, Places]:
     """Return the strengths and places (heading, offset) of the lines within `reach` [px] to the side; 0 for none."""
     unit = unit_of(scale)
@@ -97,7 +97,7 @@ def _find_lines(
     return strengths, place + 1j * headings[:, None] * offsets
 
 
-def estimate_noise(scene: Scene, node: Node) -> float:
+def estimate_noise(scene: RiftScene, node: Node) -> float:
     """Return the standard deviation of the strength on the ice around a node; infinite if too little of it is seen."""
     axis, unit = np.arange(-28.0, 29.0), unit_of(node.scale)
     patch = scene.sample(node.place + unit * node.heading * (axis[:, None] + 1j * axis), unit)
@@ -114,7 +114,7 @@ def estimate_noise(scene: Scene, node: Node) -> float:
     return float(min(spreads[0], 2 * spreads[1]))
 
 
-def probe(scene: Scene, node: Node, top: int, *, reach: float = 0.0, along: Floats = _AHEAD) -> Node:
+def probe(scene: RiftScene, node: Node, top: int, *, reach: float = 0.0, along: Floats = _AHEAD) -> Node:
     """Return the strongest line that passes near a node, at about its direction and scale; strength 0 for none."""
     best, best_score = node._replace(strength=0.0), 0.0
     headings = node.heading * np.exp(1j * _TURNS)
@@ -129,7 +129,7 @@ def probe(scene: Scene, node: Node, top: int, *, reach: float = 0.0, along: Floa
     return best
 
 
-def settle(scene: Scene, node: Node, top: int, reach: float = 0.0) -> Node | None:
+def settle(scene: RiftScene, node: Node, top: int, reach: float = 0.0) -> Node | None:
     """Fit the place, direction and scale of a node to the line near it; None if there is no clear line."""
     for _ in range(top + 1):
         previous, node, reach = node, probe(scene, node, top, reach=reach, along=_AROUND), 0.0
@@ -138,7 +138,7 @@ def settle(scene: Scene, node: Node, top: int, reach: float = 0.0) -> Node | Non
     return node if node.strength > FOUND * estimate_noise(scene, node) else None
 
 
-def find_nearest(scene: Scene, place: complex, tolerance: float, top: int) -> Node | None:
+def find_nearest(scene: RiftScene, place: complex, tolerance: float, top: int) -> Node | None:
     """Return the clear line whose edge is nearest to a place, and within `tolerance` [px] of it."""
     headings = np.exp(1j * np.radians(np.arange(0, 180, 15)))
     nodes = []
@@ -163,7 +163,7 @@ def _outshines(other: Node, node: Node, place: complex) -> bool:
     return node.strength < (_FAINTEST if is_meant else 0.3) * other.strength
 
 
-def follow(scene: Scene, start: Node, top: int) -> list[Node]:
+def follow(scene: RiftScene, start: Node, top: int) -> list[Node]:
     """Follow a line from a node in its direction, over short gaps, as far as it is seen."""
     nodes, node, gap = [start], start, 0
     noise: dict[tuple[int, int], float] = {}
@@ -192,7 +192,7 @@ def follow(scene: Scene, start: Node, top: int) -> list[Node]:
     return nodes
 
 
-def snap(scene: Scene, rough: Places, tolerance: float, scale: int) -> Places:
+def snap(scene: RiftScene, rough: Places, tolerance: float, scale: int) -> Places:
     """Move a rough line onto the darkest path within `tolerance` [px] of it."""
     from skimage.filters import sato
     from skimage.graph import MCP_Geometric

@@ -10,7 +10,7 @@ from .curves import Floats, Places, cut, measure, place_at, project
 from .detection import Detection, measure_opening, share_found, stands_out, trace, trace_guide
 from .motion import Flow, match
 from .opening import Band
-from .pixels import Scene
+from .pixels import RiftScene
 
 _MISPLACED_PX = 6.0
 """The largest misregistration between two scenes that is allowed for."""
@@ -32,7 +32,7 @@ class Known:
     Attributes
     ----------
     index : int
-    scene : Scene
+    scene : RiftScene
     detection : Detection
     guide : complex array
         The line, continued by the parts that earlier scenes have shown.
@@ -45,7 +45,7 @@ class Known:
     """
 
     index: int
-    scene: Scene
+    scene: RiftScene
     detection: Detection
     guide: Places
     slack: tuple[float, float]
@@ -83,7 +83,7 @@ class Tracker:
         The largest scale.
     """
 
-    open_scene: Callable[[int], Scene]
+    open_scene: Callable[[int], RiftScene]
     years: Floats
     flow: Flow | None
     max_speed: float
