@@ -81,7 +81,7 @@ def change(
     overwrite: Overwrite = False,
     as_json: Json = False,
 ) -> None:
-    """Change of velocity between two periods with its significance, as a map and for each place."""
+    """Compute the change of velocity between two periods with its significance, as a map and for each place."""
     from .. import areas as means
     from .. import view
     from ..products.export import to_geotiff

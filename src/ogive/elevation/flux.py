@@ -283,7 +283,7 @@ def sum_gates(result: xr.Dataset, add: Any = None, *, subtract: Any = None, name
     Parameters
     ----------
     result : xr.Dataset
-        Of `discharge`.
+        The result of `discharge`.
     add, subtract : str or list of str, optional
         Names of gates; one named twice counts once. Default: all are added that are not subtracted.
     name : str
@@ -348,7 +348,7 @@ def discharge_table(result: xr.Dataset) -> pd.DataFrame:
     Parameters
     ----------
     result : xr.Dataset
-        Of `discharge` or `sum_gates`.
+        The result of `discharge` or `sum_gates`.
 
     Returns
     -------

@@ -61,7 +61,7 @@ class Session(traitlets.HasTraits):
     backdrop : xr.DataArray or None
         The image under the map of Look.
     opacity : float
-        Of the colours over that image, from 0 to 1.
+        The opacity of the colours over that image, from 0 to 1.
     """
 
     aoi = traitlets.Any(None)

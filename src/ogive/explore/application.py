@@ -28,7 +28,7 @@ def application(
     Parameters
     ----------
     options : mapping
-        Of `view.explore`: numbers, texts, or mappings of them. None: its default.
+        The options of `view.explore`: numbers, texts, or mappings of them. None: its default.
     port : int, optional
         Default: Voila's 8866, or the next one that is free.
     browser : bool

@@ -68,7 +68,7 @@ class Areas:
     places : dict of str to geometry
         Polygons and lines on the map of the store.
     means, change : xr.Dataset or None
-        Of `areas.mean` for the places, and of `areas.change`.
+        The results of `areas.mean` for the places, and of `areas.change`.
     """
 
     title = "Areas"

@@ -53,7 +53,7 @@ class TakeAway:
     Parameters
     ----------
     session : Session
-        Of its `view` the store, date, layer and places are taken.
+        The store, date, layer and places are taken from its `view`.
 
     Attributes
     ----------

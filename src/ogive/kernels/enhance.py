@@ -129,7 +129,7 @@ def sobel_y(image: Image, valid: Mask) -> tuple[Image, Mask]:
 
 
 def sobel_sum(image: Image, valid: Mask) -> tuple[Image, Mask]:
-    """Sum of the two Sobel derivatives: the derivative along the diagonal; edges along it are lost."""
+    """Sum the two Sobel derivatives: the derivative along the diagonal; edges along it are lost."""
     return _run(_stencil, image, valid, _box(1), SUM)
 
 
@@ -384,7 +384,7 @@ def _magnitude(out: Any, other: Any) -> Any:
 
 @njit(**JIT)
 def _directions(up: Any, mid: Any, low: Any, out: Any) -> Any:
-    """Sum of the four direction cosines of the second differences; NaN where there is no direction."""
+    """Sum the four direction cosines of the second differences; NaN where there is no direction."""
     for x in range(U(out.size)):
         twice = np.float32(2) * mid[x + U(1)]
         h, v = twice - (mid[x] + mid[x + U(2)]), twice - (up[x + U(1)] + low[x + U(1)])

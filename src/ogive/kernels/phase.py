@@ -225,7 +225,7 @@ def _core(masks: Any, y1: Any, x1: Any, y2: Any, x2: Any, core: Any) -> Any:
 
 @njit(**_CHIP)
 def _sum_weighted(weight: Any, row: Any) -> Any:
-    """Sum of the weights, and of weight x pixel, along a row."""
+    """Sum the weights, and weight x pixel, along a row."""
     total, s = np.float32(0), np.float32(0)
     for i in range(np.uint64(row.size)):
         total += weight[i]

@@ -55,7 +55,7 @@ class Judge:
     Parameters
     ----------
     tiles : sequence of Tile
-        Of three dates each.
+        Tiles of three dates each.
     kernel : HornSchunck
         That made them.
     passes : int

@@ -117,7 +117,7 @@ def train(
     ----------
     recipe : Recipe
     folder : path
-        Of the checkpoint.
+        The folder of the checkpoint.
     minutes : float
         Stop after so long; call again to go on.
     device : str

@@ -67,7 +67,8 @@ def find_fronts(
         From the ice to the water, as a file, a geometry or a list of (x, y). Begin it 50 pixels or more behind the most
         retreated front, on ice like that at the front, and end it in the water, well beyond the most advanced one.
     width : float
-        Of the box [m]. The default fits between the walls of most fjords; give the glacier's width for its whole front.
+        The width of the box [m]. The default fits between the walls of most fjords; give the glacier's width for its
+        whole front.
     band : int or str, optional
         The name of a cube's band, or the number of a file's. Default: the mean of a cube's bands. Water is darkest in
         the near infrared.
@@ -157,9 +158,9 @@ def front_positions(
         Pairs, a series or a map; six layers are read. Where a front advances faster than the ice flows, both its dates
         get a note, and the advance is added to their errors. This shows lines that follow melange or a moraine.
     width : float, optional
-        Of the box [m]. Default: that in which the fronts were found, or 1000 m for traces.
+        The width of the box [m]. Default: that in which the fronts were found, or 1000 m for traces.
     error : float
-        Of a traced line [m, 1 sigma]; the default is one pixel of Landsat. Found fronts bring their own.
+        The error of a traced line [m, 1 sigma]; the default is one pixel of Landsat. Found fronts bring their own.
     date : str, optional
         The column of dates. Default: `time`, `date` or the like, in any case; or `year`, `month` and `day`.
 
@@ -227,7 +228,7 @@ def flag_beyond_front(
     centreline : line
         From the ice to the water, as far out as velocities are to be dropped.
     width : float, optional
-        Of the box [m]. Default: that in which the fronts were found, or as wide as the traces reach.
+        The width of the box [m]. Default: that in which the fronts were found, or as wide as the traces reach.
     max_gap : str or timedelta
         How long a front stands for the dates around it. The default bridges one missed pass of Landsat.
 

@@ -69,8 +69,8 @@ def crevassing(
     width, ice, error, tile : optional
         As in `strain_rates`.
     temperature : float, optional
-        Of the ice near the surface [degrees Celsius]. Default: -10, with a note. Pass 0 for a temperate glacier, whose
-        stresses are about half as large. It changes no ranking of the cells.
+        The temperature of the ice near the surface [degrees Celsius]. Default: -10, with a note. Pass 0 for a temperate
+        glacier, whose stresses are about half as large. It changes no ranking of the cells.
     upstream : float, optional
         How far the flow is followed back [m]; 0 for the stress of the cell alone. Default: five widths.
     lifetime : float

@@ -47,13 +47,13 @@ class Fjord:
     pixel : float
         [m].
     speed : float
-        Of the ice, to the east [m/yr].
+        The speed of the ice, to the east [m/yr].
     retreat, season : float
         The front's retreat [m/yr], and the amplitude of its yearly cycle [m].
     bay : float
         How far the middle of the front lies behind its ends [m].
     noise : float
-        Of the sensor, in reflectance.
+        The noise of the sensor, in reflectance.
     start : str
         The date at which the front is at 60 % of the scene's width.
     seed : int

@@ -201,7 +201,7 @@ class Rift:
     days : float
         Time between the scenes.
     speed : float
-        Of the shelf [m/yr].
+        The speed of the shelf [m/yr].
     length, opening : (float, float)
         The length, and the opening at the mouth, in the first and in the last scene [m].
     taper : float

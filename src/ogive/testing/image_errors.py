@@ -44,7 +44,7 @@ def make_valley(
     offset : float
         Error of a pair from the positions of its images, the same in all cells, 1 sigma [m].
     warp : float
-        The same for a distortion of the images that is correlated over about a third of the grid [m].
+        Error from a distortion of the images that is correlated over about a third of the grid, 1 sigma [m].
     neighbours : int
         Each image is paired with so many later ones.
     honest : bool

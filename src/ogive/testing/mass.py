@@ -273,7 +273,7 @@ class GlacierMass:
         Parameters
         ----------
         path : path
-            Of the GeoTIFF.
+            The path of the GeoTIFF.
         resolution : float
             Pixel size [m].
         error : float
@@ -304,7 +304,7 @@ class GlacierMass:
         ----------
         start, end : str
         windows : int
-            Of equal length.
+            The number of windows, which are of equal length.
         resolution : float
             Cell size [m].
         noise : float

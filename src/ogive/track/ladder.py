@@ -171,7 +171,7 @@ def cross_orbit_pairs(
     ----------
     scenes : cube, scene table or items
     rungs : sequence of (shortest, longest, partners)
-        Those of the pairs within orbits; `partners` is not used.
+        The ranges of the pairs within orbits; `partners` is not used.
     rules : PairRules, optional
         All but `days`, `same_orbit` and `same_sensor` apply.
 

@@ -61,7 +61,7 @@ class PairRules:
     max_cloud : float, optional
         Maximum cloud cover of a scene [percent]. Scenes that do not state it are kept.
     max_cloud_land : float, optional
-        The same over land only, where the provider states it (Landsat).
+        The largest cloud cover over land only, where the provider states it (Landsat).
     exclude_platforms : tuple of str
         Platforms to leave out, such as `"landsat-7"` for its stripes.
     season : (int, int) or "summer", optional

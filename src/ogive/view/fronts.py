@@ -52,7 +52,7 @@ def front_map(
     width_mm: float | None = None,
     path: str | Path | None = None,
 ) -> Figure:
-    """Map of calving fronts, or of a rift, coloured by date.
+    """Map calving fronts, or a rift, coloured by date.
 
     Parameters
     ----------

@@ -25,7 +25,7 @@ def dhdt_map(
     width_mm: float | None = None,
     path: str | Path | None = None,
 ) -> Figure:
-    """Map of elevation change: red for thinning, blue for thickening, and each gap in the colour of its reason.
+    """Map elevation change: red for thinning, blue for thickening, and each gap in the colour of its reason.
 
     The ground around the ice is shown, too: a pattern on it tells of DEMs that are not aligned. Of a map of more than
     1,000 cells along a side, every n-th cell is drawn; a lazy one is computed block by block. Without `clip`,
@@ -65,7 +65,7 @@ def thickness_map(
     width_mm: float | None = None,
     path: str | Path | None = None,
 ) -> Figure:
-    """Map of ice thickness.
+    """Map ice thickness.
 
     Parameters
     ----------
@@ -92,7 +92,7 @@ def balance_map(
     width_mm: float | None = None,
     path: str | Path | None = None,
 ) -> Figure:
-    """Map of surface mass balance: red for ablation, blue for accumulation, faded where it is not significant.
+    """Map surface mass balance: red for ablation, blue for accumulation, faded where it is not significant.
 
     Parameters
     ----------

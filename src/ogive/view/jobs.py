@@ -90,7 +90,7 @@ def failures(rows: list[dict[str, Any]]) -> list[str]:
     Parameters
     ----------
     rows : list of dict
-        Of the ledger: `error` and, where a scene could not be read, the `window` that is its own in every block.
+        Rows of the ledger: `error` and, where a scene could not be read, the `window` that is its own in every block.
 
     Examples
     --------

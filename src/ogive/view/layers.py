@@ -60,7 +60,7 @@ class Layer:
         First row = north; of a flag map the number of the reason, see `maps.REASONS`.
     geobox : GeoBox
     label : str
-        Of the colour bar.
+        The label of the colour bar.
     colours : str
         Colour map.
     norm : Normalize
@@ -69,9 +69,9 @@ class Layer:
     note : str
         To be shown with the map: "uncorrected", or how many pairs are; else empty.
     veiled : bool array (y, x), optional
-        Of a change: where it is not significant, and is shown faded.
+        The cells of a change that are not significant, and are shown faded.
     errors : array (y, x), optional
-        Of a speed, 1 sigma: they decide on arrows and on what fades.
+        The errors of a speed, 1 sigma: they decide on arrows and on what fades.
     """
 
     name: str
@@ -163,7 +163,7 @@ def layer(
     when : int, optional
         Position in time; None: median over time, of flags the most frequent one.
     scale : {"auto", "linear", "log"}
-        Of speed; auto decides by the range of the data (`style.speed_limits`). Others are linear.
+        The colour scale of speed; auto decides by the range of the data (`style.speed_limits`). Others are linear.
     limits : (float, float), optional
         Ends of the colours; the same limits make maps comparable.
 
@@ -229,7 +229,7 @@ def layer_map(
     path: str | Path | None = None,
     **options: Any,
 ) -> Figure:
-    """Map of any layer: what the explorer shows, as a figure.
+    """Map any layer: what the explorer shows, as a figure.
 
     Parameters
     ----------

@@ -91,7 +91,7 @@ def speed_map(
     width_mm: float | None = None,
     path: str | Path | None = None,
 ) -> Figure:
-    """Map of surface speed with flow directions.
+    """Map surface speed with flow directions.
 
     Pixels without a velocity are hatched grey, or show the background image. The colour scale is linear or
     logarithmic by the range of the data (see `style.speed_limits`); its ends are robust percentiles. The scale bar is
@@ -108,7 +108,7 @@ def speed_map(
         Position in time, or a date, month, year or period.
         None: norm of the component-wise medians, adjusted for the dates that each cell lacks.
     scale : {"auto", "linear", "log"}
-        Of the colours; auto decides by the range of the data.
+        The scale of the colours; auto decides by the range of the data.
     limits : (float, float), optional
         Ends of the colours [meter/year]; the same limits make maps comparable.
     arrows : bool
@@ -120,7 +120,8 @@ def speed_map(
     background : raster file, xr.DataArray or cube, optional
         The image under the map, in any coordinate system; of a cube, the median of up to five scenes.
     opacity : float, optional
-        Of the colours, 0 to 1. By default the background shows through slightly, and more through still ground.
+        The opacity of the colours, 0 to 1. By default the background shows through slightly, and more through still
+        ground.
     title : str, optional
         Default: the period shown; "" for none. A line says so where pairs are not corrected by stable ground.
     width_mm : float, optional
@@ -193,7 +194,7 @@ def flag_map(
     width_mm: float | None = None,
     path: str | Path | None = None,
 ) -> Figure:
-    """Map of why pixels are missing: one colour for each reason, its share of the map in the legend.
+    """Map why pixels are missing: one colour for each reason, its share of the map in the legend.
 
     A pixel that failed several tests shows the first one. Colours belong to reasons, not to ranks, so that two maps
     can be compared.
@@ -257,7 +258,7 @@ def difference_map(
     width_mm: float | None = None,
     path: str | Path | None = None,
 ) -> Figure:
-    """Map of the change between two periods with its significance, or of `first` minus `second`.
+    """Map the change between two periods with its significance, or `first` minus `second`.
 
     The title of a difference has its median and NMAD (1.4826 times the median absolute deviation), except in print.
 

@@ -63,7 +63,7 @@ def strain_map(
     width_mm: float | None = None,
     path: str | Path | None = None,
 ) -> Figure:
-    """Map of a strain rate: red for stretching, blue for compression, faded where it is not significant.
+    """Map a strain rate: red for stretching, blue for compression, faded where it is not significant.
 
     Parameters
     ----------
@@ -118,7 +118,7 @@ def crevassing_map(
     width_mm: float | None = None,
     path: str | Path | None = None,
 ) -> Figure:
-    """Map of where the ice should break; with `fractures`, also of where it does.
+    """Map where the ice should break; with `fractures`, also where it does.
 
     Parameters
     ----------
@@ -150,7 +150,7 @@ def fracture_map(
     width_mm: float | None = None,
     path: str | Path | None = None,
 ) -> Figure:
-    """Map of fractures: in red over the image, or without one their probability.
+    """Map fractures: in red over the image, or without one their probability.
 
     Over the image, ice that is too rough to tell is tinted blue.
 
@@ -205,7 +205,7 @@ def ice_cover_map(
     width_mm: float | None = None,
     path: str | Path | None = None,
 ) -> Figure:
-    """Map of the classes of ice cover, or of motion, with each gap in the colour of its reason.
+    """Map the classes of ice cover, or of motion, with each gap in the colour of its reason.
 
     Parameters
     ----------

@@ -120,7 +120,7 @@ def speed_limits(speed: NDArray[Any], errors: NDArray[Any] | None = None) -> tup
     speed : array, any shape
         [meter/year].
     errors : array (..., y, x), optional
-        Of the speed, 1 sigma. With them, only significant cells count as fast ice.
+        The errors of the speed, 1 sigma. With them, only significant cells count as fast ice.
 
     Returns
     -------
@@ -279,7 +279,7 @@ def emptiest_corner(valid: NDArray[np.bool_]) -> tuple[int, int]:
 
 
 def crs_text(geobox: GeoBox) -> str:
-    """Name of the coordinate system, with its EPSG code where it has one; without a name, that of its projection."""
+    """Name the coordinate system, with its EPSG code where it has one; if it has no name, name its projection."""
     crs = pyproj.CRS.from_user_input(str(geobox.crs))
     code = crs.to_epsg()
     name = crs.name
@@ -314,7 +314,7 @@ def edges_of(centres: NDArray[Any]) -> NDArray[np.float64]:
 
 
 def window_edges(dataset: xr.Dataset, time: str) -> NDArray[np.float64]:
-    """Start and end of each window as matplotlib dates (time, 2): `time_bnds`, or half way to the neighbours."""
+    """Return start and end of each window as matplotlib dates (time, 2): `time_bnds`, or half way to the neighbours."""
     if "time_bnds" in dataset.variables:
         return day_number(dataset["time_bnds"].values)
     edges = edges_of(day_number(dataset[time].values))

@@ -39,7 +39,7 @@ def stakes_scatter(
     Parameters
     ----------
     table : pd.DataFrame
-        Of `ogive.validate.stakes`; rows without a difference are left out.
+        The result of `ogive.validate.stakes`; rows without a difference are left out.
     title : str, optional
         Default: how many of the rows are shown.
     width_mm, path
@@ -174,8 +174,8 @@ def stakes_series(
     series : xr.Dataset
         The series that the table was made with.
     table : pd.DataFrame
-        Of `ogive.validate.stakes`. Each measurement is a bar over its interval with a 95 % box, if its error is known;
-        the modelled speed of the same interval is the coloured bar, with its 95 % box.
+        The result of `ogive.validate.stakes`. Each measurement is a bar over its interval with a 95 % box, if its error
+        is known; the modelled speed of the same interval is the coloured bar, with its 95 % box.
     names : sequence of str, optional
         Which stakes, in this order; default all that lie on the grid.
     width_mm, path

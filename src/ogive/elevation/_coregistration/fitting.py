@@ -43,7 +43,7 @@ class Differences(NamedTuple):
     places : (2, n)
         Rows and columns from the centre of the grid.
     slopes
-        Those of the DEM.
+        The slopes of the DEM.
     guide, smooth
         Smoothed slopes of the reference and of the DEM. The noise of `guide` is independent of that of `slopes`, so
         their product sees only terrain.

@@ -98,7 +98,7 @@ def band_table(
         An outline with a smaller measured fraction, or a larger rejected one, gets no values. If most of its
         height range is unmeasured, only its covered bands get one.
     covariance : Covariance, optional
-        Of the errors that are not shared. Default: errors add up in full.
+        The covariance of the errors that are not shared. Default: errors add up in full.
 
     Returns
     -------

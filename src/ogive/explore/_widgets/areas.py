@@ -46,7 +46,7 @@ class AreaMap(ipyleaflet.Map):  # type: ignore[misc]
     height : str
     basemap : ipyleaflet layer, optional
     clicked : callable, optional
-        Of longitude and latitude.
+        Called with the longitude and latitude.
     """
 
     def __init__(

@@ -51,7 +51,7 @@ class GridMap:
     Parameters
     ----------
     clicked : callable
-        Of (x, y) [m].
+        Called with (x, y) [m].
     moved : callable
         Called without arguments when another part is in view.
 

@@ -30,9 +30,9 @@ class Glaciers:
     Parameters
     ----------
     content : bytes
-        Of the GeoParquet file.
+        The bytes of the GeoParquet file.
     crs : str
-        Of the grid.
+        The coordinate system of the grid.
 
     Raises
     ------

@@ -103,7 +103,7 @@ def on_map(offsets: Offsets, sight: Float, flight: Float, rise: Float) -> Offset
     sight, flight : (2, y, x)
         Parts along x and y of the unit vector from the ground to the radar, and of the direction of flight.
     rise : (2, y, x)
-        Of the surface along x and y [m/m].
+        The rise of the surface along x and y [m/m].
 
     Examples
     --------

@@ -80,7 +80,7 @@ def _delays(chip: int) -> list[int]:
 
 
 def _box(builder: Any, value: Any, chip: int, before: Any) -> Any:
-    """Sum of the last `chip` values, of which `value` is the latest.
+    """Sum the last `chip` values, of which `value` is the latest.
 
     `before(k, x)` takes the next x of stream k and returns the one that came `_delays(chip)[k]` before.
     """

@@ -69,7 +69,7 @@ def lookup(fine: Any, fine2: Any, cells: Any, cells2: Any, coarse2: Any, flow: A
     fine, fine2 : (channels, 2 h, 2 w) float32
         Features of both images at half the width of a cell.
     cells, cells2, coarse2 : (channels, h, w) float32
-        Those of cells, and the smoothed ones of image 2.
+        The features of cells, and the smoothed ones of image 2.
     flow : (2, ny, nx) float32
         Displacements of some cells [px].
     first : int

@@ -134,7 +134,7 @@ class Graph:
     Attributes
     ----------
     channels : list of int
-        Of each array that it is given.
+        The channels of each array that it is given.
     """
 
     def __init__(self, session: Any) -> None:

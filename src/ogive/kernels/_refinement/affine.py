@@ -19,7 +19,7 @@ BASIS = (GY, GYX, GYY, GX, GXX, GXY)
 
 @njit(**CHIP)
 def dot(work: Any, k: Any, m: Any) -> Any:
-    """Sum of the products of two planes."""
+    """Sum the products of two planes."""
     (size, gap), summed = extent(work), single(0)
     for q in range(0, size, WIDTH):
         summed += load(work, k * gap + q) * load(work, m * gap + q)

@@ -118,7 +118,7 @@ def refine(
     edge : int
         Cells along the edge of the grid that only serve their neighbours: they are registered, but not corrected.
     only : (ny, nx) bool, optional
-        The same holds for all cells but these.
+        The cells that are corrected; all others only serve their neighbours, as those of `edge` do.
     guide : (2, ny, nx), optional
         A smooth field near the starts, known to twice the `reach`. With it, chips share their sums (`blocks`).
 
