@@ -80,9 +80,11 @@ class ReadJob(BlockJob):
 
     def __call__(self, *positions: NDArray[Any]) -> NDArray[Any]:
         """Compute the block at a position ([layer,] y, x)."""
-        *layer, y, x = (int(position.item()) for position in positions)
-        values = self.windowed.read(layer[0] if layer else 0, _box_of(y, x, self.tile, self.windowed.shape))
-        return values[None] if layer else values
+        shape, index = self.windowed.shape, [int(position.item()) for position in positions]
+        is_stack = len(shape) == 3
+        layer, y, x = index if is_stack else (0, *index)
+        values = self.windowed.read(layer, _box_of(y, x, self.tile, shape))
+        return values[None] if is_stack else values
 
     def cost(self, context: JobContext) -> BlockCost:
         """Return the memory of a tile, and the bytes of all DEMs."""
