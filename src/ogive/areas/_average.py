@@ -32,7 +32,7 @@ _UNSEEN_CHANGE = 0.25
 
 
 def find_seen_cells(source: Source, block: NDArray[Any], times: Index) -> NDArray[np.bool_]:
-    """Which cells of `block` (layers, T, n) are valid at enough of these times."""
+    """Find the cells of `block` (layers, T, n) that are valid at enough of these times."""
     count = np.zeros(block.shape[2], np.int64)
     for part in _slabs(len(times), block.shape[2]):
         count += source.times.valid(block[:, times[part]]).sum(axis=0)
@@ -40,7 +40,7 @@ def find_seen_cells(source: Source, block: NDArray[Any], times: Index) -> NDArra
 
 
 def _sample(count: int, cells: int) -> slice:
-    """As many of the cells as fit into memory with all times."""
+    """Select as many of the cells as fit into memory with all times."""
     return slice(None, None, -(-count * cells // AT_ONCE))
 
 
@@ -50,7 +50,7 @@ def _slabs(count: int, cells: int) -> Iterator[slice]:
 
 
 class _PeriodMean(NamedTuple):
-    """Of a place: the mean of its windows; field (2, 1, n), noise (1, n), and variance (2, 1) of filling; its cover."""
+    """A place's mean over a period, with its field (2, 1, n), noise (1, n), variance of filling (2, 1) and cover."""
 
     average: Average
     field: Float

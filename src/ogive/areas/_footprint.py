@@ -130,7 +130,7 @@ def _of_polygon(cell: Index, middle: Float, run: Float, area: float) -> Footprin
 
 
 def _of_line(cell: Index, run: Float, width: int, length: float) -> Footprint:
-    """From the runs (x, y) of its pieces on the map."""
+    """Make the footprint of a line from the cells of its pieces and their extents (x, y) on the map."""
     cells, number = np.unique(cell[:, 1] * width + cell[:, 0], return_inverse=True)
     lengths = np.bincount(number, np.hypot(*run.T))
     normals = np.stack([np.bincount(number, run[:, 1]), -np.bincount(number, run[:, 0])])

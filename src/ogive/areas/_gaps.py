@@ -22,7 +22,7 @@ UNSEEN = 0.25
 """Least difference between ice that is never seen and the rest, as a share of its speed: matches fail where the ice
 is unlike the rest, at the fast front or under the snow of the slow basin."""
 _ROUNDS, _TOLERANCE = 50, 1e-4
-"""Of the alternating fit. Times that share a tenth of their cells need some 40 rounds."""
+"""Limits of the alternating fit. Times that share a tenth of their cells need some 40 rounds."""
 _SECTORS = 8
 """Parts of a place among which gaps are counted, to distinguish one cloud from scattered gaps."""
 _UNTESTED = 0.1
@@ -30,7 +30,7 @@ _UNTESTED = 0.1
 
 
 class Pattern(NamedTuple):
-    """Of n cells: U, its 1 sigma, and the mean of `misfit` over time, each (2, n); and the times (n,) behind them."""
+    """The flow pattern U of n cells, its 1 sigma and its mean `misfit`, each (2, n), and its number of times (n,)."""
 
     values: Float
     error: Float
@@ -39,7 +39,7 @@ class Pattern(NamedTuple):
 
 
 class Pace(NamedTuple):
-    """Of T times: the factor (T,), and the weight (T,) in the pattern."""
+    """The factor (T,) on the flow pattern at each time, and the weight (T,) of that time in the pattern."""
 
     factor: Float
     weight: Float
@@ -148,7 +148,7 @@ class Unseen(NamedTuple):
     far: float
 
     def variance(self, weights: Float, values: Float, noise: Any, sizes: Float | None = None) -> Float:
-        """What they may change in the mean of `values` (..., n), whose cells have the variance `noise` (...)."""
+        """Return the variance that unseen cells add to the mean of `values` (..., n) of variance `noise` (...)."""
         spread = np.maximum(values**2 @ weights - (values @ weights) ** 2 - noise, 0.0)
         size = np.maximum(values**2 @ weights - noise, 0.0) if sizes is None else sizes
         # A far cell is like another draw from the place, and two draws differ by twice the variance of one.
@@ -157,7 +157,7 @@ class Unseen(NamedTuple):
 
 
 def unseen_of(cells: Footprint, seen: NDArray[np.bool_], chip: float) -> Unseen:
-    """From the cells of a place, which of them have a value, and the side of a chip [cells]."""
+    """Describe the cells of a place that are not `seen`; `chip` is the side of a chip [cells]."""
     outside, total = max(round(1 - float(cells.weights.sum()), 9), 0.0), cells.weights.sum()
     if seen.all():
         return Unseen(np.zeros(len(seen)), outside)

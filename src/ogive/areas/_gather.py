@@ -35,7 +35,7 @@ _TILE = 256
 def gather(
     arrays: Sequence[xr.Variable], footprints: Sequence[Footprint | None], *, in_memory: int = IN_MEMORY
 ) -> Iterator[tuple[int, Block]]:
-    """For each footprint its position and its values (layers, T, n), in the order in which they become complete.
+    """Yield the position and the values (layers, T, n) of each footprint, as soon as it is complete.
 
     Parameters
     ----------

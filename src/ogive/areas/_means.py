@@ -282,7 +282,7 @@ def over_places(
     *,
     screened: bool,
 ) -> dict[str, NDArray[np.float32]]:
-    """What `average` gives for each place, (places, count); `frame` gets their sizes and notes.
+    """Apply `average` to each place, giving (places, count), and enter their sizes and notes in `frame`.
 
     Its entry "note" joins the notes. With `screened`, vectors whose baseline the surface does not outlast are left out.
     """

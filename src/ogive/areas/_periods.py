@@ -325,7 +325,7 @@ def match_months(periods: Sequence[Period], valid: Sequence[NDArray[np.bool_]]) 
 
 
 def estimate_season_bias(periods: Sequence[Period], days: Float, sums: Float) -> Float:
-    """How far the missing days would move the mean of each period (2, K), going by the same months of all periods.
+    """Estimate how far the missing days move the mean of each period (2, K), from the same months of all periods.
 
     `days` (12, K) and `sums` (2, 12, K) are those of `Period.sum_months` for one series.
     """

@@ -1,4 +1,4 @@
-"""How the errors of a series' windows average over longer periods, as the model of the series states it."""
+"""The averaging of a series' errors over periods longer than its windows, as the model of the series states it."""
 
 from typing import Any, NamedTuple
 
@@ -33,7 +33,7 @@ class Persistence(NamedTuple):
 
     @property
     def is_stated(self) -> NDArray[np.bool_]:
-        """Whether a series states them; those of other methods and of earlier releases do not."""
+        """True for series that state their `PERIODS`; those of other methods and of earlier releases do not."""
         return self.year > 0
 
     def scale(self, days: Any) -> Float:

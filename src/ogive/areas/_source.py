@@ -72,7 +72,7 @@ class Vectors(NamedTuple):
 
 @dataclass(frozen=True)
 class Times:
-    """What is known of the T pairs or windows of a dataset; small enough to travel with every task.
+    """The metadata of the T pairs or windows of a dataset; small enough to travel with every task.
 
     Parameters
     ----------
@@ -100,18 +100,18 @@ class Times:
 
     @property
     def states_common_error(self) -> bool:
-        """Whether a map tells the part of its errors that all cells share, as `mean_map` does."""
+        """True if a map states the part of its errors that all cells share, as `mean_map` does."""
         return {"vx_common_error", "vy_common_error"} <= set(self.layers)
 
     def valid(self, block: NDArray[Any]) -> NDArray[np.bool_]:
-        """Which vectors in `block` (layers, T, n) are measured, have errors if any has, and no flag against them."""
+        """Find the vectors in `block` (layers, T, n) that are measured, not flagged, and have errors if any has."""
         valid: NDArray[np.bool_] = np.isfinite(block[: 4 if "vx_error" in self.layers else 2]).all(axis=0)
         if "flag" in self.layers:
             valid &= ~flags.invalid(block[self.layers.index("flag")].astype(np.uint16)) & ~self.is_filled(block)
         return valid
 
     def is_filled(self, block: NDArray[Any]) -> NDArray[np.bool_]:
-        """Which vectors in `block` (layers, T, n) are filled in from their neighbours."""
+        """Find the vectors in `block` (layers, T, n) that are filled in from their neighbours."""
         if "flag" not in self.layers:
             return np.zeros(block.shape[1:], bool)
         return np.asarray(find_filled(block[self.layers.index("flag")].astype(np.uint16), self.kind == "series"))
@@ -187,7 +187,7 @@ class Source:
 
     @property
     def has_errors(self) -> bool:
-        """Whether the dataset states any."""
+        """True if the dataset states errors."""
         return "vx_error" in self.times.layers
 
 

@@ -18,7 +18,7 @@ _SMOOTHED = 0.25
 
 
 class Coupling(NamedTuple):
-    """How the errors of the cells of a place hang together.
+    """The correlation of the errors between the cells of a place.
 
     Attributes
     ----------
@@ -41,7 +41,7 @@ class Coupling(NamedTuple):
     mean: float
 
     def variance(self, sigma: Float, cover: Float) -> Float:
-        """Of the mean of the valid cells, from their errors (..., T, n), 0 in gaps, and their weight (T,).
+        """Return the variance of the mean of the valid cells, from errors (..., T, n), 0 in gaps, and cover (T,).
 
         Exact for equal errors without gaps. Gaps are taken to be in one piece, which leaves the rest most correlated.
         """
@@ -56,7 +56,7 @@ class Coupling(NamedTuple):
 
 
 def coupling_of(cells: Footprint, correlation: Correlation, cell: tuple[float, float]) -> Coupling:
-    """From cells whose weights add up to 1, and the height and width of a cell [m].
+    """Average the correlation over cells whose weights add up to 1; `cell` is their height and width [m].
 
     Examples
     --------

@@ -15,7 +15,7 @@ from ..errors import ParameterError, StoreError
 from ..formats._pictures import export_crs
 
 TABLE_SUFFIXES = (".csv", ".gpkg", ".parquet")
-"""What `write_table` writes."""
+"""The formats that `write_table` writes."""
 
 
 @accepts_text

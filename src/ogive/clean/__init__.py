@@ -1,1 +1,1 @@
-"""What is done to matches before they are inverted: corrections that move them, filters that flag them."""
+"""Cleaning of matches before they are inverted: corrections that move them, filters that flag them."""

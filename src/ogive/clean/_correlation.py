@@ -36,7 +36,7 @@ _MIN_PAIRS_PER_BIN = 200
 _MAX_CELL_PAIRS = 300_000
 """Maximum number of pairs of cells that are drawn: 20,000 in a lag bin fix its correlation to 0.01."""
 _CELL_PAIRS_AT_ONCE = 1024
-"""So few that their scores stay in the CPU cache."""
+"""Pairs of cells in one batch: few enough for their scores to stay in the CPU cache."""
 _LARGE_AREA_LAG_CHIPS = 4.0
 """Mean distance between the cells of an area 8 chips wide [chips]."""
 _CLIP_SIGMAS = 4.0

@@ -1,4 +1,4 @@
-"""What hangs together in a displacement field: patches, ridges and slopes. Compiled, one field (y, x) at a time.
+"""Connected parts of a displacement field: patches, ridges and slopes. Compiled, one field (y, x) at a time.
 
 Overlapping chips repeat one false peak, so chance matches come in patches of about one chip, and agree within them.
 Ice moves in far larger patches. `small_patches` rejects by that size.
@@ -35,12 +35,12 @@ Mask = NDArray[np.bool_]
 
 
 class Links(NamedTuple):
-    """How much the vectors of two cells side by side may differ within one patch."""
+    """Limits on the difference between the vectors of two adjacent cells of one patch."""
 
     jump: float
-    """Anywhere; and by how much the difference may change from one cell to the next."""
+    """The difference that is always allowed, and by how much it may change from one cell to the next."""
     shear: float
-    """In addition, where the next two cells of the row or column differ alike."""
+    """A further difference that is allowed where the next two cells of the row or column differ alike."""
 
 
 def patch_halo(widest: float, area: float = AREA) -> int:
@@ -88,7 +88,7 @@ def small_patches(
 
 
 def _find_links(dy: Field, dx: Field, links: Links) -> Mask:
-    """Whether each cell is of one patch with the cell below it."""
+    """Test whether each cell belongs to the same patch as the cell below it."""
     v, u = np.diff(dy, axis=0), np.diff(dx, axis=0)
     squared = v * v + u * u
     alike = np.diff(v, axis=0) ** 2 + np.diff(u, axis=0) ** 2 <= links.jump**2
@@ -137,7 +137,7 @@ def _mark_small(
 
 
 def on_ridge(dy: Field, dx: Field, stride: NDArray[np.int64], rejected: Mask, *, jump: float) -> Mask:
-    """Those of the rejected vectors that a strip of similar ones continues for `RIDGE` strides: a narrow glacier.
+    """Find the rejected vectors that a strip of similar ones continues for `RIDGE` strides: a narrow glacier.
 
     Similar means: within `jump`, and within half of the vector's median distance from its 24 neighbours.
 
@@ -198,7 +198,7 @@ def _keep_ridges(dy: Any, dx: Any, stride: Any, jump: Any, room: Any, ridge: Any
 
 
 def on_fast_ice(dy: Field, dx: Field, stride: NDArray[np.int64], rejected: Mask, *, bend: float) -> Mask:
-    """Those of the rejected vectors that continue fast ice smoothly: at its front, or where it slides past rock.
+    """Find the rejected vectors that continue fast ice smoothly: at its front, or where it slides past rock.
 
     Ice deforms in proportion to its displacement. Such a vector is within `DEFORMATION` of its length from `WITNESSES`
     of its 24 neighbours, and within `bend` of a straight line with two cells of its row, and two of its column.
@@ -232,7 +232,7 @@ def on_fast_ice(dy: Field, dx: Field, stride: NDArray[np.int64], rejected: Mask,
 
 
 def on_small_glacier(dy: Field, dx: Field, stride: int, rejected: Mask, *, shear: float) -> Mask:
-    """Those of the rejected vectors that form a smooth line with two neighbours, one or two strides to each side.
+    """Find the rejected vectors that form a smooth line with two neighbours, one or two strides to each side.
 
     Strips resolve glaciers that are smaller than the window of any test, whose fastest part would be its outlier.
     The line may bend by a third of the largest difference around, at most by `shear` a cell, and rise by half more.
@@ -257,7 +257,7 @@ def on_small_glacier(dy: Field, dx: Field, stride: int, rejected: Mask, *, shear
 def on_slope(
     dy: Field, dx: Field, stride: NDArray[np.int64], rejected: Mask, *, tolerance: float, share: float, shear: float
 ) -> Mask:
-    """Those of the rejected vectors with which enough neighbours agree once the local gradient is allowed for.
+    """Find the rejected vectors with which enough neighbours agree once the local gradient is allowed for.
 
     The gradient is the median of the differences within 3 x 3 cells, of those up to `shear`. A neighbour agrees if it
     lies within `tolerance` of what half to one and a half times that gradient predicts: margins are curved.

@@ -27,7 +27,7 @@ FILTERS = (
 )
 """The filters that a run file can name."""
 VALUE_FILTERS = ("fill", "median")
-"""Those that change values; the others only flag."""
+"""The filters that change values; the others only flag."""
 
 
 def apply_named_filters(velocity: xr.Dataset, named: Mapping[str, Mapping[str, Any]]) -> xr.Dataset:

@@ -58,7 +58,7 @@ _MIN_SHIFT_PX = 1.5
 
 
 class _Offset(NamedTuple):
-    """How far an image must move [units of the map], and the fraction of the matches that agree on it."""
+    """The shift that aligns an image [units of the map], and the fraction of the matches that agree on it."""
 
     east: float
     north: float

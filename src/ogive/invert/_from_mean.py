@@ -1,4 +1,4 @@
-"""What a series takes from the mean map of its pairs: the offsets of whole images, and the pairs that are stuck."""
+"""Corrections that a series takes from the mean map of its pairs: offsets of whole images, and stuck pairs."""
 
 import json
 import zlib

@@ -74,8 +74,8 @@ class AdaptiveOptions(Options):
     tolerance : float
         Stop when a smaller share of the pairs changes its class, and no error changes by five times that share. 0.02.
     kappas : tuple of float
-        The least and the largest of these bound the relative change of velocity in a usual month. Jumps and surges
-        exceed it.
+        The least and the largest of these bound the relative change of velocity in a usual month: 0.008 and 2. Jumps
+        and surges exceed it. The values between them have no effect.
     start_kappa : float
         Scales the changes of velocity that are expected before the pairs show their own. 0.25: by 18 % between two
         knots, and by 10 % from month to month.

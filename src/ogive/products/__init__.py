@@ -1,1 +1,1 @@
-"""What is made of velocities: maps, lines, overviews, and files for other programs."""
+"""Products made of velocities: maps, lines, overviews, and files for other programs."""

@@ -39,11 +39,11 @@ class Copies(NamedTuple):
     """The pairs that have a copy in another part."""
 
     positions: Numbers
-    """Along `mid_date`."""
+    """The positions of the pairs along `mid_date`."""
     groups: Numbers
     """0, 1, ...; copies of one pair share a number."""
     parts: Numbers
-    """Where each comes from. Copies within one part are kept or dropped together."""
+    """The part that each pair comes from. Copies within one part are kept or dropped together."""
 
     @property
     def surplus(self) -> int:

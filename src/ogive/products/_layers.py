@@ -1,4 +1,4 @@
-"""What exports and figures of maps share: the period of each date, and the cells that are wanted."""
+"""Helpers for exports and figures of maps: the period of each date, and the cells that are wanted."""
 
 from collections.abc import Iterator, Sequence
 from itertools import product

@@ -36,7 +36,7 @@ def turn_errors(errors: dict[str, xr.Variable], turn: NDArray[np.float32]) -> di
 
 
 def jacobian(own: GeoBox, box: GeoBox) -> NDArray[np.float32]:
-    """How a vector along the axes of `own` looks along those of `box`: (2, 2, y, x), at the cells of `box`.
+    """Return the matrices (2, 2, y, x) that turn vectors from the axes of `own` to those of `box`, at its cells.
 
     Both in metres on the ground, so that only maps which do not keep angles change its length.
 
@@ -79,7 +79,7 @@ def _cells(box: GeoBox, x: NDArray[np.float64], y: NDArray[np.float64]) -> tuple
 
 
 class Weights:
-    """Which cells of one grid make a cell of another.
+    """The cells of one grid that make up each cell of another.
 
     Parameters
     ----------

@@ -58,7 +58,7 @@ def _saving(
 
 
 def _carry_attributes(dataset: xr.Dataset, when: int | None = None) -> dict[str, str]:
-    """What every copy must state of its values: metres of the map or of the ground, and the correction."""
+    """Return the attributes that every copy must state: metres of the map or of the ground, and the correction."""
     return lengths_attribute(dataset) | provenance.correction_attributes(dataset, when)
 
 
@@ -330,7 +330,7 @@ def to_ticoi(dataset: xr.Dataset, path: str | Path, *, author: str = "ogive", ov
 
 
 def _suffix(path: str | Path, *known: str) -> str:
-    """How a path ends; refused unless a writer is known for it."""
+    """Return the suffix of a path, and refuse one that is not `known`."""
     suffix = Path(path).suffix.lower()
     if suffix not in known:
         raise ParameterError("path", rule=f"must end in {' or '.join(known)}", value=str(path))

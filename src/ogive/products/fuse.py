@@ -343,7 +343,7 @@ def _place_on_grid(
 
 
 def _attributes(name: str, is_map: bool) -> dict[str, Any]:
-    """What a variable of the result says of itself, whatever the sources say."""
+    """Return the attributes of a variable of the result, whatever those of the sources are."""
     mapping = {"grid_mapping": "mapping"} if is_map else {}
     if name == "flag":
         return flags.attributes() | mapping

@@ -1,4 +1,4 @@
-"""From differences that should be zero to a result: do their stated errors hold?
+"""The verdict on stated errors, from differences that should be zero.
 
 An error of an image is the same in all cells, so a million vectors of nine images are only eight samples of it. The
 differences are therefore split into what a region of a pair has in common and the local rest, and each part gets the
@@ -26,7 +26,7 @@ _PASSED = {
     ACROSS_FLOW: "The errors cover the scatter across the flow; a wrong speed would not show here.",
     ON_GROUND: "The errors cover the scatter on stable ground; a wrong speed of the ice would not show here.",
 }
-"""What a check shows if the errors pass it, by its name."""
+"""The conclusion that each check allows if the errors pass it, by the name of the check."""
 LEAST_COVERAGE = 0.9
 """Smallest acceptable fraction inside the 95 % interval; real errors have heavier tails than normal ones."""
 FALSE_ALARMS = 0.01
@@ -126,7 +126,7 @@ class Differences(NamedTuple):
 
     @property
     def scored(self) -> NDArray[np.bool_]:
-        """Where there is a difference and an error."""
+        """True where there is both a difference and an error."""
         return np.asarray(np.isfinite(self.values) & np.isfinite(self.sigma) & (self.sigma > 0))
 
 

@@ -139,7 +139,7 @@ def _times(table: Table, columns: list[str]) -> NDArray[np.datetime64]:
 
 
 def _velocities(one: pd.DataFrame, shortest: pd.Timedelta | None, crs: Any) -> pd.DataFrame:
-    """From position to position of one station, sorted by time."""
+    """Compute the velocities between the positions of one station, which are sorted by time."""
     when = one["time"].to_numpy("M8[ns]")
     name = str(one["name"].iloc[0])
     if when.size < 2:

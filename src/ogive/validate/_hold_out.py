@@ -108,7 +108,7 @@ def pairs_hold_out(
 
 
 def draw(t1: NDArray[np.datetime64], t2: NDArray[np.datetime64], fraction: float, seed: int) -> NDArray[np.bool_]:
-    """Which pairs are held out: all or none of those between the same two dates.
+    """Draw the pairs to hold out: all or none of those between the same two dates.
 
     Examples
     --------
@@ -129,5 +129,5 @@ def _pairs(pairs: xr.Dataset, name: str) -> Float:
 
 
 def _windows(series: xr.Dataset, name: str, number: NDArray[np.int64]) -> Float:
-    """The same of the prediction, one window for each pair."""
+    """Return a variable of the predicted series as (mid_date, y, x), one window for each pair."""
     return np.asarray(series[name].values[number.ravel()], np.float64)

@@ -195,7 +195,7 @@ def stake_scores(table: pd.DataFrame) -> pd.DataFrame:
 
 
 def _sample_at_stakes(given: xr.Dataset, read: pd.DataFrame, at: Place, how: Sampling) -> dict[str, Float]:
-    """What a map says at each stake; the mean of it over the places of a path, and the fewest pairs of all of them."""
+    """Sample a map at each stake; along a path, take the mean value and the smallest count of pairs."""
     single = mosaic(given) if "mid_date" in given.dims else given
     names = ["vx", "vy", *(n for n in ("count", *_SPREADS) if n in single and set(single[n].dims) == {"y", "x"})]
     maps = map_at(single, names)

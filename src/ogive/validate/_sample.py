@@ -147,7 +147,7 @@ def stack_velocities(sample: xr.Dataset) -> Float:
 
 
 def stack_errors(sample: xr.Dataset, *, smoothing: bool) -> Float:
-    """Their total errors, with or without the smoothing by the chip.
+    """Return the total errors (K, 2, n) of a sample, with or without the smoothing by the chip.
 
     That part is the same in all pairs. Where pairs are compared with each other it cancels, and would flatter the rest.
     """

@@ -38,7 +38,7 @@ def nmad(values: ArrayLike) -> float:
 
 @standard_input(directions="warn", velocity="flags")
 def static_ground(velocity: xr.Dataset, mask: Any) -> pd.DataFrame:
-    """What each pair, window or mosaic says of ground that does not move.
+    """Summarise the velocity of each pair, window or mosaic on ground that does not move.
 
     On the ground that corrected the pairs the medians are zero by construction, and the scatter has sized the errors.
     `ground_hold_out` scores ground that took no part in that.
@@ -89,7 +89,7 @@ def static_ground(velocity: xr.Dataset, mask: Any) -> pd.DataFrame:
 
 
 stable_ground = static_ground
-"""The same function, under the name that the correction has."""
+"""Another name of `static_ground`, after the correction that it checks."""
 
 
 def masks_of(velocity: xr.Dataset, **sources: Any) -> list[NDArray[np.bool_]]:
@@ -104,7 +104,7 @@ def masks_of(velocity: xr.Dataset, **sources: Any) -> list[NDArray[np.bool_]]:
 
 @enough_memory("table of pairs")
 def table_of_pairs(velocity: xr.Dataset, row_of: Callable[..., dict[str, Any]]) -> pd.DataFrame:
-    """What a function of vx and vy (y, x) says of each pair, a few in memory at a time; with `pair_id`, if there."""
+    """Tabulate a function of vx and vy (y, x) for each pair, a few in memory at a time; with `pair_id`, if there."""
     both, rows = velocity[["vx", "vy"]].reset_coords(drop=True), []
     if "mid_date" not in both.dims:
         both = both.drop_vars("mid_date", errors="ignore")

@@ -184,7 +184,7 @@ def warn_off_map(stake: pd.DataFrame, geobox: GeoBox, what: str) -> None:
 
 
 def _read(table: str | Path | pd.DataFrame, crs: str) -> tuple[pd.DataFrame, dict[str, Float]]:
-    """What is known of the stakes: name, place and interval; and the measured velocities with their errors."""
+    """Read the name, place and interval of each stake, and its measured velocities with their errors."""
     given = read_table(expand_home(table))
     flat, round_ = find(given, "x", "y"), find(given, "lon", "lat")
     ends = given.require_columns("t1, t2", *INTERVALS)
@@ -241,7 +241,7 @@ def _project(given: Table, columns: list[str], crs: str) -> tuple[Float, Float]:
 
 
 def _on_this_map(given: Table, crs: str, which: str) -> bool:
-    """Whether x, y lie where lon, lat beside them say; those of a national grid are far away."""
+    """Test whether x, y agree with the lon, lat of the same rows; those of a national grid are far away."""
     both = find(given, f"x{which}", f"y{which}", f"lon{which}", f"lat{which}")
     if not both:
         return True
@@ -382,7 +382,7 @@ def _compare(out: pd.DataFrame, measured: dict[str, Float], answers: dict[str, N
 
 
 def summary(table: pd.DataFrame) -> dict[str, float]:
-    """What a table of `validate.stakes` says as a whole.
+    """Summarise a table of `validate.stakes`.
 
     Parameters
     ----------

@@ -1,4 +1,4 @@
-"""Why a velocity is missing or uncertain, in words: for one place (`ogive.diagnose.why`), and for a whole series."""
+"""Explanations of missing or uncertain velocities: for one place (`ogive.diagnose.why`), and for a whole series."""
 
 import json
 from typing import Any
@@ -103,7 +103,7 @@ def why(
 
 
 def coverage(series: xr.Dataset) -> list[str]:
-    """How many cells of a series have values, and what keeps the others from it.
+    """Describe how many cells of a series have values, and why the others have none.
 
     Parameters
     ----------
@@ -158,13 +158,13 @@ def coverage(series: xr.Dataset) -> list[str]:
 
 
 def _options(series: xr.Dataset) -> dict[str, Any]:
-    """Of the method that made the series."""
+    """Return the options of the method that made the series."""
     options = json.loads(series.attrs.get("parameters", "{}"))
     return options if isinstance(options, dict) else {}
 
 
 def _count_needed_pairs(series: xr.Dataset) -> int:
-    """How many pairs a cell needs for a series."""
+    """Return the number of pairs that a cell needs for a series."""
     options = _options(series)
     # ITS_LIVE's own formulas have their own limit.
     return LEAST if options.get("robust") is False else int(options.get("min_pairs", MIN_PAIRS))
@@ -204,7 +204,7 @@ def _format_counts(counts: dict[str, int]) -> str:
 
 
 def _about_pairs(cell: xr.Dataset, when: np.datetime64 | None) -> str:
-    """How many pairs are valid, and why the others are not."""
+    """Describe how many pairs are valid, and why the others are not."""
     t1, t2 = (cell[f"acquisition_date_img{k}"].values for k in (1, 2))
     chosen = np.ones(t1.size, bool) if when is None else (t1 <= when) & (t2 >= when)
     where = "" if when is None else f" around {_day(when)}"
@@ -255,7 +255,7 @@ def _about_series(cell: xr.Dataset) -> str:
 
 
 def _pairs_used(cell: xr.Dataset) -> str:
-    """What became of the pairs, and what the fit says of them."""
+    """Describe how many pairs the fit has used, and how well they fit."""
     n, left, rejected = (int(cell[name]) for name in ("n_pairs", "n_screened", "n_rejected"))
     text = f"Of {format_count(n, 'valid pair')} {left} were screened out and {rejected} rejected as outliers"
     if n > left and rejected > MANY * (n - left):
@@ -267,7 +267,7 @@ def _pairs_used(cell: xr.Dataset) -> str:
 
 
 def _list_caveats(cell: xr.Dataset) -> list[str]:
-    """What the fit itself says against a value."""
+    """List the signs in the fit that a value is unreliable."""
     entered = int(cell["n_pairs"]) - int(cell["n_screened"])
     few = entered < ENOUGH and np.isfinite(cell["vx"].values).any()
     caveats = [f"below {ENOUGH} pairs errors are wide, based on each pair's error"] if few else []

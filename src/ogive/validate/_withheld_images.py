@@ -27,7 +27,7 @@ from ._sample import (
 from ._scores import Float
 
 WITHHELD_FRACTION = 0.25
-"""Of the images, in each fold: over half of the pairs then stay in the series."""
+"""Fraction of the images that each fold withholds: over half of the pairs then stay in the series."""
 MOST_VECTORS = 4_000_000
 """Most vectors in memory, of all pairs together; 100 MB with their errors."""
 LONGEST_RUN = 4

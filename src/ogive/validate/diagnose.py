@@ -343,7 +343,7 @@ def triangle_statistics(moved: NDArray[Any], triangles: NDArray[np.int64]) -> di
 
 
 def _per_image(table: xr.Dataset, image1: NDArray[np.int64], image2: NDArray[np.int64]) -> xr.Dataset:
-    """The same by image: over all triangles that it is in."""
+    """Summarise the closure errors by image, over all triangles that contain it."""
     ab, bc = table["ab"].values, table["bc"].values
     columns = {
         "offset": np.hypot(table["x_median"].values, table["y_median"].values),

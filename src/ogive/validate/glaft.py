@@ -28,7 +28,7 @@ from ._scores import masks_of, table_of_pairs
 Floats = NDArray[np.float64]
 
 SOBEL_GAIN = 8.0
-"""What the Sobel operator makes of a slope of 1. GLAFT does not divide by it: its strain rates are 8-fold."""
+"""The response of the Sobel operator to a slope of 1. GLAFT does not divide by it: its strain rates are 8-fold."""
 _NODES = 60
 _BANDWIDTH = 2.1991
 """Bandwidth of the Epanechnikov kernel / (sigma n^(-1/6)), as published."""

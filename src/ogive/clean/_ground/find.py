@@ -48,10 +48,10 @@ class _Candidate(NamedTuple):
 
 
 class GroundDrift(NamedTuple):
-    """What the dates show of the motion of some ground."""
+    """The motion of supposedly stable ground, as its offsets over time show it."""
 
     steady: float
-    """Its speed [px/day] if that is beyond doubt and a pair resolves it, else 0."""
+    """The speed of the ground [px/day] if it is significant and a pair resolves it, else 0."""
     largest_px: float
     """The most that it may move in a usual pair."""
 

@@ -18,7 +18,7 @@ from .stationarity import LARGE_FRACTION
 from .steady import estimate_flow
 
 MIN_MOVING_FRACTION = 0.1
-"""So much of the ground may move unnoticed: it hardly shifts a clipped median, and shadows wander on real rock."""
+"""Fraction of the ground that may move unnoticed: it hardly shifts a clipped median, and shadows wander on rock."""
 _MOST = 2 / 3
 """A part that holds so much of the ground beside the ice counts, however small it is."""
 _NOISE_FACTOR = 3.0

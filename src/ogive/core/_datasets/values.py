@@ -25,7 +25,7 @@ log = logging.getLogger("ogive")
 RATE_YEAR_DAYS = 365.25
 """The year of dh/dt; that of velocities has 365 days."""
 UNTAGGED = (-9999.0, -32767.0, -32768.0, -99999.0)
-"""What stands for "no velocity" where no fill value is declared."""
+"""Numbers that stand for "no velocity" where no fill value is declared."""
 _NO_SPEED = 1e6
 """Nothing on ice moves by more a year [m]; fill values such as -2e9 and the largest float do."""
 _FILLS = ("_FillValue", "missing_value", "nodata")
@@ -67,7 +67,7 @@ _OPTIONAL = {
 
 
 class Reading(NamedTuple):
-    """What turns the stored numbers of one variable into values.
+    """The unit, packing and fill values that turn the stored numbers of one variable into values.
 
     Examples
     --------
@@ -89,7 +89,7 @@ class Reading(NamedTuple):
 
     @property
     def is_plain(self) -> bool:
-        """Whether nothing is declared that changes a number."""
+        """True if no unit, packing or fill value changes a stored number."""
         return self == Reading(1.0, self.tagged)
 
     def of(self, stored: NDArray[Any]) -> NDArray[np.float32]:

@@ -25,13 +25,13 @@ MIN_RELATIVE_SUCCESS = 0.5
 AGREEMENT_FRACTION = 0.2
 """Shorter pairs confirm a vector that differs from them by less than this fraction of the speed."""
 SEASONAL_FRACTION = 0.5
-"""The same tolerance if two more vectors of its baseline agree: an annual mean may be that far below summer speed."""
+"""Replaces `AGREEMENT_FRACTION` if two more vectors of the baseline agree: a year may be that much below summer."""
 STANDARD_ERRORS = 4.0
 """Tolerance for the stated errors of the shorter pairs. Their median errs by more in 3 of 10,000 cells."""
 MIN_FAILURES = 10
 """A vector needs a second that agrees if pairs up to its length fail this often, and twice as often as they match."""
 MAX_SPARSE_VECTORS = 8
-"""That rule applies to cells with at most this many vectors; others are left to medians and robust weights."""
+"""`MIN_FAILURES` applies to cells with at most this many vectors; others are left to medians and robust weights."""
 _BATCH_VECTORS = 2**20
 """Number of vectors that are processed together, to bound the memory of their copies."""
 

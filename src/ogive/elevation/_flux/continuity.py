@@ -71,7 +71,7 @@ _MAX_MELT = 20.0
 
 
 class Settings(NamedTuple):
-    """What all windows share.
+    """The settings that all windows share.
 
     Attributes
     ----------

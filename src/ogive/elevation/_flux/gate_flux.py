@@ -68,7 +68,7 @@ _GAP_SPEED_ERROR = 0.5
 
 
 class Job(NamedTuple):
-    """What all gates share.
+    """The inputs that all gates share.
 
     Attributes
     ----------

@@ -32,14 +32,14 @@ LEAST_AT_START, LEAST = 5, 30
 
 
 class Dates(NamedTuple):
-    """When the pairs begin and end [decimal year]."""
+    """The start and end of the pairs [decimal year]."""
 
     y1: Float
     y2: Float
     wave: Float
-    """From `waves`."""
+    """The integrals of the annual sine and cosine over each pair, from `waves`."""
     order: NDArray[np.int64]
-    """Of the pairs by their middle."""
+    """Indices that sort the pairs by their mid-dates."""
     first: int
     """First year of data."""
 

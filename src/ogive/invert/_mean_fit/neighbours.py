@@ -51,7 +51,7 @@ class Pooled(NamedTuple):
     """The weight of the cell itself."""
     around: NDArray[np.complex128]
     around_variance: Float
-    """What the neighbours alone expect of the cell."""
+    """The velocity that the neighbours alone predict for the cell, and its variance."""
 
 
 def pool_neighbours(

@@ -21,7 +21,7 @@ _ITERATIONS = 6
 _CELLS_PER_CHIP, _MAX_INDEPENDENT_CELLS = 16, 32
 """Cells share pixels, light and seasons, so a sample counts as a sixteenth of its cells, and as 32 at most."""
 _REMAINING_FRACTION = 0.1
-"""So much of a stated registration error always remains: no image is off by exactly the same everywhere."""
+"""Fraction of a stated registration error that always remains: no image is off by exactly the same everywhere."""
 _DECIMALS = 4
 """Results are rounded [m], so that they do not depend on the threads of the linear algebra."""
 

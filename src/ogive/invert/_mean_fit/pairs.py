@@ -1,4 +1,4 @@
-"""What the mean of a cell needs to know of its pairs, apart from their vectors."""
+"""The dates, images and shared errors of the pairs, as the fit of a cell's mean needs them."""
 
 from collections.abc import Mapping
 from typing import Any, NamedTuple

@@ -1,4 +1,4 @@
-"""From the vectors of cells to the mean map: one pass over the short pairs, and one over all."""
+"""The two passes that make the mean map: one over the short pairs, and one over all."""
 
 from collections.abc import Callable
 from enum import IntEnum
@@ -63,7 +63,7 @@ class Ground(NamedTuple):
     pixel: float
     """Sides of a cell, and of a pixel of the images [m]."""
     correlation: Correlation
-    """Of the errors of the vectors."""
+    """The spatial correlation of the errors of the vectors."""
     sharing: float = 1.0
     """A factor on the weight that the flow's variation leaves to neighbours; less keeps the map sharper."""
 

@@ -10,7 +10,7 @@ from ... import flags
 Float = NDArray[np.float64]
 
 FASTMATH = {"contract", "nsz"}
-"""What may be fused. Nothing is re-ordered, so sums do not depend on how a loop is compiled."""
+"""Floating-point operations may be fused, but not re-ordered, so sums do not depend on how a loop is compiled."""
 JIT: dict[str, Any] = {"nogil": True, "cache": True, "error_model": "numpy", "fastmath": False}
 FUSED: dict[str, Any] = {**JIT, "fastmath": FASTMATH}
 
@@ -21,15 +21,15 @@ class Years(NamedTuple):
     """The calendar years of the data, and the pairs (N,) of their climatology."""
 
     inside: NDArray[np.bool_]
-    """Whether the data reach over the whole of a year."""
+    """True for the years that the data span completely."""
     lengths: Float
-    """[day]"""
+    """The length of each year [day]."""
     since: Float
     """Time of the annual mean since the intercept [year]."""
     wanted: NDArray[np.bool_]
-    """Whether the year belongs to the climatology."""
+    """True for the years that belong to the climatology."""
     chosen: NDArray[np.bool_]
-    """Whether the middle of the pair does."""
+    """True for the pairs whose mid-date belongs to the climatology."""
 
 
 class Annual(NamedTuple):

@@ -1,4 +1,4 @@
-"""From the pairs of a block to the model of one cell: its pairs, its images and their shapes."""
+"""Setting up the model of one cell from the pairs of a block: its pairs, its images and their shapes."""
 
 from typing import Any, NamedTuple
 

@@ -88,7 +88,7 @@ class Cell(NamedTuple):
 
     pairs: Any
     images: Any
-    """In the order of time."""
+    """The images of the cell, in the order of time."""
     terms: Any
     """First an EVENT between each two knots, then the steps of the WALK; last the `SHAPES`."""
     knots: Any
@@ -120,4 +120,4 @@ class Settings(NamedTuple):
     contrast: float
     long: float
     is_corrected: bool = False
-    """Whether the pairs were corrected for sunlight."""
+    """True if the pairs were corrected for sunlight."""

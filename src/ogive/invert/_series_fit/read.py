@@ -31,14 +31,14 @@ class Reader(NamedTuple):
     factor: Skyline
     solution: Any
     velocity: float
-    """To which the solution is relative [m/day]."""
+    """The velocity to which the solution is relative [m/day]."""
     rough: Any
     """1 sigma of the position near each knot, beyond that of the fit [m]."""
     panel: Any
     values: Any
     rest: Any
     shading: Any
-    """After `finish`: the sums, and the parts of their variances that are not due to shading, and that are."""
+    """`finish` leaves the sums in `values`, and their variances in `shading` (due to shading) and `rest`."""
     shapes: Any
     """Work space."""
 

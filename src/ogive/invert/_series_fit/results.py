@@ -1,4 +1,4 @@
-"""What is read from a fitted cell: windows, the errors of longer periods, the season, and a summary of the fit."""
+"""The results of a fitted cell: windows, the errors of longer periods, the season, and a summary of the fit."""
 
 from typing import Any, NamedTuple
 
@@ -19,7 +19,7 @@ QUARTER_DAYS = JULIAN_YEAR / 4
 
 
 class Windows(NamedTuple):
-    """What is asked of each cell."""
+    """The windows that are read from each cell."""
 
     spans: Any
     """(F, 2) start and end [day]: first the W windows, then any other spans."""

@@ -17,7 +17,7 @@ from .model import ANCHOR, EVENT, MONTH_DAYS, N_SHAPES, OVERTONE, SHAPES, SLOW, 
 _SLOW_MEMORY = 0.7
 """Correlation of the slow error from one month to the next: a state of the surface lasts for about a season."""
 _UNKNOWN_VELOCITY_VARIANCE = 1e10
-"""Of the first step between knots, in stated variances. It keeps the system regular while no pair is good."""
+"""Variance of the first step between knots, in stated variances. It keeps the system regular while no pair is good."""
 
 
 @njit(**JIT)

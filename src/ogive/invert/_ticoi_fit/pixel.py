@@ -35,21 +35,21 @@ class Network(NamedTuple):
     """N pairs between whole days."""
 
     order: NDArray[np.int64]
-    """Of the pairs by their middle."""
+    """Indices that sort the pairs by their mid-dates."""
     ends: NDArray[np.int64]
     """(2, N) positions of their days in `days`."""
     days: Float
     baseline: Float
     """[day]"""
     rank: NDArray[np.int64]
-    """Of their two dates: the same for pairs of the same dates, because nothing may depend on their order."""
+    """The rank of each pair by its two dates. Pairs of the same dates share it: nothing may depend on their order."""
 
 
 class Settings(NamedTuple):
     """`TicoiOptions` for compiled code."""
 
     stencil: Float
-    """From `REGULARISATIONS`."""
+    """The coefficients of the regularisation, from `REGULARISATIONS`."""
     strength: float
     """Square of `coef`."""
     threshold: float

@@ -24,9 +24,9 @@ class Calendar(NamedTuple):
     """Days of the prior, counted from its first."""
 
     short: NDArray[np.bool_]
-    """Whether a pair takes part."""
+    """True for the pairs that enter the prior."""
     day: NDArray[np.int64]
-    """In the middle of each pair."""
+    """The day in the middle of each pair."""
     between: Float
     """Middles of the intervals between images [day since 1970-01-01], and the same as days of the prior."""
     wanted: NDArray[np.int64]

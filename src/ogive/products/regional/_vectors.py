@@ -50,7 +50,7 @@ Cells = tuple[NDArray[np.intp], NDArray[np.intp]]
 _STILL_PX, _APART_PX = 1.0, 2.0
 """A vector shorter than the first is that of the rock; from the second on, ice and rock make separate peaks."""
 _MIN_NEIGHBOURS = 2
-"""So many cells of a chip must show that the ice there has gone or moved."""
+"""The least number of cells in a chip that must show that the ice there has gone or moved."""
 _MIN_FRACTION_WITH_STRIPS = 0.25
 """Single strips also fail on ice that lasts, so it takes this part of the cells: half of the ice, on the outline."""
 _NOISE_SIGMAS = 3.0

@@ -72,9 +72,9 @@ class Registered(NamedTuple):
     state: UnitState
     problem: str
     sources: list[int]
-    """Its pairs by `Source`."""
+    """The number of the unit's pairs for each `Source`."""
     drift: float
-    """As from `measure_rock`."""
+    """The speed of the supposed stable ground if it moves steadily [meter/year], else 0."""
 
 
 def register_units(

@@ -58,7 +58,7 @@ class Quality(IntEnum):
     NO_STABLE_GROUND = 4
     """Most pairs had no stable ground in their own unit; the errors are larger."""
     MARGIN = 8
-    """Within `MARGIN_M` of the edge of the ice."""
+    """The cell lies within `MARGIN_M` of the edge of the ice."""
     RIM = 16
     """Outside the outlines."""
     MAYBE_STUCK = Remark.MAYBE_STUCK

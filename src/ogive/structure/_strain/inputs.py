@@ -1,4 +1,4 @@
-"""What the fit reads of a velocity: its components, the noise that does not cancel in a gradient, and the ice."""
+"""The inputs of the fit: a velocity's components, the noise that does not cancel in a gradient, and the ice."""
 
 import math
 from numbers import Real

@@ -1,4 +1,4 @@
-"""From the weighted sums of a row of cells to their slopes, rates, errors and flags.
+"""Slopes, rates, errors and flags of a row of cells, computed from their weighted sums.
 
 Runs of cells are copied into one array at fixed offsets, and solved without a branch: so the compiler vectorises them.
 """
