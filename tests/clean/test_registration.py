@@ -7,7 +7,7 @@ import pytest
 import xarray as xr
 
 import ogive as og
-from ogive.clean._registration import Source
+from ogive.clean._registration import RegistrationSource
 from ogive.clean.correct import add_registration_error, stable_ground
 from ogive.core._velocity.speed import with_speed_error
 from ogive.core._velocity.vector_errors import registration_error, total_error
@@ -60,7 +60,7 @@ def test_the_ice_shows_the_offsets_whatever_the_sensor_is_said_to_have(images, o
     for seed in range(120 // images):
         velocity, exact, ice, _ = matches(images, seed, offset=offset, neighbours=4)
         out = add_registration_error(velocity.where(ice).assign({f"{n}_error": velocity[f"{n}_error"] for n in BOTH}))
-        assert (out["registration_source"] == Source.ICE).all()
+        assert (out["registration_source"] == RegistrationSource.ICE).all()
         np.testing.assert_array_equal(out["vx"], velocity["vx"].where(ice))
         samples.append(scores(out, exact, ice))
     inside, ratio = judge(samples)
@@ -76,7 +76,7 @@ def test_pairs_whose_rock_is_clouded_get_the_size_of_the_other_shifts():
         velocity, exact, ice, rock = matches(9, seed, offset=10.0)
         velocity["vx"].values[::3, rock.values] = np.nan
         out = stable_ground(velocity, rock)
-        assert (out["registration_source"].values[::3] == Source.OTHER_PAIRS).all()
+        assert (out["registration_source"].values[::3] == RegistrationSource.OTHER_PAIRS).all()
         stated = np.nanmedian(in_metres(out, out["vx_error_px"]), axis=(1, 2))
         assert stated[::3].min() > 2 * np.delete(stated, slice(None, None, 3)).max()
         samples.append(scores(out, exact, ice, slice(None, None, 3)))
@@ -91,15 +91,15 @@ def test_offsets_that_the_rock_does_not_show_count():
     velocity = velocity.assign({name: velocity[name].where(ice, exact[name]) for name in BOTH})
     out = stable_ground(velocity, rock)
     assert (out["stable_shift_flag"] == 1).all()
-    assert (out["registration_source"] == Source.ICE).all()
+    assert (out["registration_source"] == RegistrationSource.ICE).all()
     assert 90 <= judge([scores(out, exact, ice)])[0] <= 99
-    assert (stable_ground(velocity, rock, ignore=ice)["registration_source"] == Source.STABLE_GROUND).all()
+    assert (stable_ground(velocity, rock, ignore=ice)["registration_source"] == RegistrationSource.STABLE_GROUND).all()
 
 
 def test_good_rock_leaves_narrow_errors_that_other_pairs_do_not_change():
     velocity, _, _, rock = matches(9, offset=5.0)
     out = stable_ground(velocity, rock)
-    assert (out["registration_source"] == Source.STABLE_GROUND).all()
+    assert (out["registration_source"] == RegistrationSource.STABLE_GROUND).all()
     assert np.nanmedian(in_metres(out, out["vx_error_px"])) < 1.15
     xr.testing.assert_equal(out.isel(mid_date=[4, 5]), stable_ground(velocity.isel(mid_date=[4, 5]), rock))
 
@@ -117,7 +117,7 @@ def test_sliding_that_lasts_for_weeks_is_not_taken_for_offsets():
     middle = velocity["mid_date"].values.astype("M8[D]").astype(float)
     sliding = xr.DataArray(8 * np.sin((middle - middle.mean()) / 40), dims="mid_date")
     out = stable_ground(velocity.assign(vy=velocity["vy"] + sliding * ice), rock)
-    assert (out["registration_source"] == Source.STABLE_GROUND).all()
+    assert (out["registration_source"] == RegistrationSource.STABLE_GROUND).all()
 
 
 def test_a_misplaced_image_widens_its_own_pairs_alone():
@@ -152,7 +152,7 @@ def test_pairs_of_chance_matches_do_not_widen_the_others():
 def test_a_single_pair_gets_the_figure_of_its_sensor(mission, metres):
     velocity = matches(2, mission=mission)[0]
     out = add_registration_error(velocity)
-    assert out["registration_source"].item() == Source.SENSOR
+    assert out["registration_source"].item() == RegistrationSource.SENSOR
     assert in_metres(out, out["vy_registration_error"]) == pytest.approx([metres])
     assert (out["vy_error"] >= out["vy_registration_error"]).all()
     # Without the step, whatever uses the errors adds the same.
@@ -209,7 +209,7 @@ def test_errors_depend_neither_on_chunks_nor_on_the_order_of_the_pairs():
 def test_pairs_without_any_vector_get_the_sensors_figure():
     velocity = matches(5)[0]
     out = add_registration_error(velocity.assign(vx=velocity["vx"] * np.nan))
-    assert (out["registration_source"] == Source.SENSOR).all()
+    assert (out["registration_source"] == RegistrationSource.SENSOR).all()
     assert np.isfinite(out["vx_error"]).all()
 
 

@@ -13,7 +13,7 @@ from ogive.errors import GridError, MaskError, ParameterError
 from ogive.testing.image_errors import make_valley
 from ogive.validate import across_flow, ground_hold_out, images_hold_out, pairs_hold_out, series_halves, stakes
 from ogive.validate._across_flow import _choose_references, measure_across
-from ogive.validate._sample import Network, read_network
+from ogive.validate._sample import PairNetwork, read_network
 from ogive.validate._withheld_ground import _score_halves
 from ogive.validate._withheld_images import _draw_folds, _split_images
 from ogive.validate.diagnose import closure
@@ -30,7 +30,7 @@ def chain(images, neighbours):
     """A network of images 10 days apart."""
     first, second = np.nonzero(np.tri(images, k=neighbours, dtype=bool) & ~np.tri(images, dtype=bool))
     dates = np.datetime64("2021-01-01", "ns") + 10 * np.arange(images).astype("m8[D]")
-    return Network(first, second, dates[first], dates[second], np.arange(first.size))
+    return PairNetwork(first, second, dates[first], dates[second], np.arange(first.size))
 
 
 def test_errors_of_images_pass_closure_and_withheld_pairs_but_not_the_checks():

@@ -11,7 +11,7 @@ from ..invert._series import drift_fraction
 from ._footprint import Footprint
 from ._gaps import Pattern, fill_variance, fit_pace, fit_pattern, misfit, unseen_of
 from ._periods import Average, Errors, Period, change_errors, estimate_season_bias, match_months, mean_errors
-from ._source import Source, Vectors
+from ._source import AreaInput, Vectors
 from ._speed import Squares, widening, without_noise
 from ._variance import coupling_of, split_series
 
@@ -31,7 +31,7 @@ _UNSEEN_CHANGE = 0.25
 """Change of ice that is never seen, as a share of how far its velocity may differ from that of the rest."""
 
 
-def find_seen_cells(source: Source, block: NDArray[Any], times: Index) -> NDArray[np.bool_]:
+def find_seen_cells(source: AreaInput, block: NDArray[Any], times: Index) -> NDArray[np.bool_]:
     """Find the cells of `block` (layers, T, n) that are valid at enough of these times."""
     count = np.zeros(block.shape[2], np.int64)
     for part in _slabs(len(times), block.shape[2]):
@@ -64,7 +64,7 @@ class Place:
 
     Parameters
     ----------
-    source : Source
+    source : AreaInput
     cells : Footprint
     block : (layers, T, n) array
         As `gather` gives it.
@@ -74,7 +74,9 @@ class Place:
         The cells that count: at least one, each valid at one of these times.
     """
 
-    def __init__(self, source: Source, cells: Footprint, block: NDArray[Any], times: Index, seen: NDArray[Any]) -> None:
+    def __init__(
+        self, source: AreaInput, cells: Footprint, block: NDArray[Any], times: Index, seen: NDArray[Any]
+    ) -> None:
         self._source, self._block, self._times, self._seen = source, block, times, np.flatnonzero(seen)
         self._side = float(np.sqrt(source.cell[0] * source.cell[1]))
         self._unseen = unseen_of(cells, seen, max(source.correlation.chip / self._side, 1.0))

@@ -20,7 +20,7 @@ from ._average import AT_ONCE, Columns, Place, find_seen_cells
 from ._footprint import Footprint
 from ._means import MIN_COVER, attributes_of, check_cover, over_places, rows_of, within
 from ._periods import Period, change_errors, match_months, mean_errors, period, period_text
-from ._source import Source, Times, source_of, with_time
+from ._source import AreaInput, Times, source_of, with_time
 from ._speed import widening, without_noise
 
 LEVEL = 0.05
@@ -160,7 +160,7 @@ def change_table(
     return rows_of(frame, columns | {"significant": columns["p_value"] < LEVEL}, attrs)
 
 
-def _prepare(dataset: xr.Dataset, before: Any, after: Any, min_cover: float) -> tuple[Source, list[Period], Any]:
+def _prepare(dataset: xr.Dataset, before: Any, after: Any, min_cover: float) -> tuple[AreaInput, list[Period], Any]:
     """The data of both periods, the periods, and the attributes of the result."""
     check_cover(min_cover)
     bounds, dataset = {"before": period(before, "before"), "after": period(after, "after")}, with_time(dataset)

@@ -25,7 +25,7 @@ from ._average import AT_ONCE, Columns, Place, find_seen_cells
 from ._footprint import Footprint, footprint
 from ._gather import gather
 from ._periods import MOST_OUTSIDE, Period, members_of, period_text, periods_of
-from ._source import Source, bounds_of, source_of, with_time
+from ._source import AreaInput, bounds_of, source_of, with_time
 
 log = logging.getLogger("ogive")
 
@@ -264,7 +264,7 @@ def within(dataset: xr.Dataset, periods: Iterable[Any], name: str) -> xr.Dataset
     return dataset.isel({time: slice(members[0], members[-1] + 1) if whole else members})
 
 
-def attributes_of(dataset: xr.Dataset, source: Source, kind: str) -> dict[str, Any]:
+def attributes_of(dataset: xr.Dataset, source: AreaInput, kind: str) -> dict[str, Any]:
     """Global attributes of a result."""
     attrs = {"Conventions": "CF-1.11", "kind": kind, "error_note": source.note}
     attrs |= {name: dataset.attrs[name] for name in ("year_length_days", ground.LENGTHS) if name in dataset.attrs}
@@ -273,7 +273,7 @@ def attributes_of(dataset: xr.Dataset, source: Source, kind: str) -> dict[str, A
 
 
 def over_places(
-    source: Source,
+    source: AreaInput,
     frame: gpd.GeoDataFrame,
     average: Callable[[Footprint, NDArray[Any]], Columns | None],
     variables: Iterable[str],
@@ -322,7 +322,7 @@ def over_places(
     return columns
 
 
-def _is_too_narrow(source: Source, shape: Any, cells: Footprint, block: NDArray[Any]) -> bool:
+def _is_too_narrow(source: AreaInput, shape: Any, cells: Footprint, block: NDArray[Any]) -> bool:
     """Test whether most of a place is too narrow to measure. Cells centred beside it hold the speed of the rock."""
     if "flag" not in source.times.layers:
         return False
@@ -336,7 +336,7 @@ def _is_too_narrow(source: Source, shape: Any, cells: Footprint, block: NDArray[
     return bool(np.average(narrow, weights=inside if shape.area and inside.any() else cells.weights) >= 0.5)
 
 
-def _describe(frame: gpd.GeoDataFrame, footprints: list[Footprint | None], source: Source, reasons: Any) -> None:
+def _describe(frame: gpd.GeoDataFrame, footprints: list[Footprint | None], source: AreaInput, reasons: Any) -> None:
     """Give places their sizes on the ground, and notes on what limits their means."""
     shapes = frame.geometry.to_numpy()
     bounds, kind = shapely.bounds(shapes), shapely.get_dimensions(shapes)

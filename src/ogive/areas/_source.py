@@ -162,7 +162,7 @@ class Times:
 
 
 @dataclass(frozen=True)
-class Source:
+class AreaInput:
     """A dataset, ready to be averaged.
 
     Parameters
@@ -241,7 +241,7 @@ def bounds_of(dataset: xr.Dataset) -> NDArray[np.datetime64] | None:
     return bounds
 
 
-def source_of(dataset: xr.Dataset, *, by_cell: bool = False) -> Source:
+def source_of(dataset: xr.Dataset, *, by_cell: bool = False) -> AreaInput:
     """Find the layers and figures of a dataset of `with_time`; warn once of what its errors lack. Reads no map.
 
     A caller that works `by_cell` needs no correlation in space, and gets no note about it.
@@ -281,7 +281,7 @@ def source_of(dataset: xr.Dataset, *, by_cell: bool = False) -> Source:
     cell = (abs(geobox.affine.e) * unit, abs(geobox.affine.a) * unit)
     correlation = correlation or assume_correlation(scales_of(dataset), cell[1])
     times = Times(kind, tuple(layers), spans, registration, since, baselines_of(dataset), current)
-    return Source(
+    return AreaInput(
         [_order_axes(layer.variable, time) for layer in layers.values()], times, geobox, correlation, cell, note
     )
 

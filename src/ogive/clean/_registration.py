@@ -27,7 +27,7 @@ from ..errors import ParameterError
 from ._correlation import Correlation, fit_correlation
 from ._geometry import GEOMETRY_ERROR, add_geometry_error
 from ._ground.calibration import MIN_VALUES, fit_errors
-from ._ground.offsets import Network, errors_from_ice, errors_from_shifts, widen_outlier_errors
+from ._ground.offsets import OffsetNetwork, errors_from_ice, errors_from_shifts, widen_outlier_errors
 from ._ground.stationarity import MOTION_THRESHOLD_PX
 from ._ground.statistics import MISMATCH_SIGMAS
 from ._ground.steady import Complex, Float, SteadyFit, fit_steady
@@ -53,7 +53,7 @@ _TOTAL_ERROR_DESCRIPTION = (
 )
 
 
-class Source(IntEnum):
+class RegistrationSource(IntEnum):
     """The evidence behind the registration error of a pair."""
 
     SENSOR = 0
@@ -73,7 +73,7 @@ class Rock(NamedTuple):
 
 
 class Registration(NamedTuple):
-    """Registration errors (2, M) [meter/year], their `Source`, and the scale and floor for the kernel's errors."""
+    """Registration errors (2, M) [meter/year], their sources, and the scale and floor for the kernel's errors."""
 
     errors: Float
     source: NDArray[np.uint8]
@@ -133,7 +133,7 @@ def add_registration_error(velocity: xr.Dataset) -> xr.Dataset:
     --------
     >>> from ogive.testing.velocity_cubes import velocity_cube
     >>> velocity = add_registration_error(velocity_cube("100")[0])
-    >>> Source(velocity["registration_source"][0]).name
+    >>> RegistrationSource(velocity["registration_source"][0]).name
     'ICE'
     """
     missing = [name for name in ("mid_date", "vx_error", "vy_error") if name not in velocity.variables]
@@ -194,21 +194,24 @@ def estimate_registration(velocity: xr.Dataset, sample: xr.Dataset | None, rock:
     years = network.days / grid.YEAR_DAYS
     ice = None if sample is None else _fit_ice(sample.isel(mid_date=order), network.days)
     # 1. The offsets.
-    errors, source = np.stack([network.sensor_error] * 2), np.full(order.size, Source.SENSOR, np.uint8)
+    errors, source = np.stack([network.sensor_error] * 2), np.full(order.size, RegistrationSource.SENSOR, np.uint8)
     by_rock = corrected
     if corrected.any():
         by_shifts = errors_from_shifts((rock.shifts[0] + 1j * rock.shifts[1])[order] * years, corrected, network)
         errors = np.where(corrected, rock.shift_errors[:, order] * years, by_shifts)
-        source[:] = np.where(corrected, Source.STABLE_GROUND, Source.OTHER_PAIRS)
+        source[:] = np.where(corrected, RegistrationSource.STABLE_GROUND, RegistrationSource.OTHER_PAIRS)
         # A strip of rock does not show how well the images are registered over the ice.
         ice_errors = None if ice is None else errors_from_ice(ice.fit, corrected, network, corrected=True)
         if ice_errors is not None and _exceeds(ice_errors[:, corrected], errors[:, corrected], MIN_OFFSET_PX * pixel):
-            errors, source[corrected] = np.where(corrected, np.maximum(errors, ice_errors), errors), Source.ICE
+            errors, source[corrected] = (
+                np.where(corrected, np.maximum(errors, ice_errors), errors),
+                RegistrationSource.ICE,
+            )
             by_rock = corrected & (network.select(corrected).degrees_of_freedom() + 1 < MIN_CALIBRATION_IMAGES)
     elif ice is not None and (by_ice := errors_from_ice(ice.fit, ~corrected, network, corrected=False)) is not None:
-        errors, source[:] = by_ice, Source.ICE
+        errors, source[:] = by_ice, RegistrationSource.ICE
     if ice is not None:
-        errors = np.where(source == Source.STABLE_GROUND, errors, widen_outlier_errors(errors, ice.fit))
+        errors = np.where(source == RegistrationSource.STABLE_GROUND, errors, widen_outlier_errors(errors, ice.fit))
     # 2. Scale and floor. The floor from withheld rock already includes an offset; that from the ice does not.
     scales, floors, correlation = np.ones(order.size), np.zeros(order.size), None
     if ice is not None and not by_rock.all():
@@ -259,8 +262,8 @@ def apply_registration(velocity: xr.Dataset, registration: Registration, rock: R
         new[f"{name}_registration_error"] = "mid_date", error.values, {"units": "meter/year", "long_name": long_name}
     source_attrs = {
         "long_name": "what the registration error was taken from",
-        "flag_values": np.array(list(Source), np.uint8),
-        "flag_meanings": " ".join(source.name.lower() for source in Source),
+        "flag_values": np.array(list(RegistrationSource), np.uint8),
+        "flag_meanings": " ".join(source.name.lower() for source in RegistrationSource),
     }
     new["registration_source"] = "mid_date", registration.source, source_attrs
     return velocity.drop_vars(GEOMETRY_ERROR, errors="ignore").assign(new)
@@ -302,12 +305,12 @@ def fit_cell_correlation(vectors: xr.Dataset, z: Float) -> Correlation | None:
     return fit_correlation(z, vectors["y"].values, vectors["x"].values, float(np.median(chips)))
 
 
-def _build_network(velocity: xr.Dataset, order: NDArray[np.intp]) -> Network:
+def _build_network(velocity: xr.Dataset, order: NDArray[np.intp]) -> OffsetNetwork:
     days = grid.pair_days(velocity).values[order]
     # Tiles of one overpass are seconds apart, and share their misregistration.
     hours = [velocity[f"acquisition_date_img{k}"].values[order].astype("M8[h]") for k in (1, 2)]
     first, second = np.unique(np.concatenate(hours), return_inverse=True)[1].reshape(2, -1)
-    return Network(first, second, days, sensor_error(velocity).values[order] * days / grid.YEAR_DAYS)
+    return OffsetNetwork(first, second, days, sensor_error(velocity).values[order] * days / grid.YEAR_DAYS)
 
 
 def _fit_ice(sample: xr.Dataset, days: Float) -> _IceFit:

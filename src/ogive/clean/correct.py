@@ -35,8 +35,8 @@ from ._parallax.step import parallax as parallax
 from ._registration import (
     COMPONENTS,
     CORRELATION_PAIRS,
+    RegistrationSource,
     Rock,
-    Source,
     apply_registration,
     date_order,
     estimate_registration,
@@ -183,7 +183,7 @@ def stable_ground(
     registration = estimate_registration(velocity, ice, rock)
     out = apply_registration(out, registration, rock)
     # Take the spatial correlation from the surface on which the errors were calibrated.
-    on_rock = Source.STABLE_GROUND in registration.source or registration.correlation is None
+    on_rock = RegistrationSource.STABLE_GROUND in registration.source or registration.correlation is None
     if (
         correlation := (_correlation_on_rock(vectors, rock, sampled_pairs) if on_rock else None)
         or registration.correlation

@@ -35,7 +35,7 @@ from ..errors import ParameterError
 from ._observations import Method, Observations, Options, Screening, Variable
 from ._series import COMMON, drift_fraction, pixel_variable, window_variable
 from ._series_fit.model import ENOUGH, MIN_PAIRS
-from ._ticoi_fit.pixel import Network, Settings, ticoi_pixels
+from ._ticoi_fit.pixel import DayNetwork, Settings, ticoi_pixels
 from ._ticoi_fit.prior import calendar
 from ._water import exclude_open_water
 from .adaptive import ADAPTIVE, AdaptiveOptions, fit_series
@@ -222,7 +222,7 @@ def _search_sides(edges: Float) -> tuple[tuple[Float, Any], ...]:
     return (edges[:, 0], "right"), (edges[:, 1], "left")
 
 
-def _build_network(observations: Observations) -> Network:
+def _build_network(observations: Observations) -> DayNetwork:
     order = np.lexsort((observations.t2, observations.t1, np.round(observations.t1 + observations.t2, 6)))
     day1, day2 = np.floor(observations.t1), np.floor(observations.t2)
     days, positions = np.unique(np.concatenate([day1, day2]), return_inverse=True)
@@ -230,7 +230,7 @@ def _build_network(observations: Observations) -> Network:
     has_new_dates |= np.diff(observations.t2[order], prepend=np.nan) != 0
     rank = np.empty(len(order), np.int64)
     rank[order] = np.cumsum(has_new_dates)
-    return Network(order, positions.reshape(2, -1).astype(np.int64), days, day2 - day1, rank)
+    return DayNetwork(order, positions.reshape(2, -1).astype(np.int64), days, day2 - day1, rank)
 
 
 TICOI = Method(ticoi, TicoiOptions, VARIABLES)

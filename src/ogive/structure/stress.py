@@ -10,7 +10,7 @@ from ..core._datasets import standard_input
 from ..core.kinds import Kind, register_own_kind
 from ._strain import model
 from ._strain.history import StressJob, stress_factor
-from ._strain.inputs import Source, check_number, read_source
+from ._strain.inputs import StrainInput, check_number, read_source
 from ._strain.job import describe_job
 from ._strain.maps import make_maps, record_step
 from ._strain.window import cell_size
@@ -119,7 +119,7 @@ def crevassing(
 
 
 def _make_job(
-    source: Source, tile: int | None, *, temperature: float, upstream: float, lifetime: float, strength: float
+    source: StrainInput, tile: int | None, *, temperature: float, upstream: float, lifetime: float, strength: float
 ) -> StressJob:
     cell = min(cell_size(source.geobox))
     steps = math.ceil(upstream / max(cell, source.width / _STEPS_PER_WIDTH))

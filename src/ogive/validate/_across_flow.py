@@ -15,7 +15,7 @@ from ..errors import ParameterError
 from ._error_check import ACROSS_FLOW, Differences, ErrorCheck, count_independent_pairs, summarize
 from ._sample import (
     COMPONENTS,
-    Network,
+    PairNetwork,
     draw_cells,
     draw_pairs,
     read_cells,
@@ -101,7 +101,7 @@ def across_flow(velocity: xr.Dataset, mask: Any = None, *, cells: int = 2000, pa
     return summarize(ACROSS_FLOW, differences, labels=network.label(), cells=drawn, images=images, freedom=freedom)
 
 
-def measure_across(values: Float, sigma: Float, registration: Float, network: Network) -> Differences:
+def measure_across(values: Float, sigma: Float, registration: Float, network: PairNetwork) -> Differences:
     """The component of each vector across the direction of the other pairs, and its error.
 
     Parameters
@@ -110,7 +110,7 @@ def measure_across(values: Float, sigma: Float, registration: Float, network: Ne
         Velocities and their total errors [meter/year].
     registration : (N, 2) float
         The part of the errors that belongs to the images, half of its variance to each.
-    network : Network
+    network : PairNetwork
     """
     valid = np.asarray(np.isfinite(values).all(1))
     usable = np.asarray(valid & (np.isfinite(sigma) & (sigma > 0)).all(1))
@@ -141,7 +141,7 @@ def measure_across(values: Float, sigma: Float, registration: Float, network: Ne
     return Differences(across[:, None], np.sqrt(np.maximum(squared, 0.0))[:, None], valid[:, None], network.days)
 
 
-def _choose_references(network: Network, has_values: NDArray[np.bool_]) -> Float:
+def _choose_references(network: PairNetwork, has_values: NDArray[np.bool_]) -> Float:
     """A matrix (N, N) whose row is 1 at the pairs that set the direction for that pair."""
     without1, without2 = (
         (image[:, None] != network.image1) & (image[:, None] != network.image2) & has_values
@@ -170,7 +170,7 @@ def _find_outliers(vectors: _Vectors, usable: NDArray[np.bool_], days: Float) ->
     return outliers
 
 
-def _propagate(vectors: _Vectors, weights: Float, references: Float, network: Network) -> tuple[Float, Float]:
+def _propagate(vectors: _Vectors, weights: Float, references: Float, network: PairNetwork) -> tuple[Float, Float]:
     """Variance of the weighted sum of each pair's references, and its covariance with the pair: (N, 2, n) each."""
     variance = _sum_pairs(references, weights[:, None] ** 2 * (vectors.sigma**2 - vectors.registration**2))
     covariance = np.zeros(variance.shape)

@@ -22,7 +22,7 @@ CANDIDATES_PER_PAIR = 8
 _DAY = np.timedelta64(86400, "s")
 
 
-class Network(NamedTuple):
+class PairNetwork(NamedTuple):
     """Pairs as links between images: numbers and dates of both images, and the position on `mid_date`; (N,) each."""
 
     image1: Index
@@ -36,9 +36,9 @@ class Network(NamedTuple):
         """The baselines."""
         return np.asarray((self.t2 - self.t1) / _DAY, np.float64)
 
-    def select(self, rows: NDArray[Any]) -> "Network":
+    def select(self, rows: NDArray[Any]) -> "PairNetwork":
         """Select some of the pairs."""
-        return Network(*(field[rows] for field in self))
+        return PairNetwork(*(field[rows] for field in self))
 
     def count_images(self) -> int:
         """Count the different images."""
@@ -49,7 +49,7 @@ class Network(NamedTuple):
         return {"position": self.position, "date1": self.t1, "date2": self.t2}
 
 
-def read_network(velocity: xr.Dataset) -> Network:
+def read_network(velocity: xr.Dataset) -> PairNetwork:
     """All pairs, in the order of their dates. Tiles of one overpass are one image.
 
     Raises
@@ -58,7 +58,7 @@ def read_network(velocity: xr.Dataset) -> Network:
         The dataset is no velocity with errors.
     """
     fields, t1, t2 = read_pair_fields(velocity)
-    network = Network(fields["image1"], fields["image2"], t1, t2, np.arange(t1.size))
+    network = PairNetwork(fields["image1"], fields["image2"], t1, t2, np.arange(t1.size))
     return network.select(np.lexsort((t2, t1)))
 
 
@@ -75,7 +75,7 @@ def draw_indices(size: int, most: int) -> Index:
     return np.sort(np.random.default_rng(0).choice(size, min(size, most), replace=False))
 
 
-def draw_pairs(velocity: xr.Dataset, network: Network, cells: Index, most: int) -> Network:
+def draw_pairs(velocity: xr.Dataset, network: PairNetwork, cells: Index, most: int) -> PairNetwork:
     """Draw at most `most` pairs; if there are more, of those that have a value in the cells."""
     require_count(most, "pairs")
     if network.position.size <= most:

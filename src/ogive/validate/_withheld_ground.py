@@ -20,7 +20,7 @@ from ..errors import MaskError, ParameterError
 from ._error_check import ON_GROUND, Differences, ErrorCheck, count_independent_pairs, summarize
 from ._sample import (
     Index,
-    Network,
+    PairNetwork,
     draw_cells,
     draw_pairs,
     read_cells,
@@ -131,7 +131,7 @@ def ground_hold_out(
     )
 
 
-def _require_same_pairs(matches: xr.Dataset, filtered: xr.Dataset, network: Network) -> None:
+def _require_same_pairs(matches: xr.Dataset, filtered: xr.Dataset, network: PairNetwork) -> None:
     same = all(map(np.array_equal, read_network(filtered), network))
     if not (same and all(np.array_equal(matches[name].values, filtered[name].values) for name in ("y", "x"))):
         fix = "select the same in both, or leave it out"
@@ -156,7 +156,7 @@ def _score_halves(
     matches: xr.Dataset,
     mask: xr.DataArray,
     side: NDArray[np.bool_],
-    network: Network,
+    network: PairNetwork,
     drawn: Index,
     must_correct: NDArray[np.bool_],
     max_offset: float | None,

@@ -16,7 +16,7 @@ from ..invert import METHODS, Screening, invert
 from ._error_check import Differences, ErrorCheck, count_independent_pairs, summarize
 from ._sample import (
     Index,
-    Network,
+    PairNetwork,
     draw_cells,
     read_cells,
     read_network,
@@ -204,7 +204,7 @@ def series_halves(
     )
 
 
-def _read_sample(velocity: xr.Dataset, mask: Any, cells: int) -> tuple[Network, Index, xr.Dataset]:
+def _read_sample(velocity: xr.Dataset, mask: Any, cells: int) -> tuple[PairNetwork, Index, xr.Dataset]:
     """The pairs that have a value in the drawn cells, those cells, and their values."""
     require_count(cells, "cells")
     network = read_network(velocity)
@@ -217,7 +217,7 @@ def _read_sample(velocity: xr.Dataset, mask: Any, cells: int) -> tuple[Network, 
     return network.select(has_values), drawn, sample.isel(mid_date=has_values)
 
 
-def _draw_folds(network: Network, folds: int) -> Iterator[tuple[NDArray[np.bool_], NDArray[np.bool_]]]:
+def _draw_folds(network: PairNetwork, folds: int) -> Iterator[tuple[NDArray[np.bool_], NDArray[np.bool_]]]:
     """Yield the pairs without a withheld image, and those between two withheld ones that no earlier fold has had."""
     order = np.random.default_rng(0).permutation(network.position.size)
     size = max(round(WITHHELD_FRACTION * network.count_images()), 2)
@@ -237,7 +237,7 @@ def _draw_folds(network: Network, folds: int) -> Iterator[tuple[NDArray[np.bool_
             yield training, rows
 
 
-def _split_images(network: Network) -> tuple[NDArray[np.bool_], NDArray[np.bool_]]:
+def _split_images(network: PairNetwork) -> tuple[NDArray[np.bool_], NDArray[np.bool_]]:
     """The pairs of each half."""
     _, first, number = np.unique([*network.image1, *network.image2], return_index=True, return_inverse=True)
     dates = np.concatenate([network.t1, network.t2])[first]
@@ -263,7 +263,7 @@ def _count_independent_windows(differences: Differences) -> float:
     return float(len(signs) ** 2 / (correlation**2).sum())
 
 
-def _too_few_images(rule: str, network: Network) -> ParameterError:
+def _too_few_images(rule: str, network: PairNetwork) -> ParameterError:
     value = f"{format_count(network.position.size, 'pair')} of {network.count_images()} images"
     fix = advise("add scenes or pairs", "use {ogive.validate.across_flow} or ground_hold_out")
     return ParameterError("velocity", rule=rule, value=value, fix=fix)

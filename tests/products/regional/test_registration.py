@@ -8,7 +8,7 @@ import pytest
 from ogive.clean._ground.register import fit_tilt
 from ogive.products.regional._registration.fallback import _borrow, _move_planes
 from ogive.products.regional._registration.rock import _measure_drift
-from ogive.products.regional._registration.table import COVARIANCE, GRADIENT, Source, evaluate_planes
+from ogive.products.regional._registration.table import COVARIANCE, GRADIENT, ShiftSource, evaluate_planes
 from ogive.products.regional.ownership import UnitArea
 
 TILT = np.array([[1e-4, -0.5e-4], [0.3e-4, 0.8e-4]])
@@ -45,7 +45,7 @@ def test_a_plane_keeps_its_meaning_on_the_ground_in_another_zone():
     square = ((7e5, 5.2e6), (7.3e5, 5.2e6), (7.3e5, 5.23e6), (7e5, 5.23e6))
     west, east = (UnitArea(name, "s2", 0, crs, square) for name, crs in (("w", "EPSG:32632"), ("e", "EPSG:32633")))
     plane = {"x": 7.15e5, "y": 5.215e6, "vx_shift": 30.0, "vy_shift": -10.0, "dvx_dy": 2e-3, "dvy_dx": -1e-3}
-    table = make_table([("2021-07-01", "2021-07-11")], Source.ROCK, **plane, tilt_xx=1e-7)
+    table = make_table([("2021-07-01", "2021-07-11")], ShiftSource.ROCK, **plane, tilt_xx=1e-7)
     point, transform = (7.25e5, 5.21e6), pyproj.Transformer.from_crs(32632, 32633, always_xy=True).transform
     vx, vy, variance = (value.item() for value in evaluate_planes(table, *point))
     expected = np.subtract(transform(point[0] + vx, point[1] + vy), transform(*point))
@@ -58,11 +58,11 @@ def test_a_plane_keeps_its_meaning_on_the_ground_in_another_zone():
 
 
 def test_only_the_plane_of_the_same_two_overpasses_is_borrowed_and_only_if_it_helps():
-    own = make_table([("2021-07-01 23:59:58", f"2021-07-{day} 23:59:58") for day in (11, 21, 26)], Source.NONE)
+    own = make_table([("2021-07-01 23:59:58", f"2021-07-{day} 23:59:58") for day in (11, 21, 26)], ShiftSource.NONE)
     dates = [("2021-07-02 00:00:03", f"2021-07-{day} 00:00:03") for day in (27, 12, 17)]
-    theirs = make_table(dates, Source.ROCK, vx_shift=[5.0, 7.0, 9.0], tilt_xx=[1.0, 0.0, 0.0])
+    theirs = make_table(dates, ShiftSource.ROCK, vx_shift=[5.0, 7.0, 9.0], tilt_xx=[1.0, 0.0, 0.0])
     table = _borrow(own, theirs, (1000.0, 0.0), np.full(3, 30.0))
-    assert table["stable_shift_flag"].tolist() == [Source.NEIGHBOUR, Source.NONE, Source.NONE]
+    assert table["stable_shift_flag"].tolist() == [ShiftSource.NEIGHBOUR, ShiftSource.NONE, ShiftSource.NONE]
     assert table["vx_shift"].tolist() == [7, 0, 0]
     assert table["vx_registration_error"][0] == pytest.approx(np.hypot(1, 3))
 
@@ -74,5 +74,5 @@ def test_ground_that_moves_steadily_is_not_stable(speed):
     first, second = np.triu_indices(days.size, 1)
     dates, spans = pd.Timestamp("2020-07-01") + pd.to_timedelta(days, "D"), (days[second] - days[first]).astype(float)
     shifts = (position[second] - position[first]) / spans * 365
-    table = make_table(list(zip(dates[first], dates[second], strict=True)), Source.ROCK, vx_shift=shifts)
+    table = make_table(list(zip(dates[first], dates[second], strict=True)), ShiftSource.ROCK, vx_shift=shifts)
     assert _measure_drift(table, table, spans, 10.0) == pytest.approx(speed, abs=2 * bool(speed))

@@ -24,7 +24,7 @@ UNIFORM_FLOW_FRACTION = 0.25
 """Ice whose velocity varies by less than this fraction of its mean shows a pair's offset only across the flow."""
 
 
-class Network(NamedTuple):
+class OffsetNetwork(NamedTuple):
     """A network of M pairs: the indices of their images, their baselines [day], and their sensors' errors [m]."""
 
     first: NDArray[np.intp]
@@ -32,9 +32,9 @@ class Network(NamedTuple):
     days: Float
     sensor_error: Float
 
-    def select(self, pairs: NDArray[np.bool_]) -> "Network":
+    def select(self, pairs: NDArray[np.bool_]) -> "OffsetNetwork":
         """Return the network of the selected pairs."""
-        return Network(self.first[pairs], self.second[pairs], self.days[pairs], self.sensor_error[pairs])
+        return OffsetNetwork(self.first[pairs], self.second[pairs], self.days[pairs], self.sensor_error[pairs])
 
     def incidence(self) -> sparse.csr_array:
         """Return the incidence matrix (M, images): a pair's offset is its second image's less its first image's."""
@@ -48,14 +48,14 @@ class Network(NamedTuple):
         return int(incidence.shape[1] - connected_components(incidence.T @ incidence, directed=False)[0])
 
 
-def errors_from_shifts(shifts: Complex, corrected: NDArray[np.bool_], network: Network) -> Float:
+def errors_from_shifts(shifts: Complex, corrected: NDArray[np.bool_], network: OffsetNetwork) -> Float:
     """Estimate errors for all pairs as the rms shift of the corrected ones; the sensor's error counts as one more.
 
     The rms of few shifts is uncertain, so it is widened to that of Student's t.
 
     Examples
     --------
-    >>> network = Network(np.arange(4), np.arange(1, 5), np.full(4, 10.0), np.full(4, 2.0))
+    >>> network = OffsetNetwork(np.arange(4), np.arange(1, 5), np.full(4, 10.0), np.full(4, 2.0))
     >>> errors_from_shifts(np.array([6, -6, 6, 0j]), np.arange(4) < 3, network)[:, 3].round(1).tolist()
     [7.5, 1.4]
     """
@@ -65,7 +65,9 @@ def errors_from_shifts(shifts: Complex, corrected: NDArray[np.bool_], network: N
     return np.outer(np.sqrt((1 + dof * variance) / max(dof - 1, 1)), network.sensor_error)
 
 
-def errors_from_ice(fit: SteadyFit, pairs: NDArray[np.bool_], network: Network, *, corrected: bool) -> Float | None:
+def errors_from_ice(
+    fit: SteadyFit, pairs: NDArray[np.bool_], network: OffsetNetwork, *, corrected: bool
+) -> Float | None:
     """Estimate errors for all pairs from the offsets on ice in the selected pairs; None with fewer than three images.
 
     The part of the offsets that grows with the baseline looks like flow. It is inferred from the size of the rest, and

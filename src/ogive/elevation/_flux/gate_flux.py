@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 
 from ...areas._average import Place, find_seen_cells
 from ...areas._periods import Period
-from ...areas._source import Source
+from ...areas._source import AreaInput
 from ...core.kinds import Kind, register_own_kind
 from . import thickness_maps
 from .physics import THICKNESS_PER_FREEBOARD, DepthFactor
@@ -72,7 +72,7 @@ class Job(NamedTuple):
 
     Attributes
     ----------
-    source : Source
+    source : AreaInput
     periods : list of Period
         Empty for a value at each time of the source.
     years : (T,) float or None
@@ -81,7 +81,7 @@ class Job(NamedTuple):
     density, min_cover : float
     """
 
-    source: Source
+    source: AreaInput
     periods: list[Period]
     years: Float | None
     factor: DepthFactor
@@ -176,7 +176,7 @@ def measure_gate(
     }
 
 
-def _average_cells(source: Source, block: NDArray[Any]) -> tuple[Float, Float]:
+def _average_cells(source: AreaInput, block: NDArray[Any]) -> tuple[Float, Float]:
     """Return the weighted mean velocity of the cells (2, n) over all times, and its error (n,)."""
     vectors = source.times.vectors(block)
     variance = (vectors.noise**2 + vectors.registration**2).mean(axis=0)
@@ -226,7 +226,7 @@ def _judge_geometry(thickness: Float, flow: Flow, points: Points, is_on_grid: Ma
 
 
 def _judge_gaps(
-    thickness: Float, flow: Flow, points: Points, support: Float, source: Source
+    thickness: Float, flow: Flow, points: Points, support: Float, source: AreaInput
 ) -> tuple[Float, float, int]:
     """Return the error of the speeds that are never measured [m/yr], their fraction of the gate, and the flag.
 

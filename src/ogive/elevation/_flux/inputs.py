@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 from ...areas._average import AT_ONCE
 from ...areas._means import within
 from ...areas._periods import Period, mean_errors, members_of, period_text
-from ...areas._source import Source, Times, bounds_of, source_of, with_time
+from ...areas._source import AreaInput, Times, bounds_of, source_of, with_time
 from ...core import ground
 from ...core._advice import advise
 from ...core._chunks import split_spatial_chunks
@@ -108,7 +108,7 @@ def read_rates(rates: Any) -> Rates:
     return Rates(xr.Dataset(maps).where(is_valid), source, span_of(source))
 
 
-def average_flow(velocity: xr.Dataset, span: Span | None) -> tuple[xr.Dataset, Source]:
+def average_flow(velocity: xr.Dataset, span: Span | None) -> tuple[xr.Dataset, AreaInput]:
     """Average pairs or a series over a period, lazily: maps of `vx`, `vy` and their errors, in metres on the ground.
 
     A period shorter than a year is widened to one, so that the error allows for the seasons that were not seen.

@@ -9,7 +9,7 @@ from ...core._jit.cache import njit
 from .._numerics.median import make_full
 from .._numerics.structs import JIT
 from .._observations import LONG_BASELINE, Arrays, Observations, Screened
-from .cell import Network, build_cell, collect_pairs, describe_network
+from .cell import ImageNetwork, build_cell, collect_pairs, describe_network
 from .model import ENOUGH, Cell, Settings
 from .passes import fit_cell
 from .read import measure_roughness, open_reader
@@ -78,7 +78,13 @@ def fit_block(observations: Observations, screened: Screened, settings: Settings
 
 @njit(**JIT)
 def _fit_cells(
-    data: Arrays, network: Network, screened: Screened, kappa: Any, settings: Settings, windows: Windows, fits: Fits
+    data: Arrays,
+    network: ImageNetwork,
+    screened: Screened,
+    kappa: Any,
+    settings: Settings,
+    windows: Windows,
+    fits: Fits,
 ) -> None:
     merged = make_full(network.order.size, 0)
     for pixel in range(kappa.size):

@@ -29,7 +29,7 @@ _KIND_EDGES_DAYS = (50.0, 180.0)
 _SOLSTICE_DAY = -10.0
 
 
-class Network(NamedTuple):
+class ImageNetwork(NamedTuple):
     """The N pairs of all cells, between M images that are numbered by their time."""
 
     order: Any
@@ -48,7 +48,7 @@ class Network(NamedTuple):
     n_kinds: int
 
 
-def describe_network(o: Observations) -> Network:
+def describe_network(o: Observations) -> ImageNetwork:
     """Number the images by their time, and sort the pairs."""
     stored, position = np.unique(np.concatenate([o.image1, o.image2]), return_inverse=True)
     time, group = np.full(stored.size, np.inf), np.zeros(stored.size, np.int64)
@@ -58,7 +58,7 @@ def describe_network(o: Observations) -> Network:
     first, second = np.argsort(order)[position].reshape(2, -1)
     days, n_lengths = np.rint(o.t2 - o.t1), len(_KIND_EDGES_DAYS) + 1
     kind = (o.source * len(o.groups) + o.group) * n_lengths + np.searchsorted(_KIND_EDGES_DAYS, days)
-    return Network(
+    return ImageNetwork(
         np.lexsort([o.t2, o.t1, kind, second, first]),
         first,
         second,
@@ -72,7 +72,7 @@ def describe_network(o: Observations) -> Network:
 
 
 @njit(**JIT)
-def collect_pairs(data: Arrays, pixel: int, network: Network, reasons: Any, floor: float, merged: Any) -> Any:
+def collect_pairs(data: Arrays, pixel: int, network: ImageNetwork, reasons: Any, floor: float, merged: Any) -> Any:
     """Return the pairs of a cell that may enter; `merged` (N,) gets the position of each among them, or -1."""
     count = 0
     for reason in reasons:
@@ -97,7 +97,7 @@ def collect_pairs(data: Arrays, pixel: int, network: Network, reasons: Any, floo
 
 
 @njit(**JIT)
-def build_cell(pairs: Any, network: Network, spacing: float) -> Cell:
+def build_cell(pairs: Any, network: ImageNetwork, spacing: float) -> Cell:
     """Return the model of a cell with these pairs, before any fit."""
     images, states = _collect_images(pairs, network), np.zeros(1, STATE)
     state = states[0]
@@ -135,7 +135,7 @@ def fill_ice_shapes(time: float, middle: float, row: Any) -> None:
 
 
 @njit(**JIT)
-def _collect_images(pairs: Any, network: Network) -> Any:
+def _collect_images(pairs: Any, network: ImageNetwork) -> Any:
     """Return the images that the pairs use, and renumber the pairs to them."""
     count, precision = make_full(network.time.size, 0), make_full(2 * network.time.size, 0.0)
     for pair in pairs:

@@ -31,7 +31,7 @@ LEAST_NODES = 4
 """A cubic spline that is not a knot at its second node needs as many."""
 
 
-class Network(NamedTuple):
+class DayNetwork(NamedTuple):
     """N pairs between whole days."""
 
     order: NDArray[np.int64]
@@ -68,7 +68,13 @@ class Settings(NamedTuple):
 
 @njit(nogil=True, cache=True, error_model="numpy")
 def ticoi_pixels(
-    data: Arrays, network: Network, screened: Screened, calendar: Calendar, windows: Any, settings: Settings, out: Any
+    data: Arrays,
+    network: DayNetwork,
+    screened: Screened,
+    calendar: Calendar,
+    windows: Any,
+    settings: Settings,
+    out: Any,
 ) -> None:
     """Loop over pixels: gather and filter the pairs, solve, read the windows. Tuples as made in `ticoi`."""
     order, ends, days, baseline, rank = network

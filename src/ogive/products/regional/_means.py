@@ -19,7 +19,7 @@ from ...invert._mean_fit import model
 from ...invert._mean_fit.blocks import CellFitter, Layers
 from ...invert._mean_fit.pairs import describe_pairs
 from ...invert._mean_fit.passes import MIN_ANNUAL_MONTHS, N_FIELDS, REACH_CELLS, Ground, estimate_map, is_short
-from ._registration.table import Source
+from ._registration.table import ShiftSource
 from ._vectors import REGISTRATION_ERRORS, SUN_ERROR
 from .layout import VARIABLES, Quality, Values
 
@@ -94,7 +94,7 @@ class _Year:
     def __init__(self, pairs: pd.DataFrame, rows: Indices, year: int, pixel: float) -> None:
         self._rows, pairs, edges = rows, pairs.iloc[rows], _count_days(np.datetime64(f"{year}-01") + np.arange(13))
         t1, t2 = _count_days(pairs["t1"]), _count_days(pairs["t2"])
-        self._is_off_rock = (pairs["stable_shift_flag"] != Source.ROCK).to_numpy()
+        self._is_off_rock = (pairs["stable_shift_flag"] != ShiftSource.ROCK).to_numpy()
         self._fitter = _make_fitter(pairs, edges, pixel)
         self._short = np.flatnonzero(is_short(self._fitter.pairs))
         middle = (t1 + t2) / 2

@@ -72,7 +72,7 @@ class Registered(NamedTuple):
     state: UnitState
     problem: str
     sources: list[int]
-    """The number of the unit's pairs for each `Source`."""
+    """The number of the unit's pairs for each `ShiftSource`."""
     drift: float
     """The speed of the supposed stable ground if it moves steadily [meter/year], else 0."""
 

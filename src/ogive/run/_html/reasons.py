@@ -8,7 +8,7 @@ from numpy.typing import NDArray
 from ... import flags, store
 from ...clean._geometry import GEOMETRY_ERROR, describe_geometries
 from ...clean._pixel_sizes import list_rows_by_pixel
-from ...clean._registration import Source
+from ...clean._registration import RegistrationSource
 from ...core import grid as grids
 from ...core import ground, provenance
 from ...core._runtime.words import format_count
@@ -36,10 +36,10 @@ from ..report import format_value
 from ..result import CHANGED_OUTLINES, ICE, MOVING_GROUND, NARROW, SQUARE_CHIPS
 
 _SOURCES = {
-    Source.STABLE_GROUND: "measured on stable ground",
-    Source.ICE: "estimated from the ice itself",
-    Source.OTHER_PAIRS: "taken from the offsets of the other pairs",
-    Source.SENSOR: "assumed from the sensor's usual accuracy",
+    RegistrationSource.STABLE_GROUND: "measured on stable ground",
+    RegistrationSource.ICE: "estimated from the ice itself",
+    RegistrationSource.OTHER_PAIRS: "taken from the offsets of the other pairs",
+    RegistrationSource.SENSOR: "assumed from the sensor's usual accuracy",
 }
 
 

@@ -14,7 +14,7 @@ import pandas as pd
 import xarray as xr
 
 from ... import store
-from ...clean._registration import Source
+from ...clean._registration import RegistrationSource
 from ...core import grid, provenance
 from ...core._advice import advise
 from ...core._runtime.words import format_count
@@ -282,7 +282,7 @@ def _describe_assumed_errors(history: History, pairs: xr.Dataset | None, state: 
     if "kernel" in history and state.state in ("none", "some"):
         sentences.append("The precision of an uncorrected pair is assumed, not measured.")
     if pairs is not None and "registration_source" in pairs:
-        assumed = int((pairs["registration_source"] == Source.SENSOR).sum())
+        assumed = int((pairs["registration_source"] == RegistrationSource.SENSOR).sum())
         text = f"The co-registration error of {format_count(assumed, 'pair')} is assumed from the sensor's accuracy."
         sentences += [text] * bool(assumed)
     return " ".join(sentences)

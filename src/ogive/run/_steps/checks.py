@@ -8,7 +8,7 @@ import pandas as pd
 import xarray as xr
 
 from ... import validate
-from ...clean._registration import Source
+from ...clean._registration import RegistrationSource
 from ...core._velocity.vector_errors import is_corrected
 from ...errors import MaskError, ParameterError
 from ...validate._error_check import ACROSS_FLOW, UNITS
@@ -140,7 +140,7 @@ def _describe_check(check: validate.ErrorCheck, caveats: str, *, has_ground: boo
 def _qualify_flow(velocity: xr.Dataset) -> str:
     """Say if the check across the flow is not independent in this run."""
     sources = velocity["registration_source"].values if "registration_source" in velocity else np.zeros(0)
-    if not (from_ice := int((sources != Source.STABLE_GROUND).sum())):
+    if not (from_ice := int((sources != RegistrationSource.STABLE_GROUND).sum())):
         return ""
     pairs = "all pairs" if from_ice == sources.size else f"{from_ice} of {sources.size} pairs"
     return f"The check is not independent: the same motion helped to size the errors of {pairs}."

@@ -23,7 +23,7 @@ from ...errors import StoreError, command, join_names
 from ...products.regional._cogs import renew_cogs
 from ...products.regional._matches import MATCHES, UNITS
 from ...products.regional._registration.cleaning import DEFAULT_CLEANING, SUNLIGHT
-from ...products.regional._registration.table import REGISTRATION, ROCK, Source
+from ...products.regional._registration.table import REGISTRATION, ROCK, ShiftSource
 from ...products.regional._stac import write_catalog
 from ...products.regional._store import MosaicStore
 from ...products.regional._table import CSV, PARQUET
@@ -239,7 +239,7 @@ def _tabulate_units(plan: RegionPlan, output: Storage, registered: Mapping[str, 
             row |= {"geometry": _outline_in_degrees(unit), "problem": outcome.problem}
             if outcome.state.matches:
                 row |= _describe_store(unit.store_in(output)) | {"status": "done"}
-                row["on_rock"] = round(outcome.sources[Source.ROCK] / sum(outcome.sources), 3)
+                row["on_rock"] = round(outcome.sources[ShiftSource.ROCK] / sum(outcome.sources), 3)
             if outcome.problem:
                 row["status"] = "failed"
             elif not outcome.state.matches:
@@ -297,10 +297,10 @@ def _list_notes(
     )
     sources = np.sum([outcome.sources for outcome in registered.values() if outcome.sources], axis=0)
     words = {
-        Source.ROCK: "on their own stable ground",
-        Source.NEIGHBOUR: "on that of a neighbouring unit",
-        Source.SLOW_ICE: "on the slowest ice",
-        Source.NONE: "not at all",
+        ShiftSource.ROCK: "on their own stable ground",
+        ShiftSource.NEIGHBOUR: "on that of a neighbouring unit",
+        ShiftSource.SLOW_ICE: "on the slowest ice",
+        ShiftSource.NONE: "not at all",
     }
     counts = ", ".join(f"{sources[source]} {text}" for source, text in words.items() if sources[source])
     notes["Registration"] = f"Of {format_count(sources.sum(), 'pair')}, {counts}."

@@ -37,7 +37,7 @@ _NO_UNIT = "vx and vy declare no unit, and are taken as m/yr"
 _FROM_SCATTER = "the errors come from the scatter of the pairs of the mosaic, which includes real changes of speed"
 
 
-class Source(NamedTuple):
+class StrainInput(NamedTuple):
     """A velocity, ready to be fitted.
 
     Attributes
@@ -68,7 +68,7 @@ class Source(NamedTuple):
     notes: list[str]
 
 
-def read_source(velocity: xr.Dataset, *, width: Any, ice: Any, error: Any, debias: bool) -> Source:
+def read_source(velocity: xr.Dataset, *, width: Any, ice: Any, error: Any, debias: bool) -> StrainInput:
     """Check a velocity and the arguments of the fit; no map of the velocity is read."""
     time, geobox = _check_maps(velocity)
     layers = {name: velocity[name].variable for name in (*COMPONENTS, "flag") if name in velocity}
@@ -89,7 +89,7 @@ def read_source(velocity: xr.Dataset, *, width: Any, ice: Any, error: Any, debia
     has_unit = "kind" in velocity.attrs or all(unit_of(layers[name].attrs) for name in COMPONENTS)
     notes = ["" if has_unit else _NO_UNIT, error_note, _NO_CORRELATION if errors and not stated else ""]
     is_on_map = lengths_of(velocity) == ground.MAP
-    return Source(layers, factors, time, geobox, is_on_map, width, window, [note for note in notes if note])
+    return StrainInput(layers, factors, time, geobox, is_on_map, width, window, [note for note in notes if note])
 
 
 def check_number(name: str, value: Any, low: float, high: float, unit: str, fix: str) -> float:

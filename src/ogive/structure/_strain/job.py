@@ -21,7 +21,7 @@ from ...core.kinds import COMPONENTS
 from ...errors import ParameterError
 from .fit import fit_map
 from .halos import Chunks, locate_block, number_blocks, split_layer
-from .inputs import Source
+from .inputs import StrainInput
 from .model import FILLED, MISSING, NOT_ICE, RATE_NAMES, Codes, FitWeights, Float, Real
 
 Layers = Mapping[str, NDArray[Any]]
@@ -43,7 +43,7 @@ class StrainJob(BlockJob):
     Parameters
     ----------
     names : tuple of str
-        The layers of `Source`, in the order of the arguments.
+        The layers of `StrainInput`, in the order of the arguments.
     factors : dict of str to float
     geobox : GeoBox
     is_on_map : bool
@@ -155,7 +155,7 @@ class StrainJob(BlockJob):
 
 
 def describe_job(
-    source: Source, tile: Any
+    source: StrainInput, tile: Any
 ) -> tuple[tuple[str, ...], dict[str, float], GeoBox, bool, FitWeights, Chunks]:
     """Return the fields of a `StrainJob`. Its blocks follow the chunks of the velocity where they can."""
     if tile is not None and (isinstance(tile, bool) or not isinstance(tile, int | np.integer) or tile < 1):
@@ -171,7 +171,7 @@ def describe_job(
     return tuple(source.layers), source.factors, source.geobox, source.is_on_map, source.window, chunks
 
 
-def map_blocks(job: StrainJob, source: Source) -> dict[str, da.Array]:
+def map_blocks(job: StrainJob, source: StrainInput) -> dict[str, da.Array]:
     """Return the lazy outputs of a job, each on (time, y, x)."""
     operands = number_blocks(job.chunks)
     for name, layer in source.layers.items():

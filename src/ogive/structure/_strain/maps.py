@@ -11,7 +11,7 @@ import xarray as xr
 
 from ...core import grid, provenance
 from ...core.kinds import Kind
-from .inputs import Source
+from .inputs import StrainInput
 from .job import StrainJob, map_blocks
 
 log = logging.getLogger("ogive")
@@ -20,7 +20,7 @@ _KEPT_ATTRIBUTES = ("time_coverage_start", "time_coverage_end", "projection")
 
 
 def make_maps(
-    velocity: xr.Dataset, source: Source, job: StrainJob, kind: Kind, labels: Mapping[str, tuple[str, str]]
+    velocity: xr.Dataset, source: StrainInput, job: StrainJob, kind: Kind, labels: Mapping[str, tuple[str, str]]
 ) -> xr.Dataset:
     """Return the outputs of a job with their long names and units; lazy if the velocity is."""
     dims = (source.time, "y", "x") if source.time else ("y", "x")
@@ -45,7 +45,7 @@ def make_maps(
     return maps if source.layers["vx"].chunks else maps.compute()
 
 
-def record_step(maps: xr.Dataset, source: Source, function: str, **parameters: Any) -> xr.Dataset:
+def record_step(maps: xr.Dataset, source: StrainInput, function: str, **parameters: Any) -> xr.Dataset:
     """Log the notes of a result, and add its step to the provenance."""
     for note in source.notes:
         log.warning("%s: %s", function, note)

@@ -26,7 +26,7 @@ from .table import (
     GRADIENT,
     REGISTRATION,
     ROCK,
-    Source,
+    ShiftSource,
     evaluate_planes,
     read_table,
     write_table,
@@ -66,7 +66,7 @@ def register_unit(
     Returns
     -------
     dict
-        `checksum` of the table, and `sources`: the number of pairs for each `Source`.
+        `checksum` of the table, and `sources`: the number of pairs for each `ShiftSource`.
     """
     storage, matches = storage_of(output), open_matches(output, area.name, version)
     table, pairs = read_table(storage, area.name, ROCK), matches.pairs
@@ -82,19 +82,19 @@ def register_unit(
     sample = _read_ice(matches, table, (rows, columns))
     table = _size_errors(table, pairs, sample)
     # 3. Shifts on slow ice.
-    if (table["stable_shift_flag"] == Source.NONE).any():
+    if (table["stable_shift_flag"] == ShiftSource.NONE).any():
         order = date_order(pairs)
         jumps = list_jumps(read_geometries(pairs, epochs), grids.pair_days(pairs).values)[:, order]
         table = _tie_to_ice(table.iloc[order], sample.isel(mid_date=order), per_pixel[order], jumps).sort_index()
     for k in "12":
         table[f"epoch{k}"] = [epochs.get(scene, "") for scene in pairs[f"image_id{k}"].values]
-    sources = np.bincount(table["stable_shift_flag"], minlength=len(Source)).tolist()
+    sources = np.bincount(table["stable_shift_flag"], minlength=len(ShiftSource)).tolist()
     return {"checksum": write_table(storage, area.name, REGISTRATION, table), "sources": sources}
 
 
 def _move_planes(table: pd.DataFrame, source: UnitArea, target: UnitArea) -> pd.DataFrame:
     """Return the pairs that are registered on rock, with their planes on the map of another unit."""
-    table = table[table["stable_shift_flag"] == Source.ROCK].reset_index(drop=True)
+    table = table[table["stable_shift_flag"] == ShiftSource.ROCK].reset_index(drop=True)
     if source.crs == target.crs or table.empty:
         return table
     transform, centre = get_transformer(source.crs, target.crs).transform, source.polygon.centroid
@@ -112,7 +112,7 @@ def _move_planes(table: pd.DataFrame, source: UnitArea, target: UnitArea) -> pd.
 
 def _borrow(table: pd.DataFrame, theirs: pd.DataFrame, centre: tuple[float, float], per_pixel: Float) -> pd.DataFrame:
     """Take a neighbour's planes for the same acquisitions, where they are the best so far at the centre of the ice."""
-    same = table.reset_index()[table["stable_shift_flag"].to_numpy() != Source.ROCK][["index", "t1", "t2"]]
+    same = table.reset_index()[table["stable_shift_flag"].to_numpy() != ShiftSource.ROCK][["index", "t1", "t2"]]
     if same.empty or theirs.empty:
         return table
     same = same.assign(platform1=table["platform1"][same["index"]].to_numpy()).sort_values("t1")
@@ -129,13 +129,13 @@ def _borrow(table: pd.DataFrame, theirs: pd.DataFrame, centre: tuple[float, floa
     def measure_error(planes: pd.DataFrame) -> Float:
         variance = planes[[f"{name}_registration_error" for name in COMPONENTS]].to_numpy() ** 2
         error = np.sqrt(variance.mean(1) + evaluate_planes(planes, *centre)[2])
-        return np.where(planes["stable_shift_flag"] == Source.NONE, planes["sensor_error"], error)
+        return np.where(planes["stable_shift_flag"] == ShiftSource.NONE, planes["sensor_error"], error)
 
     better = same[measure_error(same) < measure_error(table.loc[same.index])]
     columns = [name for name in table if name in better and table[name].dtype.kind == "f"]
     table = table.copy()
     table.loc[better.index, columns] = better[columns]
-    table.loc[better.index, "stable_shift_flag"] = int(Source.NEIGHBOUR)
+    table.loc[better.index, "stable_shift_flag"] = int(ShiftSource.NEIGHBOUR)
     return table
 
 
@@ -155,7 +155,7 @@ def _read_ice(matches: Matches, table: pd.DataFrame, cells: Cells) -> xr.Dataset
 
 def _size_errors(table: pd.DataFrame, pairs: xr.Dataset, sample: xr.Dataset) -> pd.DataFrame:
     """Estimate the errors of all pairs as an ordinary run does."""
-    is_corrected = (table["stable_shift_flag"] != Source.NONE).to_numpy()
+    is_corrected = (table["stable_shift_flag"] != ShiftSource.NONE).to_numpy()
     shifts, shift_errors, scales, floors = (
         table[[f"{name}_{field}" for name in COMPONENTS]].to_numpy(np.float64).T
         for field in ("shift", "registration_error", "error_scale", "error_floor")
@@ -180,7 +180,7 @@ def _tie_to_ice(table: pd.DataFrame, sample: xr.Dataset, per_pixel: Float, jumps
     """
     years: Any = ((table["t2"] - table["t1"]).dt.total_seconds() / 86400 / grids.YEAR_DAYS).to_numpy()
     fit = fit_steady((sample["vx"].values + 1j * sample["vy"].values.astype(np.float64)) * years[:, None], years)
-    is_fitted, is_corrected = np.isfinite(fit.offsets), (table["stable_shift_flag"] != Source.NONE).to_numpy()
+    is_fitted, is_corrected = np.isfinite(fit.offsets), (table["stable_shift_flag"] != ShiftSource.NONE).to_numpy()
     if not (is_fitted & ~is_corrected).any():
         return table
     # 1. The uniform velocity, from the corrected pairs or from all, whichever gives it better.
@@ -207,7 +207,7 @@ def _tie_to_ice(table: pd.DataFrame, sample: xr.Dataset, per_pixel: Float, jumps
             table[column] = np.where(tied, np.hypot(without, error), table[column])
         table[f"{name}_registration_error"] = np.where(tied, error, before)
         table[f"{name}_shift"] = np.where(tied, shift, table[f"{name}_shift"])
-    table.loc[tied, "stable_shift_flag"] = int(Source.SLOW_ICE)
+    table.loc[tied, "stable_shift_flag"] = int(ShiftSource.SLOW_ICE)
     table.loc[tied, "common_error"] = np.hypot(uniform_error, unsteady)
     return table
 

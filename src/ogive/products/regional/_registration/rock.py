@@ -17,7 +17,7 @@ from ....core._storage import storage_of
 from ....core._velocity.vector_errors import sensor_error
 from ....cube import masks
 from .._matches import Matches, open_matches
-from .table import COMPONENTS, COVARIANCE, GRADIENT, ROCK, Source, write_table
+from .table import COMPONENTS, COVARIANCE, GRADIENT, ROCK, ShiftSource, write_table
 
 Float = NDArray[np.float64]
 Cells = tuple[NDArray[np.int64], NDArray[np.int64]]
@@ -43,9 +43,9 @@ def measure_rock(output: str, unit: str, version: str, rock: Cells, max_offset: 
         fitted = pd.concat(fits, ignore_index=True)
         drift = _measure_drift(fitted, table, grids.pair_days(pairs).values, pixel)
         if not drift:
-            table.update(fitted[fitted["stable_shift_flag"] == Source.ROCK])
+            table.update(fitted[fitted["stable_shift_flag"] == ShiftSource.ROCK])
     checksum = write_table(storage_of(output), unit, ROCK, table)
-    on_rock = int((table["stable_shift_flag"] == Source.ROCK).sum())
+    on_rock = int((table["stable_shift_flag"] == ShiftSource.ROCK).sum())
     return {"checksum": checksum, "pairs": len(table), "on_rock": on_rock, "drift": drift}
 
 
@@ -60,7 +60,7 @@ def _list_pairs(pairs: xr.Dataset) -> pd.DataFrame:
     return pd.DataFrame(
         {
             **labels,
-            "stable_shift_flag": int(Source.NONE),
+            "stable_shift_flag": int(ShiftSource.NONE),
             **dict.fromkeys(zeros, 0.0),
             **{f"{name}_error_scale": 1.0 for name in COMPONENTS},
             **{f"{name}_error": pairs[f"{name}_error"].values.astype(np.float64) for name in COMPONENTS},
@@ -81,7 +81,7 @@ def _fit_batch(matches: Matches, batch: int, rows: slice, rock: Cells, limits: F
     fits = register_pairs(*(values[name] for name in VARIABLES), days, limits, cells=cells, floor=floor)
     statistics = pd.DataFrame(fits, columns=COLUMNS)
     table = statistics[list(PLANE)].copy()
-    table["stable_shift_flag"] = np.where(statistics["stationary"] > 0, Source.ROCK, Source.NONE)
+    table["stable_shift_flag"] = np.where(statistics["stationary"] > 0, ShiftSource.ROCK, ShiftSource.NONE)
     for name in COMPONENTS:
         table[f"{name}_shift"], table[f"{name}_error_scale"] = statistics[f"{name}_shift"], statistics[f"{name}_scale"]
         table[f"{name}_registration_error"] = statistics[f"{name}_shift_error"]
@@ -92,7 +92,7 @@ def _fit_batch(matches: Matches, batch: int, rows: slice, rock: Cells, limits: F
 
 def _measure_drift(fitted: pd.DataFrame, pairs: pd.DataFrame, days: Float, pixel: float) -> float:
     """Return the speed of ground whose shifts grow with the baseline: it is ice that the outlines lack; else 0."""
-    used = (fitted["stable_shift_flag"] == Source.ROCK).to_numpy()
+    used = (fitted["stable_shift_flag"] == ShiftSource.ROCK).to_numpy()
     shifts: Any = (fitted["vx_shift"] + 1j * fitted["vy_shift"]).to_numpy()
     first, second = (pairs[name].to_numpy()[used] for name in ("t1", "t2"))
     return round(measure_drift(shifts[used], first, second, days[used], pixel), 1)

@@ -2,7 +2,7 @@
 
 Velocities and their errors are in meter/year, and positions in units of the unit's map.
 
-    stable_shift_flag             see `Source`
+    stable_shift_flag             see `ShiftSource`
     x, y                          the point at which the shift holds
     vx_shift, vy_shift            subtracted there
     dvx_dx ... dvy_dy             the gradient of the shift
@@ -38,7 +38,7 @@ ROCK, REGISTRATION = "rock.csv", "registration.csv"
 _TEXT_COLUMNS = ("platform1", "platform2", "epoch1", "epoch2")
 
 
-class Source(IntEnum):
+class ShiftSource(IntEnum):
     """The ground from which the shift of a pair was taken; 1 and 2 are as in ITS_LIVE."""
 
     NONE = 0
@@ -114,7 +114,7 @@ def apply_table(raw: xr.Dataset, table: pd.DataFrame) -> xr.Dataset:
         new[f"{name}_registration_error"] = "mid_date", registration_error.values, {"units": "meter/year"}
     new["v"] = xr.Variable(dims, np.hypot(new["vx"].data, new["vy"].data), raw["v"].attrs if "v" in raw else {})
     meanings = {
-        "flag_values": np.array(list(Source), np.uint8),
+        "flag_values": np.array(list(ShiftSource), np.uint8),
         "flag_meanings": "no_correction stationary_ground slow_ice neighbouring_unit",
     }
     new["stable_shift_flag"] = "mid_date", table["stable_shift_flag"].to_numpy(np.uint8), meanings
