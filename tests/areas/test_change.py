@@ -9,8 +9,8 @@ import xarray as xr
 from dask.callbacks import Callback
 
 import ogive as og
+from ogive.core._velocity.error_parts import drift_fraction
 from ogive.errors import ParameterError
-from ogive.invert._series import drift_fraction
 from ogive.testing.correlated import Bend
 from ogive.view.layers import layer
 from support.areas import COLUMNS, ROWS, SIDE, at, box, pairs, series

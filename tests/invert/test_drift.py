@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 import ogive as og
-from ogive.invert._series import drift_fraction
+from ogive.core._velocity.error_parts import drift_fraction
 from ogive.testing.drifting import drifting
 from ogive.testing.velocity_cubes import CUBES, VelocityCubeSpec, velocity_cube
 

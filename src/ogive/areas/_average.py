@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from ..invert._series import drift_fraction
+from ..core._velocity.error_parts import drift_fraction
 from ._footprint import Footprint
 from ._gaps import Pattern, fill_variance, fit_pace, fit_pattern, misfit, unseen_of
 from ._periods import Average, Errors, Period, change_errors, estimate_season_bias, match_months, mean_errors

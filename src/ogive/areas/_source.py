@@ -11,17 +11,17 @@ from odc.geo.geobox import GeoBox
 
 from .. import flags
 from ..clean._correlation import Correlation, assume_correlation, read_correlation
-from ..clean._geometry import GEOMETRY_ERROR, add_geometry_error
+from ..clean._geometry import add_geometry_error
 from ..clean._holes import find_filled
 from ..clean._scales import scales_of
 from ..core import grid, ground, provenance
 from ..core._advice import advise
 from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated
+from ..core._velocity.error_parts import GEOMETRY, drift_fraction
 from ..core._velocity.median_map import time_dimension
 from ..core._velocity.vector_errors import registration_error, total_error
 from ..errors import ParameterError
 from ..invert._pairs import to_epoch_days
-from ..invert._series import drift_fraction
 from ..invert._series_fit.model import MONTH_DAYS
 from ..invert._series_fit.results import PERIODS
 from ..invert.adaptive import AdaptiveOptions
@@ -132,8 +132,8 @@ class Times:
         total, registration, jump = np.where(valid, total, 0.0), self.registration[:, times, None], zero
         if self.states_common_error:
             registration = np.nan_to_num(both("_common_error"))
-        if GEOMETRY_ERROR in layer:
-            jump = np.where(valid, np.nan_to_num(layer[GEOMETRY_ERROR]), 0.0)
+        if GEOMETRY.variable in layer:
+            jump = np.where(valid, np.nan_to_num(layer[GEOMETRY.variable]), 0.0)
             total, registration = (np.sqrt(np.maximum(part**2 - jump**2, 0.0)) for part in (total, registration))
         registration = np.minimum(registration, total)
         days, since = np.diff(self.spans[times]), self.since[times, None]
@@ -258,8 +258,8 @@ def source_of(dataset: xr.Dataset, *, by_cell: bool = False) -> AreaInput:
     optional += ["v_drift_error", *(PERIODS if PERIODS[0] in dataset else ("d_error", "kappa"))] * (kind == "series")
     optional += ["vx_common_error", "vy_common_error"] * (kind == "map")
     layers |= {name: dataset[name] for name in optional if name in dataset and {"y", "x"} <= set(dataset[name].dims)}
-    if errors and GEOMETRY_ERROR in dataset:
-        layers[GEOMETRY_ERROR] = dataset[GEOMETRY_ERROR]
+    if errors and GEOMETRY.variable in dataset:
+        layers[GEOMETRY.variable] = dataset[GEOMETRY.variable]
     if "flag" in layers and layers["flag"].dtype.kind == "f":
         layers["flag"] = layers["flag"].fillna(flags.NOT_COMPUTED)
     registration, since = np.zeros((2, len(spans))), np.zeros(len(spans))

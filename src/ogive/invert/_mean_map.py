@@ -24,6 +24,7 @@ from ..core._attrs import RATE, map_attributes
 from ..core._chunks import merge_time_chunks, reduce_in_batches
 from ..core._datasets import standard_input
 from ..core._velocity.baselines import baselines_of
+from ..core._velocity.error_parts import COMMON
 from ..core._velocity.vector_errors import total_error
 from ..core.ground import LENGTHS
 from ..core.provenance import correction_attributes, record
@@ -50,7 +51,7 @@ _SAMPLE_VECTORS, _MIN_SAMPLE_CELLS, _MAX_SAMPLE_CELLS = 2**18, 100, 2000
 _MONTHS = "january february march april may june july august september october november december"
 _PARTS = {
     "error": "error of {}, 1 sigma",
-    "common_error": "part of {}_error that cells share: offsets of images, shading, seasons, standing relief",
+    "common_error": COMMON.long_name,
     "smoothing_error": "part of {}_error from the smoothing by chips and among neighbours",
 }
 VARIABLES: dict[str, dict[str, Any]] = {

@@ -85,14 +85,3 @@ def describe_seasons(waves: Float) -> Outputs:
             out[f"{name}_amp"], out[f"{name}_amp_error"] = np.hypot(a, b) * YEAR_DAYS, np.sqrt(variance) * YEAR_DAYS
             out[f"{name}_phase"] = angle / OMEGA % JULIAN_YEAR
     return out
-
-
-def drift_fraction(days: Float) -> Float:
-    """Return the fraction of an annual drift that is left in a mean over `days`.
-
-    Examples
-    --------
-    >>> drift_fraction(np.array([0.0, 182.625, 365.25])).round(3).tolist()
-    [1.0, 0.637, 0.0]
-    """
-    return np.abs(np.sinc(days / JULIAN_YEAR))

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 import numpy as np
 
 from ..core._inputs.arguments import read_fields
+from ..core._velocity.error_parts import DRIFT
 from ..core.grid import YEAR_DAYS
 from ._guide import combine_seasons
 from ._observations import Method, Observations, Options, Screened, Screening, Variable
@@ -32,9 +33,7 @@ _OVER_WINDOWS = "over that of one window, without drift and smoothing"
 
 VARIABLES: dict[str, Variable] = {
     **COMMON,
-    "v_drift_error": pixel_variable(
-        "meter/year", "seasonal drift in the errors of short windows, 1 sigma of a component"
-    ),
+    DRIFT.variable: pixel_variable(DRIFT.units, DRIFT.long_name),
     "dx": window_variable("meter", f"displacement along x {_SINCE}"),
     "dy": window_variable("meter", f"displacement along y {_SINCE}"),
     "d_error": window_variable("meter", "error of dx and of dy, 1 sigma"),

@@ -30,10 +30,11 @@ from numpy.typing import NDArray
 
 from .. import flags
 from ..core._inputs.arguments import read_fields
+from ..core._velocity.error_parts import drift_fraction
 from ..core._velocity.speed import speed
 from ..errors import ParameterError
 from ._observations import Method, Observations, Options, Screening, Variable
-from ._series import COMMON, drift_fraction, pixel_variable, window_variable
+from ._series import COMMON, pixel_variable, window_variable
 from ._series_fit.model import ENOUGH, MIN_PAIRS
 from ._ticoi_fit.pixel import DayNetwork, Settings, ticoi_pixels
 from ._ticoi_fit.prior import calendar

@@ -19,6 +19,7 @@ from xarray.core import indexing
 
 from ...errors import ParameterError
 from .._tables.units import metres_per, per_year, unit_of
+from .._velocity.error_parts import PARTS
 
 log = logging.getLogger("ogive")
 
@@ -50,7 +51,8 @@ HEIGHT_RATE = Quantity("m/yr", _per_calendar_year, "must have a unit of speed, s
 LENGTH = Quantity("m", metres_per, "must be a length, such as m or ft")
 
 SPEED_NAMES = re.compile(
-    r"v[xy]?(_(error(_px|_modeled|_slow|_stationary)?|std|nmad|stable_shift\w*|registration_error|smoothing_\w+))?"
+    r"v[xy]?(_(error(_px|_modeled|_slow|_stationary)?|std|nmad|stable_shift\w*|smoothing_\w+))?|"
+    + "|".join(name for part in PARTS for name in part.variables)
 )
 """The components, the speed, and their errors."""
 _REQUIRED = {
