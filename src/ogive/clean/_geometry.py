@@ -9,15 +9,14 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core import grid
-from ..core._attrs import GEOMETRIES, PAIR_ATTRIBUTES, make_variable
+from ..core._attrs import GEOMETRIES, PAIR_ATTRIBUTES
+from ..core._velocity.error_parts import GEOMETRY, add_part
 from ..core._velocity.vector_errors import has_matcher_errors
 from ..scenes.sensors._geometry import JUMP_M, is_mixed, name_geometry
 from ..track._geometries import describe_mixed
 
 log = logging.getLogger("ogive")
 
-GEOMETRY_ERROR = "v_geometry_error"
-LONG_NAME = "part of the errors of vx and vy from a change of the images' elevation model; it does not average out"
 _SCENE_FIELDS = ("image_id", "mission_img", "sensor_img", "acquisition_date_img")
 
 
@@ -55,32 +54,15 @@ def list_jumps(geometries: NDArray[Any], days: NDArray[Any]) -> NDArray[np.float
     return np.asarray(np.reshape(signs, (len(kinds), mixed.size)) * JUMP_M * grid.YEAR_DAYS / days, np.float32)
 
 
-def mark_geometry_error(velocity: xr.Dataset) -> xr.Dataset:
-    """Add the variable `GEOMETRY_ERROR`, which says that the errors include it, if any pair has two geometries."""
-    if not (mixed := is_mixed(*read_geometries(velocity))).any():
-        return velocity
-    error = (mixed * JUMP_M * grid.YEAR_DAYS / grid.pair_days(velocity).values).astype(np.float32)
-    attrs = {"units": "meter/year", "long_name": LONG_NAME}
-    return label_geometries(velocity).assign({GEOMETRY_ERROR: ("mid_date", error, attrs)})
-
-
 def add_geometry_error(velocity: xr.Dataset, *, warn: bool = True) -> xr.Dataset:
     """Widen the errors of the pairs of two geometries, unless that is done; lazy if the input is."""
-    if GEOMETRY_ERROR in velocity or GEOMETRY_ERROR not in (marked := mark_geometry_error(velocity)):
+    if GEOMETRY.variable in velocity or not (mixed := is_mixed(*read_geometries(velocity))).any():
         return velocity
+    error = (mixed * JUMP_M * grid.YEAR_DAYS / grid.pair_days(velocity).values).astype(np.float32)
+    velocity = label_geometries(velocity)
     if warn:
-        log.warning("%s", describe_geometries(marked))
-    return add_shared_error(marked, marked.variables[GEOMETRY_ERROR])
-
-
-def add_shared_error(velocity: xr.Dataset, added: xr.Variable) -> xr.Dataset:
-    """Add an error on mid_date to all errors of the pairs, as a part that their cells share."""
-    new = {}
-    for name in ("vx", "vy"):
-        for field in ("error", "error_px", "error_floor", "registration_error"):
-            if (old := velocity.variables.get(f"{name}_{field}")) is not None:
-                new[f"{name}_{field}"] = make_variable(np.hypot(old, added).astype(old.dtype), old.attrs)
-    return velocity.assign(new)
+        log.warning("%s", describe_geometries(velocity))
+    return add_part(velocity, GEOMETRY, xr.Variable("mid_date", error))
 
 
 def describe_geometries(velocity: xr.Dataset) -> str:

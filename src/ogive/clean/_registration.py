@@ -20,12 +20,13 @@ from ..core._attrs import make_variable, with_attrs
 from ..core._datasets import standard_input
 from ..core._datasets.needs import provide
 from ..core._statistics import MAD_TO_SIGMA
+from ..core._velocity.error_parts import PARTS, REGISTRATION, SMOOTHING, ErrorPart
 from ..core._velocity.vector_errors import is_corrected, sensor_error
 from ..core.provenance import record
 from ..cube import masks
 from ..errors import ParameterError
 from ._correlation import Correlation, fit_correlation
-from ._geometry import GEOMETRY_ERROR, add_geometry_error
+from ._geometry import add_geometry_error
 from ._ground.calibration import MIN_VALUES, fit_errors
 from ._ground.offsets import OffsetNetwork, errors_from_ice, errors_from_shifts, widen_outlier_errors
 from ._ground.stationarity import MOTION_THRESHOLD_PX
@@ -258,15 +259,19 @@ def apply_registration(velocity: xr.Dataset, registration: Registration, rock: R
             new[f"{name}_error_scale"] = "mid_date", scale.values, {"units": "1", "long_name": long_name}
             long_name = f"what was added to the kernel's errors of {name} in quadrature, registration included"
             new[f"{name}_error_floor"] = "mid_date", floor.values, {"units": "meter/year", "long_name": long_name}
-        long_name = f"part of the error of {name} that all cells of the pair share, 1 sigma"
-        new[f"{name}_registration_error"] = "mid_date", error.values, {"units": "meter/year", "long_name": long_name}
+        new[REGISTRATION.variable.format(name)] = "mid_date", error.values, REGISTRATION.describe(name)
     source_attrs = {
         "long_name": "what the registration error was taken from",
         "flag_values": np.array(list(RegistrationSource), np.uint8),
         "flag_meanings": " ".join(source.name.lower() for source in RegistrationSource),
     }
     new["registration_source"] = "mid_date", registration.source, source_attrs
-    return velocity.drop_vars(GEOMETRY_ERROR, errors="ignore").assign(new)
+    return velocity.drop_vars(_list_inside(REGISTRATION), errors="ignore").assign(new)
+
+
+def _list_inside(host: ErrorPart) -> list[str]:
+    """List the variables of the parts inside another, which are lost when that one is estimated again."""
+    return [name for part in PARTS if part.inside is host for name in part.variables]
 
 
 def restore_kernel_errors(velocity: xr.Dataset) -> xr.Dataset:
@@ -274,7 +279,8 @@ def restore_kernel_errors(velocity: xr.Dataset) -> xr.Dataset:
     if "vx_error_floor" not in velocity:
         return velocity
     added_fields = ("error_scale", "error_floor", "registration_error", "smoothing_error", "smoothing_estimate")
-    out = velocity.drop_vars([f"{name}_{field}" for name in COMPONENTS for field in added_fields], errors="ignore")
+    added = [f"{name}_{field}" for name in COMPONENTS for field in added_fields]
+    out = velocity.drop_vars(added + _list_inside(SMOOTHING), errors="ignore")
     for name in COMPONENTS:
         total, smoothing = velocity[f"{name}_error_px"], velocity.get(f"{name}_smoothing_error")
         scaled_variance = (

@@ -15,7 +15,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core import grid, provenance
-from ..core._attrs import make_variable
+from ..core._velocity.error_parts import SMOOTHING, add_part
 from ._filtering import map_with_halo
 from ._scales import chip_cells, scales_of
 
@@ -47,10 +47,7 @@ _CORNERS = np.array([(0, 0), (0, 1), (1, 0), (1, 1)], np.float32)[..., None]
 _OUTPUT_NAMES = tuple(f"{name}_smoothing_{kind}" for kind in ("error", "estimate") for name in ("vx", "vy"))
 _OUTPUT_DTYPE = np.dtype([(name, np.float32) for name in _OUTPUT_NAMES])
 _INPUT_DTYPE = np.dtype([(name, np.float32) for name in ("vx", "vy", "variance_x", "variance_y", "chip", "pixel")])
-_LONG_NAMES = {
-    "error": "part of the error of {} that the chip's smoothing of curved flow causes, alike in all pairs",
-    "estimate": "mean of {} over the chip less its value in the middle, as the neighbours give it; noisy",
-}
+_ESTIMATE_LONG_NAME = "mean of {} over the chip less its value in the middle, as the neighbours give it; noisy"
 
 
 class Smoothing(NamedTuple):
@@ -83,15 +80,12 @@ def add_smoothing_error(velocity: xr.Dataset) -> xr.Dataset:
     spacing = max(1, int(scales.min_chip / 2 + 0.5))
     options = {"spacing": spacing, "strip_limit": HALF_CHIP_WIDTH_FACTOR * scales.max_strip}
     fields = map_with_halo(_estimate_block, [inputs], 2 * spacing + spacing // 2, _OUTPUT_DTYPE, **options).data
-    new = {}
-    for name in _OUTPUT_NAMES:
-        attrs = {"units": "meter/year", "grid_mapping": "mapping"}
-        attrs["long_name"] = _LONG_NAMES[name.split("_")[-1]].format(name[:2])
-        new[name] = xr.Variable(inputs.dims, fields[name], attrs)
-    for name, error in zip(("vx", "vy"), errors, strict=True):
-        total = np.hypot(error, new[f"{name}_smoothing_error"].fillna(0)).astype(error.dtype)  # type: ignore[no-untyped-call]
-        new[f"{name}_error_px"] = make_variable(total, error.attrs)
-    return velocity.assign(new)
+    parts = [xr.Variable(inputs.dims, fields[name]) for name in SMOOTHING.variables]
+    estimates = {}
+    for name in ("vx", "vy"):
+        attrs = {"units": "meter/year", "grid_mapping": "mapping", "long_name": _ESTIMATE_LONG_NAME.format(name)}
+        estimates[f"{name}_smoothing_estimate"] = xr.Variable(inputs.dims, fields[f"{name}_smoothing_estimate"], attrs)
+    return add_part(velocity, SMOOTHING, parts).assign(estimates)
 
 
 def estimate_smoothing(field: Real, variance: Real, chip: Real, *, spacing: int, pixel: float) -> Smoothing:

@@ -23,6 +23,7 @@ from ..core._chunks import merge_time_chunks, reduce_in_batches
 from ..core._datasets import standard_input
 from ..core._sensor_files import list_radar_codes
 from ..core._statistics import MAD_TO_SIGMA, nmad
+from ..core._velocity.error_parts import SUNLIGHT, add_part
 from ..core._velocity.median_map import median_valid
 from ..core.provenance import record
 from ..errors import GridError, MaskError
@@ -107,7 +108,7 @@ def sunlight(velocity: xr.Dataset, ice: Any = None) -> xr.Dataset:
     -------
     xr.Dataset
         `vx`, `vy`, `v` corrected on ice, lazy if they were. On mid_date: `vx_sun_shift`, `vy_sun_shift`, what was
-        subtracted [meter/year], and `v_sun_drift_error`, which `invert` adds to the errors of a series. `provenance`
+        subtracted [meter/year], and `v_sun_drift_error`, which enters the errors of series and means. `provenance`
         holds the vectors of every sensor and their errors, or the `reason` why they are unknown.
 
     Raises
@@ -193,12 +194,7 @@ def subtract_sun_shifts(velocity: xr.Dataset, shifts: SunShifts, ice: NDArray[np
         corrected = velocity[name] - xr.DataArray(values, dims="mid_date")
         out[name] = corrected.where(on_ice, velocity[name]).astype(velocity[name].dtype)
         out[name].attrs = velocity[name].attrs
-    long_name = "seasonal drift that the error of the sun's shift leaves on ice, rms of a component over a year"
-    out["v_sun_drift_error"] = (
-        "mid_date",
-        drift_error.astype(np.float32),
-        {"units": "meter/year", "long_name": long_name},
-    )
+    out = add_part(out, SUNLIGHT, xr.Variable("mid_date", drift_error.astype(np.float32)))
     out["v"] = with_attrs(
         np.hypot(out["vx"], out["vy"]), velocity["v"].attrs if "v" in velocity else map_attributes("v")
     )

@@ -7,15 +7,15 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from ..clean._geometry import GEOMETRY_ERROR, LONG_NAME
+from ..core._velocity.error_parts import GEOMETRY
 from ..scenes.sensors._geometry import JUMP_M
 from ._observations import Observations
 from ._series import Outputs, window_variable
 
-JUMP_VARIABLES = {GEOMETRY_ERROR: window_variable("meter/year", LONG_NAME)}
+JUMP_VARIABLES = {GEOMETRY.variable: window_variable(GEOMETRY.units, GEOMETRY.long_name)}
 """The variable that `JumpEstimator` adds."""
 _JUMP_OUTPUTS: dict[tuple[str, ...], tuple[str, ...]] = {
-    ("vx", "vy"): ("vx_error", "vy_error", "v_error", GEOMETRY_ERROR),
+    ("vx", "vy"): ("vx_error", "vy_error", "v_error", GEOMETRY.variable),
     ("vx0", "vy0"): ("vx0_error", "vy0_error", "v0_error"),
     ("dx", "dy"): ("d_error",),
     **{(name,): (f"{name}_error",) for name in ("vx_amp", "vy_amp", "v_amp")},
@@ -41,7 +41,7 @@ class JumpEstimator:
     def __call__(self, observations: Observations, edges: NDArray[np.float64], *args: Any, **kwargs: Any) -> Outputs:
         """Estimate the series of a block."""
         out = self.estimate(observations, edges, *args, **kwargs)
-        out[GEOMETRY_ERROR] = 0 * np.abs(out["vx"])
+        out[GEOMETRY.variable] = 0 * np.abs(out["vx"])
         for jump in self.jumps[:, :, None]:
             shifted = replace(observations, vx=observations.vx + jump, vy=observations.vy + jump)
             moved = self.estimate(shifted, edges, *args, **kwargs)

@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from .. import flags
-from ..clean._geometry import add_geometry_error, mark_geometry_error
+from ..clean._geometry import add_geometry_error
 from ..core import grid, ground, provenance
 from ..core._advice import advise
 from ..core._attrs import ATTRIBUTES, OPTIONAL_LABELS, PAIR_ATTRIBUTES
@@ -24,8 +24,9 @@ from ..core._chunks import max_block_side, merge_time_chunks
 from ..core._datasets import When, projection_attribute, standard_input
 from ..core._datasets.lengths import convert_to_ground, lengths_attribute, lengths_of, match_lengths
 from ..core._runtime.words import format_count
+from ..core._velocity.error_parts import PARTS, REGISTRATION, ErrorPart, find_parts
 from ..core._velocity.median_map import map_at, time_dimension
-from ..core._velocity.vector_errors import error_parts, registration_error, total_error
+from ..core._velocity.vector_errors import registration_error, split_total, total_error
 from ..errors import ParameterError
 from ..invert._observations import RADARS
 from ..invert._pairs import read_pair_fields
@@ -36,7 +37,7 @@ __all__ = ["Weights", "fuse", "jacobian", "regrid"]
 
 log = logging.getLogger("ogive")
 
-_OF_VECTORS = ("error_px", "smoothing_error", "smoothing_estimate")
+_TOTAL, _ESTIMATE = "{}_error_px", "{}_smoothing_estimate"
 _BLOCK_BYTES = 64 * 2**20
 """One velocity component of a block."""
 _CODES = tuple(f"{kind}_img{k}" for kind in ("mission", "satellite", "sensor") for k in (1, 2))
@@ -79,7 +80,8 @@ def fuse(
         velocity with `vx`, `vy`, `v`, `flag`, errors, dates, codes, image ids, `source`; `pair_id` is counted anew.
         Cells that a source does not cover are NaN with flag OUTSIDE. If a source has stacks, `stack_count` of the
         others is 1. Radar and corrected pairs keep their errors of single vectors (`vx_error_px`, `vy_error_px`); the
-        others have NaN there. `vx_registration_error` and `vy_registration_error` are the parts that cells share.
+        others have NaN there. The parts of the errors that any source states are kept. `vx_registration_error` and
+        `vy_registration_error` are always there; `v_sun_drift_error` is NaN for sources without that correction.
 
     Raises
     ------
@@ -123,6 +125,8 @@ def fuse(
     chunks = _chunks(velocities[0], box, total)
     spread = any(v[f"{c}_error"].ndim == 3 for v in velocities for c in ("vx", "vy"))
     per_vector = sorted({name for velocity in velocities for name in _own_errors(velocity)})
+    stated = {part for velocity in velocities for part in find_parts(velocity, "pairs")}
+    per_pair = [part for part in PARTS if part.is_uniform and (part in stated or part is REGISTRATION)]
     codes = [*_CODES, *(name for name in OPTIONAL_LABELS if any(name in v.variables for v in velocities))]
     # 1. Each source on the grid, with its name.
     parts = []
@@ -131,6 +135,7 @@ def fuse(
         labels = {name: _codes(velocity, name, count) for name in codes}
         labels["source"] = _copies.read_sources(velocity) if names is None else np.full(count, names[k], object)
         placed = _place_on_grid(velocity, box, chunks, spread, per_vector)
+        placed = placed.assign(_place_uniform_parts(velocity, box, per_pair))
         parts.append(placed.assign_coords({name: ("mid_date", values) for name, values in labels.items()}))
     # 2. One after the other; by position, as the labels of mid_date are neither unique nor sorted.
     out = xr.concat(parts, "mid_date", data_vars="all", coords="all", compat="override", join="override")
@@ -165,7 +170,6 @@ def fuse(
     }
     if uncorrected := sum(provenance.correction(v).uncorrected for v in velocities):
         out.attrs[provenance.UNCORRECTED_PAIRS] = f"{uncorrected} of {total}"
-    out = mark_geometry_error(out)
     dropped = {} if copies is None else {"copies": copies.surplus}
     return provenance.record(out, "fuse", names=None if names is None else list(names), sources=origins, **dropped)
 
@@ -257,12 +261,13 @@ def _chunks(first: xr.Dataset, box: GeoBox, pairs: int) -> tuple[tuple[int, ...]
 
 
 def _own_errors(velocity: xr.Dataset) -> list[str]:
-    """The kinds of errors with which single vectors enter: those of radar, which vary severalfold, and corrected ones.
+    """List the errors that single vectors keep, as patterns of names: those of radar and of corrected pairs.
 
-    A raw optical vector's error is only its noise. Beside sources that state their scatter on stable ground, it would
-    get too much weight, and the series too narrow an interval.
+    Those of radar vary severalfold. A raw optical vector's error is only its noise: beside sources that state their
+    scatter on stable ground, it would get too much weight, and the series too narrow an interval.
     """
-    kinds = [kind for kind in _OF_VECTORS if f"vx_{kind}" in velocity and f"vy_{kind}" in velocity]
+    kinds = [kind for kind in (_TOTAL, _ESTIMATE) if kind.format("vx") in velocity and kind.format("vy") in velocity]
+    kinds += [part.variable for part in find_parts(velocity, "pairs") if not part.is_uniform]
     whole = "vx_registration_error" in velocity
     return kinds if kinds and (whole or np.isin(read_pair_fields(velocity)[0]["groups"], RADARS).any()) else []
 
@@ -274,12 +279,11 @@ def _place_on_grid(
     own, count, cells = grid.geobox_of(velocity), velocity.sizes["mid_date"], dict(zip(("y", "x"), chunks))
     # 1. Vectors and errors on the grid, in its directions.
     maps = {c: velocity[c].variable for c in ("vx", "vy")}
-    errors = {c: error_parts(velocity, c)[1].variable for c in ("vx", "vy")}
-    shared = {c: registration_error(velocity, c).variable for c in ("vx", "vy")}
+    errors = {c: split_total(velocity, c)[1].variable for c in ("vx", "vy")}
     # A vector that a filter has dropped keeps its error, which must not enter the mean of a larger cell.
     own_errors = {
         kind: {
-            c: (total_error(velocity, c) if kind == "error_px" else velocity[f"{c}_{kind}"]).where(m.notnull()).variable
+            c: (total_error(velocity, c) if kind == _TOTAL else velocity[kind.format(c)]).where(m.notnull()).variable
             for c, m in maps.items()
         }
         for kind in _own_errors(velocity)
@@ -298,20 +302,16 @@ def _place_on_grid(
         turn = jacobian(own, box)
         maps = turn_vectors(maps, turn)
         own_errors = {
-            kind: (turn_vectors if kind == "smoothing_estimate" else turn_errors)(both, turn)
-            for kind, both in own_errors.items()
+            kind: (turn_vectors if kind == _ESTIMATE else turn_errors)(both, turn) for kind, both in own_errors.items()
         }
         # One number for a pair is turned as at the middle of the grid.
         middle = turn[:, :, box.shape.y // 2, box.shape.x // 2]
-        errors, shared = (
-            turn_errors(errors, middle if errors["vx"].ndim == 1 else turn),
-            turn_errors(shared, middle),
-        )
+        errors = turn_errors(errors, middle if errors["vx"].ndim == 1 else turn)
     maps = {c: in_blocks(m, cells) for c, m in maps.items()}
     zeros = xr.Variable(AXES, da.zeros((count, *box.shape), np.float32, chunks=(count, *chunks)))
     for kind in per_vector:
         both = own_errors.get(kind, dict.fromkeys(("vx", "vy"), zeros + np.nan))
-        maps |= {f"{c}_{kind}": in_blocks(error, cells) for c, error in both.items()}
+        maps |= {kind.format(c): in_blocks(error, cells) for c, error in both.items()}
     if spread:
         errors = {c: in_blocks(zeros + e, cells) for c, e in errors.items()}
     # 2. Flags are those of the source's cells; without them, they say where it has nothing.
@@ -335,11 +335,26 @@ def _place_on_grid(
             **{n: m.astype(np.float32) for n, m in {**maps, "v": speed}.items()},
             "flag": in_blocks(flag, cells),
             **{f"{c}_error": e.astype(np.float32) for c, e in errors.items()},
-            **{f"{c}_registration_error": e.astype(np.float32) for c, e in shared.items()},
             **{n: ("mid_date", _ids(velocity, n, count)) for n in _IDS},
         },
         {n: ("mid_date", v) for n, v in per_pair.items()},
     )
+
+
+def _place_uniform_parts(velocity: xr.Dataset, box: GeoBox, parts: list[ErrorPart]) -> dict[str, xr.Variable]:
+    """Return the variables of the parts that are one number for each pair, in the directions of the grid."""
+    own, placed = grid.geobox_of(velocity), {}
+    for part in parts:
+        # A part that the totals of a source do not include is unknown, rather than zero.
+        lacking = xr.Variable("mid_date", np.full(velocity.sizes["mid_date"], 0.0 if part.in_totals else np.nan))
+        errors = {c: velocity.variables.get(part.variable.format(c), lacking) for c in ("vx", "vy")}
+        if part is REGISTRATION:
+            errors = {c: registration_error(velocity, c).variable for c in errors}
+        if own.crs != box.crs and len(part.variables) == 2:
+            row, column = box.shape.y // 2, box.shape.x // 2
+            errors = turn_errors(errors, jacobian(own, box[row : row + 1, column : column + 1])[:, :, 0, 0])
+        placed |= {part.variable.format(c): error.astype(np.float32) for c, error in errors.items()}
+    return placed
 
 
 def _attributes(name: str, is_map: bool) -> dict[str, Any]:
@@ -349,7 +364,9 @@ def _attributes(name: str, is_map: bool) -> dict[str, Any]:
         return flags.attributes() | mapping
     if name == "stack_count":
         return {"long_name": "pairs whose correlation surfaces were averaged, 1 = no stack"}
-    if "_registration_" in name or "_smoothing_" in name:
+    if part := next((part for part in PARTS if name in part.variables), None):
+        return part.describe(name[:2]) | mapping
+    if "_smoothing_" in name:
         return {"units": "meter/year", "long_name": f"{name[3:].replace('_', ' ')} of {name[:2]}", **mapping}
     if name.endswith(("_error", "_error_px")):
         return {"units": "meter/year", "long_name": f"error of {name[:2]}, 1 sigma of one vector", **mapping}

@@ -14,12 +14,13 @@ from ...core._attrs import ORBITS, make_variable, map_attributes
 from ...core._chunks import merge_time_chunks
 from ...core._datasets import standard_input
 from ...core._runtime.words import format_count
+from ...core._velocity.error_parts import PARALLAX, add_part
 from ...core._velocity.vector_errors import is_radar, total_error
 from ...core.provenance import record
 from ...scenes.sensors._geometry import is_one_mission
 from ...track import _orbits as orbits
 from .._filtering import add_flags
-from .._geometry import add_shared_error, read_geometries
+from .._geometry import read_geometries
 from .._registration import COMPONENTS
 from .offsets import Single, find_correctable, remove_parallax
 
@@ -125,7 +126,7 @@ def add_parallax_error(velocity: xr.Dataset) -> xr.Dataset:
     """Add a typical parallax to all errors of the pairs across orbits, as a part that their cells share."""
     across = find_across(list_orbits(velocity))
     per_year = across * orbits.TYPICAL_OFFSET_M * grid.YEAR_DAYS / grid.pair_days(velocity).values
-    widened = add_shared_error(velocity, xr.Variable("mid_date", per_year))
+    widened = add_part(velocity, PARALLAX, xr.Variable("mid_date", per_year))
     return record(widened, STEP, pairs=across.size, across=int(across.sum()), assumed=orbits.TYPICAL_OFFSET_M)
 
 

@@ -8,7 +8,7 @@ from numpy.typing import NDArray
 
 from ...errors import ParameterError
 from .._attrs import RATE, with_attrs
-from .vector_errors import error_parts
+from .vector_errors import split_total
 
 
 def speed(
@@ -51,7 +51,7 @@ def with_speed_error(velocity: xr.Dataset) -> xr.Dataset:
     if not all({f"{name}_error", f"{name}_error_px"} & set(velocity.variables) for name in ("vx", "vy")):
         raise ParameterError("dataset", rule="needs vx_error and vy_error, or v_error", fix="show another layer")
     # The parts go into one task: a store writes this with every block.
-    parts = [np.float32(0.0) if part is None else part for name in ("vx", "vy") for part in error_parts(velocity, name)]
+    parts = [np.float32(0.0) if part is None else part for name in ("vx", "vy") for part in split_total(velocity, name)]
     vectors = (velocity["vx"], velocity["vy"], *parts)
     error = xr.apply_ufunc(_total_speed_error, *vectors, dask="parallelized", output_dtypes=[np.float32])
     attrs = {**RATE, "long_name": "error of v, propagated from vx and vy"}
@@ -59,7 +59,7 @@ def with_speed_error(velocity: xr.Dataset) -> xr.Dataset:
 
 
 def _total_speed_error(vx: Any, vy: Any, *parts: Any) -> Any:
-    """Return the error of the speed from the `error_parts` of both components."""
+    """Return the error of the speed from the `split_total` of both components."""
     totals = [
         np.where(
             np.isnan(per_vector),

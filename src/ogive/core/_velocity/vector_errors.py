@@ -18,7 +18,7 @@ RADAR_PIXELS, OTHER_PIXELS = 0.2, 0.5
 """Registration error of radar, which is geolocated by its orbit, and of other images, which merely share a grid."""
 
 
-class ErrorParts(NamedTuple):
+class TotalTerms(NamedTuple):
     """Components of `total_error`. If a velocity has only one type of error, `vector` and `pair` are one object."""
 
     vector: xr.DataArray
@@ -50,14 +50,14 @@ def total_error(velocity: xr.Dataset, name: str) -> xr.DataArray:
     >>> total_error(velocity, "vx").equals(velocity["vx_error"])
     True
     """
-    vector, pair, missing = error_parts(velocity, name)
+    vector, pair, missing = split_total(velocity, name)
     if vector is pair:
         return pair
     total = vector if missing is None else (vector * vector + missing * missing) ** 0.5
     return total.where(vector.notnull(), pair.astype(vector.dtype))
 
 
-def error_parts(velocity: xr.Dataset, name: str) -> ErrorParts:
+def split_total(velocity: xr.Dataset, name: str) -> TotalTerms:
     """Return the components of `total_error`, which documents the parameters and errors."""
     vector, pair = (velocity.get(f"{name}_error{suffix}") for suffix in ("_px", ""))
     if pair is None and vector is None:
@@ -65,10 +65,10 @@ def error_parts(velocity: xr.Dataset, name: str) -> ErrorParts:
         raise ParameterError("velocity", rule=f"needs {name}_error or {name}_error_px", fix=fix)
     pair = velocity[f"{name}_error_px"] if pair is None else pair
     if not _lacks_registration(velocity, name):
-        return ErrorParts(pair if vector is None else vector, pair, None)
+        return TotalTerms(pair if vector is None else vector, pair, None)
     missing = sensor_error(velocity).where(~is_corrected(velocity), np.float32(0.0))
     pair = xr.DataArray(np.fmax(pair, missing))
-    return ErrorParts(pair, pair, None) if vector is None else ErrorParts(vector, pair, missing)
+    return TotalTerms(pair, pair, None) if vector is None else TotalTerms(vector, pair, missing)
 
 
 def registration_error(velocity: xr.Dataset, name: str) -> xr.DataArray:

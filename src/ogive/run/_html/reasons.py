@@ -6,12 +6,13 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ... import flags, store
-from ...clean._geometry import GEOMETRY_ERROR, describe_geometries
+from ...clean._geometry import describe_geometries
 from ...clean._pixel_sizes import list_rows_by_pixel
 from ...clean._registration import RegistrationSource
 from ...core import grid as grids
 from ...core import ground, provenance
 from ...core._runtime.words import format_count
+from ...core._velocity.error_parts import GEOMETRY
 from ...core._velocity.vector_errors import registration_error
 from ...cube import masks
 from ...cube._narrow import describe_square_chips, find_narrow
@@ -63,7 +64,7 @@ def list_reasons(config: RunConfig, raw: xr.Dataset, velocity: xr.Dataset, serie
         "Registration": registration(velocity),
         **({"Sunlight": sunlight} if sunlight else {}),
         **({"Parallax": parallax} if parallax else {}),
-        **({"Geometry": f"{describe_geometries(velocity)}."} if GEOMETRY_ERROR in velocity else {}),
+        **({"Geometry": f"{describe_geometries(velocity)}."} if GEOMETRY.variable in velocity else {}),
         "Time series": _series(config, velocity, series),
     }
 
