@@ -141,7 +141,8 @@ def invert(
     velocity = add_geometry_error(add_smoothing_error(velocity))
     mean_checksum = None if mean is None else hash_mean(velocity, mean)
     if mean is not None:
-        velocity, pairs["common"] = remove_offsets(velocity, mean)
+        velocity, uniform = remove_offsets(velocity, mean)
+        pairs["common"] = float(np.hypot(pairs.get("common", 0.0), uniform))
         velocity = drop_stuck(velocity, mean)
     arrays = [velocity[name] for name in ("vx", "vy")] + [
         read_total_error(velocity, name) for name in ("vx_error", "vy_error")

@@ -24,7 +24,7 @@ from ..core._attrs import RATE, map_attributes
 from ..core._chunks import merge_time_chunks, reduce_in_batches
 from ..core._datasets import standard_input
 from ..core._velocity.baselines import baselines_of
-from ..core._velocity.error_parts import COMMON
+from ..core._velocity.error_parts import COMMON, REGISTRATION
 from ..core._velocity.vector_errors import total_error
 from ..core.ground import LENGTHS
 from ..core.provenance import correction_attributes, record
@@ -36,7 +36,7 @@ from ._mean_fit.neighbours import RADIUS_CELLS
 from ._mean_fit.offsets import Offsets, estimate_offsets
 from ._mean_fit.pairs import describe_pairs
 from ._mean_fit.passes import N_FIELDS, REACH_CELLS, Ground, Remark, estimate_map, is_short
-from ._pairs import read_pair_fields
+from ._pairs import read_pair_fields, split_pair_errors
 from ._smoothing import read_smoothing
 
 Float = NDArray[np.float64]
@@ -198,9 +198,10 @@ def _make_fitter(velocity: xr.Dataset, order: NDArray[np.intp], pixel: float) ->
     fields = read_pair_fields(velocity)[0]
     common = read_common_error(velocity)
     jumps = list_jumps(read_geometries(velocity), fields["t2"] - fields["t1"])
-    registration = np.sqrt(np.maximum(common**2 - (jumps**2).sum(0), 0))
-    drift = [np.nan_to_num(velocity["v_sun_drift_error"].values)] if "v_sun_drift_error" in velocity else []
-    pairs = describe_pairs(fields, registration, np.vstack([jumps, *drift]), is_radar=~is_sunlit(velocity))
+    stated = dict(velocity.variables) | dict(zip(REGISTRATION.variables, common, strict=True))
+    image, lasting = split_pair_errors(stated, len(order))
+    registration = np.sqrt(np.maximum(image**2 - (jumps**2).sum(0), 0))
+    pairs = describe_pairs(fields, registration, np.vstack([jumps, lasting]), is_radar=~is_sunlit(velocity))
     return CellFitter(pairs, common, np.zeros(len(order), np.complex64), pixel).select(order)
 
 

@@ -8,9 +8,11 @@ import pandas as pd
 import xarray as xr
 from numpy.typing import NDArray
 
+from ..clean._sunlight import is_sunlit
 from ..core import provenance
 from ..core._advice import advise
 from ..core._dates import parse_timestamps
+from ..core._velocity.error_parts import GEOMETRY, SUNLIGHT, Sharing, Variances, find_parts, read_parts
 from ..core._velocity.vector_errors import total_error
 from ..errors import ParameterError
 from ._observations import Observations
@@ -57,9 +59,38 @@ def read_pair_fields(velocity: xr.Dataset) -> tuple[dict[str, Any], NDArray[np.d
         "sources": sources,
         "pixel": provenance.pixel_size(velocity) or Observations.pixel,
     }
-    if "v_sun_drift_error" in velocity:
-        fields["drift"] = float(np.sqrt(np.mean(np.nan_to_num(velocity["v_sun_drift_error"].values) ** 2)))
-    return fields, t1, t2
+    return fields | _read_lasting_errors(velocity), t1, t2
+
+
+def split_pair_errors(layers: Any, n_pairs: int) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
+    """Return the errors of the images (2, pairs), and those that all pairs of a season or more share (K, pairs).
+
+    `layers` maps the names of variables to one number for each pair [meter/year].
+    """
+    parts = _read_pair_parts(layers, n_pairs, *Sharing)
+    lasting = np.sqrt([parts.all_pairs.mean(0), parts.season.mean(0)])
+    return np.sqrt(parts.image), lasting[lasting.any(1)]
+
+
+def _read_pair_parts(layers: Any, n_pairs: int, *sharings: Sharing) -> Variances:
+    """Return the variances (2, pairs) of the parts that are one number for each pair, and are shared in these ways.
+
+    The geometry stays inside the registration: the inversions follow its jumps with their signs (`list_jumps`).
+    """
+    parts = [p for p in find_parts(layers, "pairs") if p.is_uniform and p.sharing in sharings and p is not GEOMETRY]
+    both = zip(*(read_parts(layers, parts, name) for name in ("vx", "vy")), strict=True)
+    return Variances(*(np.stack([np.broadcast_to(variance, n_pairs) for variance in pair]) for pair in both))
+
+
+def _read_lasting_errors(velocity: xr.Dataset) -> dict[str, float]:
+    """Return `drift` and `common` of `Observations`, where the pairs state such errors."""
+    parts = _read_pair_parts(velocity.variables, velocity.sizes["mid_date"], Sharing.SEASON, Sharing.ALL_PAIRS)
+    variances = {"drift": parts.season, "common": parts.all_pairs}
+    # Where only some sources of a fusion were corrected, the fit must expect the whole drift.
+    is_fused = "source" in velocity and SUNLIGHT.variable in velocity
+    if is_fused and (np.isnan(velocity[SUNLIGHT.variable].values) & is_sunlit(velocity)).any():
+        del variances["drift"]
+    return {name: float(np.sqrt(variance.mean(0).mean())) for name, variance in variances.items() if variance.any()}
 
 
 def _check_layout(velocity: xr.Dataset) -> None:
