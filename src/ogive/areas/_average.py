@@ -136,8 +136,7 @@ class Place:
             vectors = self._vectors(part)
             cover = vectors.valid @ weights
             divisor = np.maximum(cover, 1e-100)
-            noise, registration, smoothing, drift, way = (layer @ weights / divisor for layer in vectors[2:-3])
-            jump = vectors.jump @ weights / divisor
+            noise, image, neighbours, season, all_pairs, way = (layer @ weights / divisor for layer in vectors[2:-2])
             # Noisy cells decide how the noise of the place averages over time.
             shares = (vectors.persistence[0] > 0) * vectors.noise.sum(axis=0) * weights
             persistence = (vectors.persistence * shares).sum(axis=-1) / np.maximum(shares.sum(axis=-1), 1e-100)
@@ -145,14 +144,14 @@ class Place:
             variance = self._local[part] * self._coupling.variance(vectors.noise, divisor)
             variance += self._common[part] * noise**2
             (values, local), filling = self._fill_gaps(vectors, part), np.zeros(variance.shape)
-            precision = cover / np.maximum((noise**2 + registration**2).sum(axis=0), 1e-12)
+            precision = cover / np.maximum((noise**2 + image**2).sum(axis=0), 1e-12)
             flow, flow_noise = flow + precision @ values, flow_noise + precision**2 @ local**2
             total += precision.sum()
             if self._pattern is not None:
-                filling = fill_variance(vectors, weights, self._pattern, self._factor[part], variance + registration**2)
+                filling = fill_variance(vectors, weights, self._pattern, self._factor[part], variance + image**2)
             scale = np.sqrt(variance.sum(axis=0) / np.maximum((noise**2).sum(axis=0), 1e-300))
-            means = (values @ weights, np.sqrt(variance), registration, smoothing * np.sqrt(aligned), drift)
-            rows.append((cover, *means, way * scale, memory, jump, persistence, np.sqrt(values**2 @ weights), filling))
+            means = (values @ weights, np.sqrt(variance), image, neighbours * np.sqrt(aligned), season, all_pairs)
+            rows.append((cover, *means, way * scale, memory, persistence, np.sqrt(values**2 @ weights), filling))
         self._cover, *layers, self._sizes, self._filling = (
             np.concatenate(layer, axis=-1)[..., None] for layer in zip(*rows, strict=True)
         )
@@ -164,12 +163,11 @@ class Place:
     def at_times(self) -> Columns:
         """The means at each time."""
         series, spans, rows = self._series, self._source.times.spans[self._times], []
-        drift = (drift_fraction(np.diff(spans)) * series.drift) ** 2
-        noise, removed = (series.noise**2 + series.registration**2 + drift)[..., 0], drift * (series.persistence[1] > 0)
+        drift = (drift_fraction(np.diff(spans)) * series.season) ** 2
+        noise = (series.noise**2 + series.image**2 + drift + series.all_pairs**2)[..., 0]
+        removed = (drift * (series.persistence[1] > 0))[..., 0]
         for part in self._parts:
-            errors = Errors(
-                noise[:, part] + series.jump[part, 0] ** 2, series.smoothing[:, part, 0] ** 2, removed[part, 0]
-            )
+            errors = Errors(noise[:, part], series.neighbours[:, part, 0] ** 2, removed[:, part])
             rows.append(self._columns(*self._fill_gaps(self._vectors(part), part), errors, self._filling[:, part, 0]))
         columns = {name: np.concatenate([row[name] for row in rows]) for name in rows[0]}
         return columns | {"cover": self._share * self._cover[:, 0]}
@@ -182,16 +180,16 @@ class Place:
         members = [(period, *self._members(period)) for period in periods]
         days = np.hstack([period.sum_months(valid) for period, _, valid in members])
         sums = np.dstack([period.sum_months(valid, self._sizes[:, at]) for period, at, valid in members])
-        least = estimate_season_bias(periods, days, sums) ** 2 + np.hstack([m.average.smoothing for m in means]) ** 2
+        least = estimate_season_bias(periods, days, sums) ** 2 + np.hstack([m.average.neighbours for m in means]) ** 2
         errors = errors._replace(flow=np.maximum(errors.flow, least))
         field, filling = np.hstack([m.field for m in means]), np.hstack([m.filling for m in means])
         columns = self._columns(field, np.vstack([m.noise for m in means]), errors, filling)
         return columns | {"cover": np.array([m.cover for m in means])}
 
     def smoothing_error(self, periods: list[Period]) -> Float:
-        """The part of the errors that the chip's smoothing causes, in each period or, without any, at each time."""
-        parts = [self._period(period).average.smoothing for period in periods]
-        return np.asarray(np.hypot(*(np.hstack(parts) if periods else self._series.smoothing[..., 0])))
+        """Return the error that only neighbours share, the chip's smoothing, in each period or else at each time."""
+        parts = [self._period(period).average.neighbours for period in periods]
+        return np.asarray(np.hypot(*(np.hstack(parts) if periods else self._series.neighbours[..., 0])))
 
     def change_to(self, later: "Place", before: Period, after: Period) -> Columns:
         """The change from this place to the same cells at later times, in the months that both hold."""
@@ -240,7 +238,7 @@ class Place:
             field[:, 0] += shares[part] @ values
             noise += shares[part] @ local
         # The cells gain from the mean over time as much as the place does.
-        alone = (shares @ np.hypot(series.noise, series.registration)) ** 2
+        alone = (shares @ np.hypot(series.noise, series.image)) ** 2
         noise *= np.sqrt(average.variance.sum() / max(alone.sum(), 1e-300))
         # A gap may recur or not: take the mean of the variances for independent and for fully correlated fills.
         filling = shares**2 @ self._filling[:, at] + (shares @ np.sqrt(self._filling[:, at])) ** 2

@@ -49,7 +49,7 @@ def fit_pace(vectors: Vectors, weights: Float) -> Pace:
     """The pace of all times, from cells with these weights (n,)."""
     used = vectors.valid * weights
     cover = np.maximum(used.sum(axis=1), 1e-300)
-    variance = (used * (vectors.noise**2 + vectors.registration**2).sum(axis=0)).sum(axis=1) / cover
+    variance = (used * (vectors.noise**2 + vectors.image**2).sum(axis=0)).sum(axis=1) / cover
     size = (used * (vectors.values**2).sum(axis=0)).sum(axis=1) / cover
     # However small the errors: no time follows the pattern to better than a few percent.
     variance = np.maximum(variance + 1e-3 * size, 1e-12)
@@ -79,7 +79,7 @@ def fit_pattern(read: Callable[[slice], Vectors], parts: Sequence[slice], weight
     for part in parts:
         vectors, weight = read(part), pace.weight[part] * pace.factor[part]
         flow += weight @ vectors.values
-        variance += weight**2 @ (vectors.noise**2 + vectors.registration**2)
+        variance += weight**2 @ (vectors.noise**2 + vectors.image**2)
         precision += weight * pace.factor[part] @ vectors.valid
         total += pace.weight[part] @ vectors.valid
         times += vectors.valid.sum(axis=0)

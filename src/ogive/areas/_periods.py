@@ -13,6 +13,7 @@ from numpy.typing import NDArray
 
 from ..core._dates import DAY_NS, as_timestamps, split_period
 from ..core._dates import parse_spans as read_spans
+from ..core._velocity.error_parts import BY_IMAGE, Sharing, average_wave, variance_of_mean
 from ..core.grid import YEAR_DAYS
 from ..errors import ParameterError
 from ..invert._pairs import to_epoch_days
@@ -26,8 +27,6 @@ Dates = NDArray[np.datetime64]
 
 MOST_OUTSIDE = 0.25
 """A pair or window may leave a period by this share of the period's length: a year takes windows of three months."""
-BY_IMAGE = 0.8
-"""Share of the variance of registration that belongs to the two images. Real pairs close to 0.4 of their errors."""
 _BY_MEMBER = 0.7
 """Most of the noise that is taken to belong to single pairs. If all does, 90 % still lie within the 95 % interval."""
 SEASON = 0.25
@@ -35,7 +34,6 @@ SEASON = 0.25
 _IRREGULAR = 0.4
 """Part of that variation which does not repeat from year to year."""
 _YEAR = 365.25
-_OMEGA = 2 * np.pi / _YEAR
 _FORMS = "write a year (2019), a month ('2019-07'), or start and end (['2019-06-01', '2019-09-01'])"
 
 
@@ -107,15 +105,17 @@ class Average(NamedTuple):
         Of the members; their sum is 1, or 0 without any.
     seen : (n,) float
         Share of the days with data.
-    values, smoothing
-        Means of these.
+    values, neighbours
+        The means of these fields of `Vectors`.
     variance
-        Of noise and registration.
+        The variance from noise and from the images.
     images : (I,) int
     by_image : (2, I, n) float
         What each image or edge of a window adds to the error, with its sign.
-    drift : (n,) complex
-        1 sigma of the seasonal drift that remains, with its time of year.
+    drift : (2, W, n) float
+        The seasonal error of each member, times its weight.
+    waves : (W, 1) complex
+        The time of year of each member.
     season : (n,) complex
         How much of a yearly wave the days without data would have changed.
     irregular : (n,) float
@@ -126,25 +126,26 @@ class Average(NamedTuple):
         Start and end [day].
     memory : (n,) float
         Days over which a series smooths.
-    jump : (n,) float
-        1 sigma from a change of the images' geometry.
+    all_pairs
+        The variance from the errors that all pairs share.
     persistence : Persistence
     """
 
     weights: Float
     seen: Float
     values: Float
-    smoothing: Float
+    neighbours: Float
     variance: Float
     images: NDArray[np.int64]
     by_image: Float
-    drift: NDArray[np.complex128]
+    drift: Float
+    waves: NDArray[np.complex128]
     season: NDArray[np.complex128]
     irregular: Float
     variation: Float
     span: tuple[float, float]
     memory: Float
-    jump: Float
+    all_pairs: Float
     persistence: Persistence
 
 
@@ -207,7 +208,7 @@ class Period:
         self.month_days: Float = self._by_month.sum(axis=1, keepdims=True)
         self._covers = ((inside[:, :1] <= edges[:-1]) & (inside[:, 1:] >= edges[1:])).astype(np.float64)
         self._outside = 1 - np.diff(inside) / self._days
-        self._waves, self._wave = _wave(own)[:, None], _wave(np.array([[start, end]]))
+        self._waves, self._wave = average_wave(own)[:, None], average_wave(np.array([[start, end]]))
         self._ends = np.argsort(own[:, 1], kind="stable")
         # Images of one overpass lie minutes apart.
         self._images, number = np.unique(np.rint(own * 24).astype(np.int64), return_inverse=True)
@@ -245,7 +246,7 @@ class Period:
         values = (weights * vectors.values).sum(axis=1)
         # Errors of the images cancel along a chain of pairs and add up in a fan; others do neither. Their share is
         # known only for registration, so noise gets the larger of both.
-        noise, shifts = weights * vectors.noise, weights * vectors.registration
+        noise, shifts = weights * vectors.noise, weights * vectors.image
         noise_by_image, shifts_by_image = self._incidence @ noise, self._incidence @ shifts
         by_member = (noise * (noise if self._pairs else self._correlation @ noise)).sum(axis=1)
         by_image = (noise_by_image**2).sum(axis=1)
@@ -257,25 +258,26 @@ class Period:
         persistence = Persistence._make([*(weights * vectors.persistence).sum(1), (weights * self._days).sum(0)])
         stated = (persistence.scale(seen * self._length) * noise.sum(axis=1)) ** 2
         variance = np.where(persistence.is_stated, stated, variance)
-        variance += BY_IMAGE * (shifts_by_image**2).sum(axis=1) + (1 - BY_IMAGE) * (shifts**2).sum(axis=1)
+        variance += variance_of_mean(Sharing.IMAGE, shifts, incidence=self._incidence)
         sizes = vectors.values if sizes is None else sizes
         size = (weights * sizes).sum(axis=1)
-        scatter = (sizes - size[:, None]) ** 2 - vectors.noise**2 - vectors.registration**2
+        scatter = (sizes - size[:, None]) ** 2 - vectors.noise**2 - vectors.image**2
         return Average(
             weights,
             seen,
             values,
-            (weights * vectors.smoothing).sum(axis=1),
+            (weights * vectors.neighbours).sum(axis=1),
             variance,
             self._images,
             np.sign(noise_by_image + shifts_by_image) * np.hypot(noise_by_image, np.sqrt(BY_IMAGE) * shifts_by_image),
-            (weights * vectors.drift * self._waves).sum(axis=0),
+            weights * vectors.season,
+            self._waves,
             (weights * self._waves).sum(axis=0) - self._wave,
             np.maximum(1 - seen, 0.0) + (weights * self._outside).sum(axis=0),
             np.sqrt(np.maximum((weights * scatter).sum(axis=1), (SEASON * size) ** 2)),
             self._span,
             memory,
-            (weights * vectors.jump).sum(axis=0),
+            variance_of_mean(Sharing.ALL_PAIRS, weights * vectors.all_pairs),
             persistence,
         )
 
@@ -306,13 +308,6 @@ def _alike(days: float, memory: Float) -> Float:
     return variance
 
 
-def _wave(spans: Float) -> NDArray[np.complex128]:
-    """Mean of a yearly wave over each span."""
-    waves: NDArray[np.complex128] = np.exp(1j * _OMEGA * spans.mean(axis=1))
-    # A mean over a span keeps the phase of its middle and damps the wave: to 0 for whole years.
-    return waves * np.sinc(_OMEGA * (spans[:, 1] - spans[:, 0]) / (2 * np.pi))
-
-
 def match_months(periods: Sequence[Period], valid: Sequence[NDArray[np.bool_]]) -> Float:
     """Weights (2, 12, n) for the days of each calendar month that give two periods the same gaps in their seasons.
 
@@ -339,9 +334,9 @@ def estimate_season_bias(periods: Sequence[Period], days: Float, sums: Float) ->
 def mean_errors(mean: Average) -> Errors:
     """The error of the mean of a period."""
     unseen = np.abs(mean.season) ** 2 + (_IRREGULAR * mean.irregular) ** 2
-    noise = mean.variance + np.abs(mean.drift) ** 2 + mean.jump**2
-    removed = np.abs(mean.drift) ** 2 * mean.persistence.is_stated + 0 * noise
-    return Errors(noise, mean.smoothing**2 + unseen * mean.variation**2, removed)
+    drift = variance_of_mean(Sharing.SEASON, mean.drift, waves=mean.waves)
+    noise, flow = mean.variance + drift + mean.all_pairs, mean.neighbours**2 + unseen * mean.variation**2
+    return Errors(noise, flow, drift * mean.persistence.is_stated)
 
 
 def change_errors(before: Average, after: Average) -> Errors:
@@ -362,8 +357,9 @@ def change_errors(before: Average, after: Average) -> Errors:
     covariance = np.where(correlation > 0.01, np.minimum(correlation, 0.99) * sigmas, covariance)
     stated = before.persistence.correlate(before.span, after.span) * sigmas
     covariance = np.where(before.persistence.is_stated, stated, covariance)
-    noise = before.variance + after.variance - 2 * covariance + np.abs(after.drift - before.drift) ** 2
-    noise += before.jump**2 + after.jump**2
+    noise = before.variance + after.variance - 2 * covariance + before.all_pairs + after.all_pairs
+    drift, waves = np.hstack([-before.drift, after.drift]), np.vstack([before.waves, after.waves])
+    noise += variance_of_mean(Sharing.SEASON, drift, waves=waves)
     unseen = np.abs(after.season * after.variation - before.season * before.variation) ** 2
     unseen += sum((_IRREGULAR * mean.irregular * mean.variation) ** 2 for mean in (before, after))
-    return Errors(noise, (after.smoothing - before.smoothing) ** 2 + unseen)
+    return Errors(noise, (after.neighbours - before.neighbours) ** 2 + unseen)

@@ -17,7 +17,7 @@ from ..clean._scales import scales_of
 from ..core import grid, ground, provenance
 from ..core._advice import advise
 from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated
-from ..core._velocity.error_parts import GEOMETRY, drift_fraction
+from ..core._velocity.error_parts import REGISTRATION, Sharing, drift_fraction, find_parts, read_parts
 from ..core._velocity.median_map import time_dimension
 from ..core._velocity.vector_errors import registration_error, total_error
 from ..errors import ParameterError
@@ -44,16 +44,12 @@ class Vectors(NamedTuple):
     values : (2, T, n) float
     noise : (2, T, n) float
         1 sigma of all that is none of the other parts.
-    registration, smoothing : (2, T, n) float
-        1 sigma of the shift of a pair or the common error of a mean map, and of the chip's smoothing.
-    drift : (T, n) float
-        1 sigma of the seasonal drift of a series, before a window averages it.
+    image, neighbours, season, all_pairs : (2, T, n) float
+        1 sigma of the parts of the errors with each `Sharing`; `season` is that of an instant.
     displacement : (T, n) float
         1 sigma of a series' displacement since its start, without drift [m]; only for series without `persistence`.
     memory : (T, n) float
         Days over which a series smooths; 0 if it states `persistence`, or no smoothness.
-    jump : (T, n) float
-        1 sigma from a change of the images' geometry, which all cells and times share.
     persistence : (4, T, n) float
         How the noise of a series averages over time: its `PERIODS`; 0 if it does not state them.
     """
@@ -61,12 +57,12 @@ class Vectors(NamedTuple):
     valid: NDArray[np.bool_]
     values: Float
     noise: Float
-    registration: Float
-    smoothing: Float
-    drift: Float
+    image: Float
+    neighbours: Float
+    season: Float
+    all_pairs: Float
     displacement: Float
     memory: Float
-    jump: Float
     persistence: Float
 
 
@@ -101,7 +97,7 @@ class Times:
     @property
     def states_common_error(self) -> bool:
         """True if a map states the part of its errors that all cells share, as `mean_map` does."""
-        return {"vx_common_error", "vy_common_error"} <= set(self.layers)
+        return any(part.sharing is Sharing.IMAGE for part in find_parts(self.layers, self.kind))
 
     def valid(self, block: NDArray[Any]) -> NDArray[np.bool_]:
         """Find the vectors in `block` (layers, T, n) that are measured, not flagged, and have errors if any has."""
@@ -119,37 +115,23 @@ class Times:
     def vectors(self, block: NDArray[Any], times: Any = slice(None)) -> Vectors:
         """The vectors in `block` (layers, T, n), which holds these `times`."""
         layer = dict(zip(self.layers, np.asarray(block, np.float64), strict=True))
-        zero = np.zeros(block.shape[1:])
-
-        def both(suffix: str) -> Float:
-            return np.stack([layer.get(name + suffix, zero) for name in _COMPONENTS])
-
-        values, total, valid = both(""), both("_error"), self.valid(block)
-        smoothing, drift, displacement = (
-            np.where(valid & np.isfinite(part), part, 0.0)
-            for part in (both("_smoothing_error"), layer.get("v_drift_error", zero), layer.get("d_error", zero))
+        zero, valid = np.zeros(block.shape[1:]), self.valid(block)
+        layer |= dict(zip(REGISTRATION.variables, self.registration[:, times, None], strict=True))
+        parts, days, since = find_parts(layer, self.kind), np.diff(self.spans[times]), self.since[times, None]
+        # The parts of the stated error average out differently, so they are taken apart.
+        both = [read_parts(layer, parts, name, layer.get(f"{name}_error", zero), days) for name in _COMPONENTS]
+        all_pairs, image, neighbours, season, noise = (
+            np.sqrt([np.where(valid, variance, 0.0) for variance in pair]) for pair in zip(*both, strict=True)
         )
-        total, registration, jump = np.where(valid, total, 0.0), self.registration[:, times, None], zero
-        if self.states_common_error:
-            registration = np.nan_to_num(both("_common_error"))
-        if GEOMETRY.variable in layer:
-            jump = np.where(valid, np.nan_to_num(layer[GEOMETRY.variable]), 0.0)
-            total, registration = (np.sqrt(np.maximum(part**2 - jump**2, 0.0)) for part in (total, registration))
-        registration = np.minimum(registration, total)
-        days, since = np.diff(self.spans[times]), self.since[times, None]
-        # The stated error holds all parts in quadrature. They average out differently, so they are taken apart.
-        noise = np.sqrt(
-            np.maximum(total**2 - registration**2 - smoothing**2 - (drift_fraction(days) * drift) ** 2, 0.0)
-        )
-        displacement = np.sqrt(
-            np.maximum(displacement**2 - (drift_fraction(since) * since / grid.YEAR_DAYS * drift) ** 2, 0)
-        )
-        values = np.where(valid, values, 0.0)
+        displacement = np.where(valid & np.isfinite(layer.get("d_error", zero)), layer.get("d_error", zero), 0.0)
+        drifted = (drift_fraction(since) * since / grid.YEAR_DAYS) ** 2 * (season**2).mean(axis=0)
+        displacement = np.sqrt(np.maximum(displacement**2 - drifted, 0))
+        values = np.where(valid, [layer[name] for name in _COMPONENTS], 0.0)
         # A random walk of the velocity by q a day, smoothed over h days, is left with a variance of q h / sqrt(8).
         walk = (layer.get("kappa", zero) ** 2 * np.maximum((values**2).sum(axis=0), _SLOWEST**2)) / MONTH_DAYS
         memory = np.sqrt(8) * (noise**2).mean(axis=0) / np.where(walk > 0, walk, np.inf)
         persistence = np.nan_to_num(np.stack([layer.get(name, zero) for name in PERIODS])) * valid
-        return Vectors(valid, values, noise, registration, smoothing, drift, displacement, memory, jump, persistence)
+        return Vectors(valid, values, noise, image, neighbours, season, all_pairs, displacement, memory, persistence)
 
     def drop_outlasted(self, block: NDArray[Any]) -> None:
         """Blank the vectors in `block` (layers, T, n) whose baseline the surface does not outlast, as `mosaic` does."""
@@ -254,12 +236,11 @@ def source_of(dataset: xr.Dataset, *, by_cell: bool = False) -> AreaInput:
     dataset = add_geometry_error(dataset) if kind == "pairs" else dataset
     errors, note = _errors(dataset, kind)
     layers = {name: dataset[name] for name in _COMPONENTS} | errors
-    optional = ["flag", "vx_smoothing_error", "vy_smoothing_error"]
-    optional += ["v_drift_error", *(PERIODS if PERIODS[0] in dataset else ("d_error", "kappa"))] * (kind == "series")
-    optional += ["vx_common_error", "vy_common_error"] * (kind == "map")
+    optional = ["flag", *(PERIODS if PERIODS[0] in dataset else ("d_error", "kappa")) * (kind == "series")]
     layers |= {name: dataset[name] for name in optional if name in dataset and {"y", "x"} <= set(dataset[name].dims)}
-    if errors and GEOMETRY.variable in dataset:
-        layers[GEOMETRY.variable] = dataset[GEOMETRY.variable]
+    # The registration may be assumed rather than stated, so it travels in `Times`.
+    parts = [part for part in find_parts(dataset, kind) if errors and part is not REGISTRATION]
+    layers |= {name: dataset[name] for part in parts for name in part.variables}
     if "flag" in layers and layers["flag"].dtype.kind == "f":
         layers["flag"] = layers["flag"].fillna(flags.NOT_COMPUTED)
     registration, since = np.zeros((2, len(spans))), np.zeros(len(spans))

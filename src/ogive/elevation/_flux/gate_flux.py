@@ -179,7 +179,7 @@ def measure_gate(
 def _average_cells(source: AreaInput, block: NDArray[Any]) -> tuple[Float, Float]:
     """Return the weighted mean velocity of the cells (2, n) over all times, and its error (n,)."""
     vectors = source.times.vectors(block)
-    variance = (vectors.noise**2 + vectors.registration**2).mean(axis=0)
+    variance = (vectors.noise**2 + vectors.image**2).mean(axis=0)
     # However small its error: no date stands for the mean to better than a few percent.
     weights = vectors.valid / np.maximum(variance + 1e-3 * (vectors.values**2).sum(axis=0).mean(), 1e-12)
     weights /= np.maximum(weights.sum(axis=0), 1e-300)

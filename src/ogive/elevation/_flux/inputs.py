@@ -147,7 +147,7 @@ def _average_block(*layers: NDArray[Any], times: Times, period: Period | None) -
         times.drop_outlasted(block)
         vectors = times.vectors(block)
         if period is None:
-            errors = np.hypot(np.hypot(vectors.noise, vectors.smoothing), vectors.jump)
+            errors = np.sqrt(vectors.noise**2 + vectors.image**2 + vectors.neighbours**2 + vectors.all_pairs**2)
             values = np.concatenate([vectors.values[:, 0], errors[:, 0]])
         else:
             mean = period.average(vectors)
