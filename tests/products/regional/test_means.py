@@ -10,7 +10,7 @@ from ogive.invert._mean_fit.passes import REACH_CELLS, Ground
 from ogive.products.regional import _table, _vectors
 from ogive.products.regional._means import estimate_means
 from ogive.products.regional._pyramid import coarsen
-from ogive.products.regional._vectors import FIELDS, SUN_ERROR, Vectors
+from ogive.products.regional._vectors import FIELDS, Vectors
 from ogive.products.regional.layout import PYRAMID_VARIABLES, Quality, describe_months, make_empty
 
 SUMMER = np.array([0, 10, 20, 35, 55, 70])
@@ -189,5 +189,5 @@ def test_the_jump_between_two_geometries_does_not_average_out(spans, miss):
 def test_a_season_has_the_error_of_the_correction_for_sunlight():
     vectors = make_vectors(SUMMER, 20.0)
     plain = estimate(vectors, (2021,))["vx_error"].item()
-    vectors.pairs[SUN_ERROR] = 3.0
+    vectors.pairs["v_sun_drift_error"] = 3.0
     assert estimate(vectors, (2021,))["vx_error"].item() == pytest.approx(np.hypot(plain, 3), rel=1e-4)

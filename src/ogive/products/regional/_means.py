@@ -19,8 +19,9 @@ from ...invert._mean_fit import model
 from ...invert._mean_fit.blocks import CellFitter, Layers
 from ...invert._mean_fit.pairs import describe_pairs
 from ...invert._mean_fit.passes import MIN_ANNUAL_MONTHS, N_FIELDS, REACH_CELLS, Ground, estimate_map, is_short
+from ...invert._pairs import split_pair_errors
 from ._registration.table import ShiftSource
-from ._vectors import REGISTRATION_ERRORS, SUN_ERROR
+from ._vectors import REGISTRATION_ERRORS
 from .layout import VARIABLES, Quality, Values
 
 Float = NDArray[np.float64]
@@ -118,7 +119,7 @@ class _Year:
     def _fit_season(self, layers: Layers, prior: Float) -> Float:
         """Fit the mean of the times that were seen, whose error lacks that of all other times.
 
-        Of the drift of shading, it includes only what a correction leaves, `SUN_ERROR`.
+        Of the drift of shading, it includes only what a correction leaves.
         """
         fitter = self._fitter.select(self._season)
         unseen = {name: 0 * getattr(fitter.pairs, name) for name in ("season", "beyond", "intervals", "sun")}
@@ -142,14 +143,14 @@ def _make_fitter(pairs: pd.DataFrame, edges: Float, pixel: float) -> CellFitter:
     """Describe pairs for the year whose months have these edges, with the errors that their registration leaves."""
     t1, t2 = _count_days(pairs["t1"]), _count_days(pairs["t2"])
     image1, image2 = np.unique([t1, t2], return_inverse=True)[1].reshape(2, -1)
-    registration = np.nan_to_num(pairs[REGISTRATION_ERRORS].to_numpy(np.float64).T)
+    registration, lasting = split_pair_errors(pairs, len(pairs))
     jumps = list_jumps(pairs[list(GEOMETRIES)].to_numpy().T, t2 - t1)
-    shared = np.vstack([jumps, np.nan_to_num(pairs.filter(["common_error", SUN_ERROR]).to_numpy(np.float64).T)])
+    shared = np.vstack([jumps, np.nan_to_num(pairs.filter(["common_error"]).to_numpy(np.float64).T), lasting])
     fields = {"t1": t1, "t2": t2, "image1": image1, "image2": image2}
     described = describe_pairs(fields, registration, shared[shared.any(1)], period=(edges[0], edges[-1]))
     own_months = ((t1[:, None] < edges[1:]) & (t2[:, None] > edges[:-1])) @ (1 << np.arange(12))
     described = described._replace(months=described.months | own_months << _OWN_MONTHS_SHIFT)
-    common = np.sqrt(registration**2 + (jumps**2).sum(0))
+    common = np.sqrt(np.nan_to_num(pairs[REGISTRATION_ERRORS].to_numpy(np.float64).T) ** 2 + (jumps**2).sum(0))
     return CellFitter(described, common, np.zeros(len(pairs), np.complex64), pixel)
 
 

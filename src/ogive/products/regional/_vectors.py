@@ -19,6 +19,7 @@ from ...core import grid as grids
 from ...core._attrs import GEOMETRIES
 from ...core._crs import get_transformer
 from ...core._storage import storage_of
+from ...core._velocity import error_parts
 from ...core._velocity.baselines import Baselines, find_decorrelated
 from ...core._velocity.vector_errors import total_error
 from ...cube import masks
@@ -32,10 +33,8 @@ Float = NDArray[np.float64]
 Real = NDArray[np.float32]
 
 FIELDS = ("", "_error", "_smoothing_error", "_smoothing_estimate")
-"""Suffixes of what a vector has for each component."""
-SUN_ERROR = "v_sun_drift_error"
-"""Column of pairs that are corrected for sunlight; see `correct.sunlight`."""
-REGISTRATION_ERRORS = [f"{name}_registration_error" for name in COMPONENTS]
+"""Suffixes of the variables of each component. The smoothing error holds all parts that the pairs of a cell share."""
+REGISTRATION_ERRORS = list(error_parts.REGISTRATION.variables)
 _LABELS = [f"{name}_img{k}" for name in ("mission", "satellite", "orbit", "geometry") for k in (1, 2)]
 
 _SLOPE_DAMPING = 1e-3
@@ -106,7 +105,7 @@ def list_pairs(output: str, unit: UnitState) -> pd.DataFrame:
     labels = {name: pairs[name].values for name in (*_LABELS, "image_id1", "image_id2")}
     dates = {f"t{k}": pairs[f"acquisition_date_img{k}"].values for k in (1, 2)}
     if unit.cleaning.sunlight:
-        table[SUN_ERROR] = read_sunlight(output, unit.area.name)[0].drift_error
+        table[error_parts.SUNLIGHT.variable] = read_sunlight(output, unit.area.name)[0].drift_error
     return table.assign(**labels, **dates, days=grids.pair_days(pairs).values, pixel=masks.image_pixel(pairs))
 
 
@@ -340,12 +339,12 @@ def judge_margins(velocity: xr.Dataset, cells: Cells, *, strips: bool) -> tuple[
         other = {name: maps[name][:, *at] for name in maps}
         witnesses += flags.failed(other["flag"]) | (np.hypot(other["vx"], other["vy"]) > _APART_PX * per_pixel)
         spread = {name: np.fmax(spread[name], np.abs(other[name] - own[name])) for name in COMPONENTS}
-    errors = {}
+    parts, errors = [part for part in error_parts.find_parts(velocity, "pairs") if part.in_totals], {}
+    names = ["vx_error_px", "vy_error_px", *(name for part in parts for name in part.variables)]
+    arrays = {name: velocity.variables[name].values for name in names}
+    layers = {name: array[:, *cells] if array.ndim == 3 else array[:, None] for name, array in arrays.items()}
     for name in COMPONENTS:
-        names = (f"{name}_{kind}" for kind in ("error_px", "registration_error", "smoothing_error"))
-        arrays = (velocity.variables[error].values for error in names if error in velocity)
-        total, *shared = (np.nan_to_num(array[:, *cells] if array.ndim == 3 else array[:, None]) for array in arrays)
-        noise_variance = np.maximum(total**2 - sum(part**2 for part in shared), 0)
+        noise_variance = error_parts.read_parts(layers, parts, name, np.nan_to_num(layers[f"{name}_error_px"])).noise
         # A uniform distribution over the range.
         errors[name] = np.sqrt(np.maximum(spread[name] ** 2 - _NOISE_SIGMAS**2 * noise_variance, 0) / 3)
     is_still = np.hypot(own["vx"], own["vy"]) < _STILL_PX * per_pixel
