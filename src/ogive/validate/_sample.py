@@ -10,6 +10,7 @@ from numpy.typing import NDArray
 from ..clean._masks import read_mask
 from ..core import grid
 from ..core._advice import advise
+from ..core._velocity.error_parts import Sharing, find_parts, read_parts
 from ..core._velocity.vector_errors import total_error
 from ..errors import MaskError, ParameterError
 from ..invert._pairs import read_pair_fields
@@ -119,10 +120,11 @@ def require_mask(velocity: xr.Dataset, source: Any) -> xr.DataArray:
 
 def read_cells(velocity: xr.Dataset, positions: Index, cells: Index) -> xr.Dataset:
     """Read velocities, errors and flags of some pairs and cells, as a velocity in memory whose grid is one row."""
+    wanted = ["flag", *(name for part in find_parts(velocity, "pairs") for name in part.variables)]
     unused = [
         name
         for name, variable in velocity.variables.items()
-        if {"y", "x"} & set(variable.dims) and not (name == "flag" or str(name).startswith(COMPONENTS))
+        if {"y", "x"} & set(variable.dims) and not (name in wanted or str(name).startswith(COMPONENTS))
     ]
     points = {name: xr.DataArray(index, dims="cell") for name, index in zip(("y", "x"), cells, strict=True)}
     source = velocity.drop_vars(unused)
@@ -153,10 +155,14 @@ def stack_errors(sample: xr.Dataset, *, smoothing: bool) -> Float:
     """
     pairs = "mid_date" in sample.dims
     total = _stack(sample, [total_error(sample, name) if pairs else sample[f"{name}_error"] for name in COMPONENTS])
-    if smoothing or any(f"{name}_smoothing_error" not in sample for name in COMPONENTS):
+    stated = find_parts(sample, "pairs" if pairs else "series")
+    parts = [part for part in stated if part.sharing is Sharing.NEIGHBOURS and part.in_totals]
+    if smoothing or not parts:
         return total
-    part = np.nan_to_num(_stack(sample, [sample[f"{name}_smoothing_error"] for name in COMPONENTS]))
-    return np.sqrt(np.maximum(total**2 - part**2, 0.0))
+    layers = {name: _stack(sample, [sample[name]])[:, 0] for part in parts for name in part.variables}
+    return np.sqrt(
+        np.stack([read_parts(layers, parts, name, total[:, k]).noise for k, name in enumerate(COMPONENTS)], 1)
+    )
 
 
 def _stack(sample: xr.Dataset, arrays: list[xr.DataArray]) -> Float:

@@ -1,6 +1,7 @@
 """The inputs of the fit: a velocity's components, the noise that does not cancel in a gradient, and the ice."""
 
 import math
+from functools import reduce
 from numbers import Real
 from typing import Any, NamedTuple
 
@@ -14,6 +15,7 @@ from ...core import grid, ground
 from ...core._advice import advise, register_stored
 from ...core._datasets.lengths import lengths_of
 from ...core._tables.units import unit_of
+from ...core._velocity.error_parts import find_parts
 from ...core._velocity.median_map import time_dimension
 from ...core.kinds import COMPONENTS
 from ...cube.masks import as_mask
@@ -136,12 +138,15 @@ def _select_errors(velocity: xr.Dataset, error: Any) -> tuple[dict[str, xr.Varia
         sigma = check_number("error", error, 0.0, 1e6, "m/yr", advise("give 1 sigma of a component, such as {error=5}"))
         return {f"{name}_error": xr.Variable((), sigma, {"units": "m/yr"}) for name in COMPONENTS}, ""
     variables, layers = velocity.variables, dict[str, xr.Variable]()
+    # Other products state the scatter that remains after their registration, so nothing is taken from it.
+    uniform = [
+        part for part in find_parts(variables, "pairs") if part.is_uniform and part.in_totals and part.inside is None
+    ]
     for name in COMPONENTS:
         stated = [variables[key] for key in (f"{name}_error_px", f"{name}_error", "v_error") if key in variables]
         layers |= dict(zip((f"{name}_error", f"{name}_fallback"), stated[: 1 + (f"{name}_error_px" in variables)]))
-        # Other products state the scatter that remains after their registration, so nothing is taken from it.
-        if f"{name}_registration_error" in variables:
-            layers[f"{name}_shared"] = variables[f"{name}_registration_error"]
+        if uniform:
+            layers[f"{name}_shared"] = reduce(np.hypot, (variables[part.variable.format(name)] for part in uniform))
     if all(f"{name}_error" in layers for name in COMPONENTS):
         return layers, ""
     if not {"vx_std", "vy_std", "count"} <= set(variables):
