@@ -39,6 +39,9 @@ from .ticoi import TICOI
 
 METHODS: dict[str, Method] = {"adaptive": ADAPTIVE, "annual": ANNUAL, "ticoi": TICOI}
 """The estimators by name."""
+_VECTORS, _GUIDE = ("vx", "vy", "ex", "ey"), ("kappa", "season")
+_SMOOTHING = ("vx_smoothing_error", "vy_smoothing_error", "vx_smoothing_estimate", "vy_smoothing_estimate")
+"""Names of the inputs of a block. `flag`, the guide and the smoothing are optional."""
 
 
 @enough_memory("invert")
@@ -144,27 +147,27 @@ def invert(
         velocity, uniform = remove_offsets(velocity, mean)
         pairs["common"] = float(np.hypot(pairs.get("common", 0.0), uniform))
         velocity = drop_stuck(velocity, mean)
-    arrays = [velocity[name] for name in ("vx", "vy")] + [
-        read_total_error(velocity, name) for name in ("vx_error", "vy_error")
-    ]
-    arrays = [a.transpose("mid_date", ...) for a in arrays]
-    lazy = any(a.chunks is not None for a in arrays[:2])
+    arrays = {name: velocity[name] for name in ("vx", "vy")}
+    arrays |= {"ex": read_total_error(velocity, "vx_error"), "ey": read_total_error(velocity, "vy_error")}
+    arrays = {name: array.transpose("mid_date", ...) for name, array in arrays.items()}
+    lazy = any(arrays[name].chunks is not None for name in ("vx", "vy"))
     history = without_versions(velocity.attrs).get("provenance", {})
     baselines = baselines_of(velocity) if screening and screening.dt_max == "auto" else None
     # ITS_LIVE's own composites count filled vectors.
     drops_filled = not isinstance(options, AnnualOptions) or options.robust
     if baselines is not None or ((drops_filled or "ice" in history) and baselines_of(velocity) is not None):
-        arrays.append(velocity["flag"].transpose(*arrays[0].dims))
+        arrays["flag"] = velocity["flag"].transpose(*arrays["vx"].dims)
     if guide is not None:
-        arrays += read_guide(guide, velocity)
+        arrays |= zip(_GUIDE, read_guide(guide, velocity), strict=True)
     if smoothing := _smoothing.read_smoothing(velocity):
-        arrays += smoothing
+        arrays |= zip(_SMOOTHING, smoothing, strict=True)
         estimator = replace(estimator, variables={**estimator.variables, **_smoothing.VARIABLES})
     if (jumps := list_jumps(read_geometries(velocity), pairs["t2"] - pairs["t1"])).size:
         variables = {**estimator.variables, **JUMP_VARIABLES}
         estimator = replace(estimator, estimate=JumpEstimator(estimator.estimate, jumps), variables=variables)
-    job = InversionJob(InversionSetup(estimator, pairs, to_epoch_days(bounds), options, screening), baselines, cut=cut)
-    data: dict[str, Any] = _map_blocks(job, arrays) if lazy else job(*(array.values for array in arrays))
+    setup = InversionSetup(estimator, pairs, to_epoch_days(bounds), options, screening)
+    job, inputs = InversionJob(setup, baselines, cut=cut, names=tuple(arrays)), list(arrays.values())
+    data: dict[str, Any] = _map_blocks(job, inputs) if lazy else job(*(array.values for array in inputs))
     spatial = ("y", "x")
     centre = bounds[:, 0] + (bounds[:, 1] - bounds[:, 0]) // 2
     time_attrs = {**TIME, "long_name": "centre of the window", "bounds": "time_bnds"}
@@ -256,17 +259,19 @@ class InversionJob(BlockJob):
     """Cells of the largest block."""
     cut: tuple[int, ...] = ()
     """Positions of the windows that were cut to the images."""
+    names: tuple[str, ...] | None = None
+    """The names of the inputs, in their order; None in pickled jobs of earlier releases."""
 
     def __call__(self, *blocks: Any) -> dict[str, NDArray[Any]]:
-        """Invert a block; the arguments are those of `_block`."""
-        return _block(*blocks, fixed=self.setup, baselines=self.baselines, cut=self.cut)
+        """Invert a block of the inputs that `names` lists."""
+        return _block(*blocks, fixed=self.setup, baselines=self.baselines, cut=self.cut, names=self.names)
 
     def cost(self, context: JobContext) -> BlockCost:
         """Count the velocities that the cells of the result read, and the memory of its largest block."""
         chunks = dict(zip(context.dims, context.array.chunks, strict=True))
         rows, columns = (chunks.get(dim, (1,)) for dim in ("y", "x"))
-        # Velocities and the errors of single vectors have four bytes; flags, the only unpaired input, have two.
-        vector_bytes = 4 * sum(array.ndim == 3 for array in context.inputs) - 2 * (len(context.inputs) % 2)
+        # Velocities and the errors of single vectors have four bytes; flags have two.
+        vector_bytes = 4 * sum(array.ndim == 3 for array in context.inputs) - 2 * ("flag" in (self.names or ()))
         pixel_bytes = self.setup.n_pairs * vector_bytes
         cells = max(rows) * max(columns) if {"y", "x"} <= chunks.keys() else self.block_cells
         return BlockCost(
@@ -279,37 +284,41 @@ class InversionJob(BlockJob):
     def warm_up(self, context: JobContext) -> None:
         """Compile the estimator by inverting noise."""
         noise = np.random.default_rng(0).standard_normal((self.setup.n_pairs, 1, 2), np.float32)
-        _block(noise, noise, np.ones_like(noise), np.ones_like(noise), fixed=self.setup)
+        _block(noise, noise, np.ones_like(noise), np.ones_like(noise), fixed=self.setup, names=_VECTORS)
 
 
 def _block(
-    vx: NDArray[Any],
-    vy: NDArray[Any],
-    ex: NDArray[Any],
-    ey: NDArray[Any],
-    *optional: Any,
+    *arrays: NDArray[Any],
     fixed: tuple[Any, ...],
     baselines: Baselines | None = None,
     cut: tuple[int, ...] = (),
+    names: tuple[str, ...] | None = None,
 ) -> dict[str, NDArray[Any]]:
-    """Compute all variables of one block from (N, y, x) velocities and their errors.
+    """Name the arrays of a task, and invert them.
 
-    `optional` holds their flags if they have any, then (y, x) kappa and season if there is a guide,
-    then the four arrays of `read_smoothing` if the pairs have them. Pickled tasks of earlier releases call this
-    function, with a plain tuple for the `InversionSetup`.
+    Pickled tasks of earlier releases have no `names`, and a plain tuple for the `InversionSetup`. Their arrays are
+    known by their order: flags are integers, and a guide has no pairs.
     """
-    method, pairs, edges, options, screening = InversionSetup(*fixed)
-    height, width = vx.shape[1:]
-    has_flags = len(optional) % 2 == 1
-    maps = optional[1:] if has_flags else optional
-    maps, smoothing = (maps[:-4], [flatten_pixels(part) for part in maps[-4:]]) if len(maps) >= 4 else (maps, [])
-    guide: dict[str, Any] = dict(zip(("kappa", "season"), map(np.ravel, maps), strict=False))
-    velocities: dict[str, Any] = dict(zip(("vx", "vy", "ex", "ey"), map(flatten_pixels, (vx, vy, ex, ey)), strict=True))
-    if has_flags and (is_filled := flags.has(optional[0], flags.INTERPOLATED).reshape(len(vx), -1)).any():
+    if names is None:
+        unnamed = {2: iter(_GUIDE), 3: iter(_SMOOTHING)}
+        names = (*_VECTORS, *("flag" if a.dtype.kind in "iu" else next(unnamed[a.ndim]) for a in arrays[4:]))
+    return _invert_block(dict(zip(names, arrays, strict=True)), InversionSetup(*fixed), baselines, cut)
+
+
+def _invert_block(
+    inputs: dict[str, NDArray[Any]], setup: InversionSetup, baselines: Baselines | None, cut: tuple[int, ...]
+) -> dict[str, NDArray[Any]]:
+    """Compute all variables of one block from its inputs by name: (N, y, x), but (y, x) for those of the guide."""
+    method, pairs, edges, options, screening = setup
+    (n_pairs, height, width), has_flags = inputs["vx"].shape, "flag" in inputs
+    velocities: dict[str, Any] = {name: flatten_pixels(inputs[name]) for name in _VECTORS}
+    guide: dict[str, Any] = {name: inputs[name].ravel() for name in _GUIDE if name in inputs}
+    smoothing = [flatten_pixels(inputs[name]) for name in _SMOOTHING if name in inputs]
+    if has_flags and (is_filled := flags.has(inputs["flag"], flags.INTERPOLATED).reshape(n_pairs, -1)).any():
         velocities |= {name: np.where(is_filled, np.float32(np.nan), velocities[name]) for name in ("vx", "vy")}
     for name, part in zip(("ex", "ey"), smoothing, strict=False):
         velocities[name] = _smoothing.without_smoothing(velocities[name], part)
-    dropped = np.zeros(0, np.bool_) if baselines is None else drop_decorrelated(velocities, optional[0], baselines)
+    dropped = np.zeros(0, np.bool_) if baselines is None else drop_decorrelated(velocities, inputs["flag"], baselines)
     observations = Observations(**velocities, **pairs, **guide)
     out = method.estimate(observations, edges, options, screening)
     if cut:
@@ -319,7 +328,7 @@ def _block(
     if baselines is not None and dropped.any():
         out |= _count_as_screened(out, dropped, np.isfinite(velocities["vx"]), baselines.days)
     for reason in (flags.TOO_NARROW, flags.NOT_ASKED) if has_flags else ():
-        applies = flags.has(optional[0], reason).any(0).ravel() & (out["n_pairs"] == 0)
+        applies = flags.has(inputs["flag"], reason).any(0).ravel() & (out["n_pairs"] == 0)
         out["flag"] = np.where(applies, reason, out["flag"])
     return {
         name: out[name].astype(dtype, copy=False).reshape(*out[name].shape[:-1], height, width)
