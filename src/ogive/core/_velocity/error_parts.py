@@ -84,7 +84,7 @@ class ErrorPart:
         return {"units": self.units, "long_name": self.long_name.format(component), **mapping}
 
 
-_CANCELS_IN_GRADIENT = {"strain": "it is the same in all cells, and cancels in a gradient"}
+_CANCELS_IN_GRADIENT = {"strain": "in a pair it is the same in all cells, and cancels in a gradient"}
 _MAPS = {"pairs": (*PAIR, *MAP), "series": ("time", *MAP), "map": MAP}
 
 MATCHING = ErrorPart("Matching", "Noise, changed light, melt", Sharing.NONE, _MAPS)

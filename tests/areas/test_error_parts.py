@@ -1,0 +1,210 @@
+"""Every row of the table of error parts reaches every consumer of errors, and the manual shows the rows."""
+
+from functools import cache
+from itertools import combinations
+from pathlib import Path
+
+import numpy as np
+import pandas as pd
+import pytest
+import shapely
+import xarray as xr
+
+import ogive as og
+from ogive.core._velocity.error_parts import (
+    COMMON,
+    GEOMETRY,
+    MATCHING,
+    PAIR,
+    PARTS,
+    REGISTRATION,
+    SMOOTHING,
+    SUNLIGHT,
+    ErrorPart,
+    Sharing,
+    add_part,
+    drift_fraction,
+)
+from ogive.elevation._flux.inputs import average_flow
+from ogive.invert._mean_fit.passes import Ground
+from ogive.invert._pairs import read_pair_fields
+from ogive.products.regional._means import estimate_means
+from ogive.products.regional._vectors import _collect_maps
+from ogive.validate._sample import read_cells, stack_errors
+from support import areas
+
+SIDE, SIGMA = 8, 20.0
+CELLS = {"y": slice(SIDE), "x": slice(SIDE)}
+PLACE, SUMMER = areas.box(0, 0, SIDE, SIDE), ["2021-06-01", "2021-09-01"]
+INVENTED = [
+    ErrorPart(name, "", sharing, {"pairs": model.dims["pairs"]}, variable, **options, no_effect=model.no_effect)
+    for name, sharing, variable, model, options in (
+        ("New image", Sharing.IMAGE, "{}_new_error", GEOMETRY, {"inside": REGISTRATION}),
+        ("New all", Sharing.ALL_PAIRS, "v_new_error", GEOMETRY, {"inside": REGISTRATION}),
+        ("New neighbours", Sharing.NEIGHBOURS, "v_new_error", SMOOTHING, {"inside": SMOOTHING}),
+        ("New season", Sharing.SEASON, "{}_new_error", SUNLIGHT, {"in_totals": False}),
+    )
+]
+"""Rows that no source file knows: a row and a call of `add_part` must be enough."""
+
+
+@cache
+def make_plain(kind: str) -> xr.Dataset:
+    """Steady flow in one summer, with errors of 5 m/yr."""
+    if kind != "pairs":
+        series = areas.series(200.0, error=5.0, windows=9).isel(time=slice(5, 8), **CELLS)
+        return series if kind == "series" else series.isel(time=0, drop=True).drop_vars("time_bnds")
+    days = list(combinations(range(151, 244, 23), 2))
+    pairs = areas.pairs(200.0, days, noise=4.0, registration=3.0).isel(CELLS)
+    zero = xr.zeros_like(pairs["vx"])
+    return pairs.assign(dict.fromkeys(SMOOTHING.variables, zero) | {"flag": zero.astype(np.uint16)})
+
+
+def make_with(part: ErrorPart, kind: str) -> xr.Dataset:
+    """The plain dataset with `SIGMA` of a part, as its producer gives it."""
+    plain, dims = make_plain(kind), part.dims[kind]
+    sigma = xr.Variable(dims, np.full([plain.sizes[dim] for dim in dims], SIGMA, np.float32))
+    if kind == "pairs":
+        return add_part(plain, part, sigma)
+    added = SIGMA * (drift_fraction(31) if part.sharing is Sharing.SEASON else 1) * part.in_totals
+    totals = {name: np.hypot(plain[name], added) for name in ("vx_error", "vy_error")}
+    return plain.assign(totals | dict.fromkeys(part.variables, sigma))
+
+
+def choose_period(dataset: xr.Dataset) -> list[str] | None:
+    return SUMMER if dataset["vx"].ndim == 3 else None
+
+
+def measure_area(dataset: xr.Dataset) -> float:
+    return og.areas.mean(dataset, PLACE, every=choose_period(dataset), crs=32632)["v_error"].item()
+
+
+def measure_gate(dataset: xr.Dataset) -> float:
+    depth = xr.full_like(make_plain("map")["vx"], 200.0).rename("thickness").assign_attrs(units="m")
+    gate = shapely.LineString([areas.at(4, 7), areas.at(4, 1)])
+    thickness = og.elevation.read_thickness(depth, error=1.0)
+    dataset = dataset.assign({name: dataset[name].assign_attrs(units="m/yr") for name in ("vx", "vy")})
+    flux = og.elevation.discharge(dataset, thickness, gate, every=choose_period(dataset), crs=32632)
+    return np.hypot(flux["discharge_date_error"], flux["discharge_speed_error"]).item()
+
+
+def measure_region(pairs: xr.Dataset) -> float:
+    """The error of a cell of a regional mosaic, whose table of pairs has a column for each number of a pair."""
+    table = pd.DataFrame({name: values.values for name, values in pairs.data_vars.items() if values.dims == PAIR})
+    table = table.assign(t1=pairs["acquisition_date_img1"].values, t2=pairs["acquisition_date_img2"].values)
+    table = table.assign(geometry_img1="", geometry_img2="", stable_shift_flag=1)
+    values = {name: maps[:, 0, :1] for name, maps in _collect_maps(pairs).items()}
+    ground = Ground(np.ones((1, 1), bool), areas.CELL, 10.0, areas.CORRELATION)
+    return estimate_means(table, lambda: [(np.array([0]), values)], ground, (2021,))["vx_error"].item()
+
+
+def measure_validation(dataset: xr.Dataset) -> float:
+    sample = read_cells(dataset, np.arange(3), np.zeros((2, 1), int)) if "mid_date" in dataset.dims else dataset
+    return stack_errors(sample, smoothing=False).mean()
+
+
+ALL_KINDS = ("pairs", "series", "map")
+CONSUMERS = {
+    "areas": (measure_area, ALL_KINDS),
+    "areas at each time": (lambda data: og.areas.mean(data, PLACE, crs=32632)["v_error"].mean(), ("pairs", "series")),
+    "gates": (measure_gate, ALL_KINDS),
+    "flux maps": (lambda data: average_flow(data, None)[0]["vx_error"].mean(), ALL_KINDS),
+    "regions": (measure_region, ("pairs",)),
+    "mean map": (lambda pairs: og.mean_map(pairs)["vx_error"].mean(), ("pairs",)),
+    "series": (lambda pairs: og.invert(pairs.isel(y=[0], x=[0]), every="30D")["vx_error"].mean(), ("pairs",)),
+    "validation": (measure_validation, ("pairs", "series")),
+    "strain": (lambda data: og.structure.strain_rates(data, width=400)["e1_error"].mean(), ALL_KINDS),
+}
+"""The error that each consumer gives, and the kinds of dataset that it takes."""
+ROWS = [*PARTS, *INVENTED]
+
+
+@cache
+def measure_plain(consumer: str, kind: str) -> float:
+    return float(CONSUMERS[consumer][0](make_plain(kind)))
+
+
+@pytest.fixture
+def part(request):
+    """A row, which is in the table during the test."""
+    is_new = request.param not in PARTS
+    PARTS.extend([request.param] * is_new)
+    yield request.param
+    del PARTS[len(PARTS) - is_new :]
+
+
+def label(value) -> str:
+    return getattr(value, "name", value)
+
+
+@pytest.mark.parametrize(
+    ("part", "consumer", "kind"),
+    [(row, name, kind) for row in ROWS for name, (_, kinds) in CONSUMERS.items() for kind in kinds if kind in row.dims],
+    indirect=["part"],
+    ids=label,
+)
+def test_the_error_grows_with_a_part_unless_its_row_says_why_not(part, consumer, kind):
+    ratio = float(CONSUMERS[consumer][0](make_with(part, kind))) / measure_plain(consumer, kind)
+    # Only the parts that are one number for a pair are known to be the same in all cells.
+    if consumer in part.no_effect and (consumer != "strain" or kind == "pairs"):
+        assert ratio == pytest.approx(1, abs=1e-3)
+    else:
+        assert ratio > 1.02
+
+
+@pytest.mark.parametrize(
+    "part", [row for row in ROWS if "pairs" in row.dims and row is not MATCHING], indirect=True, ids=label
+)
+def test_a_shared_part_averages_out_less_than_noise(part):
+    assert measure_area(make_with(part, "pairs")) > 1.1 * measure_area(make_with(MATCHING, "pairs"))
+
+
+@pytest.mark.parametrize("part", [row for row in ROWS if "pairs" in row.dims], indirect=True, ids=label)
+def test_a_fusion_keeps_a_part(part):
+    pairs = make_with(part, "pairs")
+    fused = og.fuse([pairs]).compute()
+    for name in {"vx_error", "vy_error", *REGISTRATION.variables, *SMOOTHING.variables, *part.variables}:
+        np.testing.assert_array_equal(fused[name], pairs[name].astype(np.float32), err_msg=name)
+
+
+def test_a_fusion_counts_as_corrected_for_sunlight_only_if_all_its_sources_are():
+    corrected, plain = make_with(SUNLIGHT, "pairs"), make_plain("pairs")
+    assert read_pair_fields(og.fuse([corrected, corrected], names="ab"))[0]["drift"] == SIGMA
+    mixed = og.fuse([corrected, plain], names="ab")
+    np.testing.assert_array_equal(mixed[SUNLIGHT.variable], np.repeat([SIGMA, np.nan], plain.sizes["mid_date"]))
+    assert "drift" not in read_pair_fields(mixed)[0]
+
+
+def test_the_error_of_sunlight_cancels_between_like_seasons():
+    summer = np.array(list(combinations(range(151, 244, 23), 2)))
+    plain = areas.pairs(200.0, np.vstack([summer, summer + 183, summer + 365]), noise=4.0).isel(CELLS)
+    corrected = add_part(plain, SUNLIGHT, xr.Variable(PAIR, np.full(plain.sizes["mid_date"], SIGMA)))
+
+    def measure_added(*after: str) -> float:
+        tables = (og.areas.change_table(d, PLACE, before=SUMMER, after=after, crs=32632) for d in (plain, corrected))
+        return np.sqrt(np.diff([table["dv_error"].item() ** 2 for table in tables]).item())
+
+    assert measure_added("2022-06-01", "2022-09-01") < 0.02 * SIGMA
+    assert measure_added("2021-12-01", "2022-03-03") == pytest.approx(2 * drift_fraction(92) * SIGMA, rel=0.1)
+
+
+def test_the_flow_for_a_mass_balance_has_the_whole_error_of_a_mean_map():
+    mean = make_with(COMMON, "map")
+    np.testing.assert_allclose(average_flow(mean, None)[0]["vx_error"], mean["vx_error"], rtol=1e-6)
+
+
+def format_row(part: ErrorPart) -> str:
+    stored = f"`{part.variable.format('vx')}`" if part.variable else "The rest of the total"
+    if part.inside:
+        host = f"`{part.inside.variables[0]}`"
+        stored = f"{stored}; also in {host}" if part.variable else f"In {host}"
+    stored += "" if part.in_totals else "; not in the total"
+    cells, times = part.sharing.value
+    kinds = ", ".join(part.dims)
+    return f"| {part.name} | {part.cause} | {cells} | {'' if kinds == 'map' else times} | {kinds} | {stored} |"
+
+
+def test_the_manual_shows_the_rows():
+    table = "\n".join(map(format_row, PARTS))
+    manual = (Path(__file__).parents[2] / "docs/errors.md").read_text(encoding="utf-8")
+    assert f"|---|\n{table}\n\n" in manual, f"put these rows into docs/errors.md:\n{table}"
