@@ -343,7 +343,7 @@ def _place_on_grid(
 
 def _place_uniform_parts(velocity: xr.Dataset, box: GeoBox, parts: list[ErrorPart]) -> dict[str, xr.Variable]:
     """Return the variables of the parts that are one number for each pair, in the directions of the grid."""
-    own, placed = grid.geobox_of(velocity), {}
+    own, placed = grid.geobox_of(velocity), dict[str, xr.Variable]()
     for part in parts:
         # A part that the totals of a source do not include is unknown, rather than zero.
         lacking = xr.Variable("mid_date", np.full(velocity.sizes["mid_date"], 0.0 if part.in_totals else np.nan))

@@ -160,9 +160,8 @@ def stack_errors(sample: xr.Dataset, *, smoothing: bool) -> Float:
     if smoothing or not parts:
         return total
     layers = {name: _stack(sample, [sample[name]])[:, 0] for part in parts for name in part.variables}
-    return np.sqrt(
-        np.stack([read_parts(layers, parts, name, total[:, k]).noise for k, name in enumerate(COMPONENTS)], 1)
-    )
+    rest = [read_parts(layers, parts, name, total[:, k]).noise for k, name in enumerate(COMPONENTS)]
+    return np.asarray(np.sqrt(np.stack(rest, 1)))
 
 
 def _stack(sample: xr.Dataset, arrays: list[xr.DataArray]) -> Float:

@@ -202,7 +202,8 @@ def read_parts(layers: Any, parts: Iterable[ErrorPart], component: str, total: A
     for part, variance in variances.items():
         if part.inside in variances:
             variances[part.inside] = np.maximum(variances[part.inside] - variance, 0)
-    sums, rest = dict[Sharing, Any].fromkeys(Sharing, 0.0), 0.0 if total is None else total**2
+    sums: dict[Sharing, Any] = dict.fromkeys(Sharing, 0.0)
+    rest: Any = 0.0 if total is None else total**2
     for part in sorted(variances, key=lambda part: list(Sharing).index(part.sharing)):
         variance = variances[part]
         if part.in_totals and total is not None:

@@ -146,7 +146,8 @@ def _select_errors(velocity: xr.Dataset, error: Any) -> tuple[dict[str, xr.Varia
         stated = [variables[key] for key in (f"{name}_error_px", f"{name}_error", "v_error") if key in variables]
         layers |= dict(zip((f"{name}_error", f"{name}_fallback"), stated[: 1 + (f"{name}_error_px" in variables)]))
         if uniform:
-            layers[f"{name}_shared"] = reduce(np.hypot, (variables[part.variable.format(name)] for part in uniform))
+            sigmas: list[Any] = [variables[part.variable.format(name)] for part in uniform]
+            layers[f"{name}_shared"] = reduce(np.hypot, sigmas)
     if all(f"{name}_error" in layers for name in COMPONENTS):
         return layers, ""
     if not {"vx_std", "vy_std", "count"} <= set(variables):
