@@ -10,13 +10,6 @@ from support import ROOT
 
 SOURCE = ROOT / "src" / "ogive"
 RIDDLE = re.compile(r"(Of|What|As|Less|The same|Those|These|Where|Whose|Its|Their|Such|So|By|For|Likewise)\b(?!-)")
-UNCHECKED = (
-    *("areas/", "clean/", "invert/", "products/", "scenes/", "validate/", "testing/ranges/", "elevation/_flux/"),
-    *("core/_attrs.py", "core/_datasets/", "core/_velocity/", "track/_overpasses.py", "track/radar.py"),
-    *("run/_defaults/", "run/_paper/", "run/_run.py", "run/_steps/", "run/region/", "run/update.py"),
-    *("structure/_strain/", "structure/motion.py", "structure/strain.py"),
-)
-"""Folders and files that may still hold riddles. This list only shrinks."""
 
 
 def find_riddles(source: str) -> Iterator[tuple[int, str]]:
@@ -43,11 +36,10 @@ def test_riddles_are_found(source, count):
 
 def test_a_docstring_begins_with_its_subject_or_a_verb():
     names = [path.relative_to(SOURCE).as_posix() for path in SOURCE.rglob("*.py")]
-    checked = [name for name in names if not name.startswith(UNCHECKED)]
-    assert checked
+    assert names
     riddles = [
         f"{name}:{line}: {text}"
-        for name in checked
+        for name in names
         for line, text in find_riddles((SOURCE / name).read_text(encoding="utf-8"))
     ]
     assert not riddles, "Begin with the subject, or for a function with a verb:\n" + "\n".join(riddles)

@@ -20,7 +20,7 @@ from ._mean_fit.pairs import SHORT_YEARS
 from ._pairs import read_pair_fields, to_epoch_days
 
 _MIN_MOTION_SIGMAS = 2.0
-"""Where the ice moves by less than so many errors of a pair, a stuck match is as good as any."""
+"""A stuck match is as good as any where the ice moves by less than so many errors of a pair."""
 OFFSETS = "image_offsets"
 """Attribute of a mean map, in JSON. `images`: for each the time [day since 1970], the offset along x and y, and 1 sigma
 of what remains [m]. `velocity_error`: 1 sigma of the part that looks like a uniform flow [meter/year]."""

@@ -27,7 +27,7 @@ from .pairs import SHORT_YEARS, Pairs
 _STUCK_FRACTION = 0.05
 """Stuck matches scatter by this fraction of the motion: on fast ice they lie anywhere in a search that is too small."""
 _STUCK_SEPARATION = 2.0
-"""Where the ice moves less than about twice the noise, a stuck match is as good as any, and counts as good."""
+"""A stuck match counts as good where the ice moves less than about twice the noise."""
 _MAX_STUCK_VOTES = 20.0
 """However many pairs are stuck, they weigh no more than so many."""
 _PRIOR_PAIRS = 2.0

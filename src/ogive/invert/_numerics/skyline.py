@@ -23,9 +23,9 @@ class Skyline(NamedTuple):
 
     values: Any
     top: Any
-    """For each panel, the first tile that is stored."""
+    """The first stored tile of each panel."""
     base: Any
-    """For each panel, where its row 0 would lie in `values`."""
+    """The position in `values` at which row 0 of each panel would lie."""
 
 
 @njit(**JIT)

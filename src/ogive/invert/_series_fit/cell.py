@@ -44,7 +44,7 @@ class ImageNetwork(NamedTuple):
     group: Any
     """(M,) of the images."""
     system: Any
-    """For each group: 0 for radar, 1 for Sentinel-2, 2 for other optical sensors."""
+    """The kind of each group: 0 for radar, 1 for Sentinel-2, 2 for other optical sensors."""
     n_kinds: int
 
 

@@ -33,7 +33,7 @@ BASELINE_EDGES_DAYS = (20.0, 40.0, 70.0, 120.0, 180.0, 270.0, 400.0)
 """Pairs between two of these baselines stick or fail equally often."""
 
 _FIT = [("variance", "f8", 2), ("miss", "f8", 2), ("doubt", "f8", 2)]
-"""For a quantity that should be zero: its variance in the model, its value in the fit, and the variance of that."""
+"""The fields of a quantity that should be zero: its modelled variance, its fitted value, and the variance of that."""
 PAIR = np.dtype(
     [
         *((name, "i8") for name in ("first", "second", "kind", "baseline")),

@@ -16,7 +16,7 @@ from .variances import learn_errors, learn_terms, set_variances, start_variances
 
 _PASSES_WITH_ALL_PAIRS = 2
 _PARTLY_STUCK_FRACTION = 0.6
-"""Where many pairs stick, the others are partly stuck: the peak of the ice merges with that of the standing relief.
+"""Pairs are partly stuck where many others stick: the peak of the ice merges with that of the standing relief.
 The error is this fraction of the speed times the share of stuck pairs, and of what the fit has lost to longer pairs."""
 _MERGED_SIGMAS = 20.0
 """Ice that moves by more than so many errors of a pair in a year leaves the two peaks apart."""

@@ -39,7 +39,7 @@ _REDUCTION_FACTOR, _MIN_SIDE_PX, _MAX_SIDE_PX = 4, 256, 1024
 _CHIP_PX, _STEP_PX = 16, 8
 """Chip size and grid step, in pixels of the reduced images."""
 _MIN_FASTEST_CELLS, _MIN_FASTEST_FRACTION = 6, 0.001
-"""So many adjacent cells must reach a speed, and so many of all: a narrow tongue counts, a false chip does not."""
+"""The adjacent cells that must reach a speed, and their least share: a narrow tongue counts, a false chip does not."""
 _NOISE_PX = 0.25
 """Smallest displacement that a pair tells from noise and from shading, in pixels of the reduced images."""
 _MIN_VALID_FRACTION = 0.1

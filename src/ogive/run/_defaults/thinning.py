@@ -32,12 +32,12 @@ Mask = NDArray[np.bool_]
 MIN_PAIRS = 60
 """An orbit keeps so many of the pairs that reach into a year: robust fits need more than precision alone does."""
 _MONTH_FRACTION, _DEEP_SNOW_FRACTION = 0.5, 0.25
-"""Of each range from 13 to 100 days, in each month. Long pairs may lock onto what stands still, which the model does
-not know. Screening finds that by these pairs: with a third of them, a real glacier came out a tenth too slow."""
+"""The share of each range from 13 to 100 days that a month keeps. Long pairs may lock onto what stands still, which the
+model does not know. Screening finds that by these pairs: with a third, a real glacier came out a tenth too slow."""
 _MIN_PAIRS_OF_IMAGE = 2
-"""So every image counts, and a new one extends the series."""
+"""Each image keeps so many pairs, so that a new one extends the series."""
 _MIN_LONG_PAIRS = 3
-"""Of a long range in each quarter: only these measure a snowy winter, and it takes three to outvote a false match."""
+"""A long range keeps so many in each quarter. Only these measure a snowy winter, and three outvote a false match."""
 _MAX_ERROR_RATIO = 1.15
 """Predicted error per that of all pairs. The aim is 1.2, and the model flatters the pairs that it has chosen."""
 _IMAGE_ERROR_PX, _PAIR_ERROR_PX = 0.1, 0.1
@@ -45,13 +45,13 @@ _IMAGE_ERROR_PX, _PAIR_ERROR_PX = 0.1, 0.1
 _LASTING_SHIFT_PX = 16.0
 """The chance of a match falls to 1/e when the ice has moved by half a usual chip."""
 _VARIATION_FRACTION, _VARIATION_YEARS = 0.25, 0.25
-"""By how much of its mean a speed varies, and for how long."""
+"""The share of its mean by which a speed varies, and the time for which it does."""
 _SLOWEST_PX, _DEFAULT_FASTEST_PX, _N_SPEEDS = 1.0, 50.0, 4
 """Yearly motion of the typical cells: from the least that can be measured to the survey's fastest."""
 _SNOW_LEVELS = (1 / 6, 1 / 2, 5 / 6)
 """A cell of the lowest, middle and highest third of the ice matches in months with so much of the best match rate."""
 _SNOW_CHANCE, _MIN_CHANCE = 0.1, 1e-4
-"""Of an image in any other month, and of any pair."""
+"""The chance of a match for an image under snow, and the least chance of any pair."""
 _STEP_YEARS = 1 / 24
 
 

@@ -59,4 +59,4 @@ def compile_refinement() -> None:
 
 
 PARTS = {"series": compile_series, "refinement": compile_refinement}
-"""What other processes can compile, the longest first."""
+"""The parts that other processes can compile, the longest first."""

@@ -44,7 +44,7 @@ STATES = {
     "incomplete: a unit failed": _FAILED,
     "no value": style.INVALID,
 }
-"""What a cell of ice can be, and its colour."""
+"""The states of a cell of ice, and their colours."""
 
 
 class RangeMap(NamedTuple):

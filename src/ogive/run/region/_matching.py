@@ -50,7 +50,7 @@ _MAX_UNITS_AT_ONCE = 8
 
 @dataclass(frozen=True)
 class Outcome:
-    """What became of a unit.
+    """The outcome of matching a unit.
 
     Parameters
     ----------

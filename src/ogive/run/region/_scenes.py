@@ -59,7 +59,7 @@ class UnitScenes:
     billed: int = 0
     """The number of those whose transfer the user pays."""
     fallbacks: dict[str, dict[str, bytes]] = field(default_factory=dict)
-    """For the id of a scene, the other products of its acquisition: compressed items by their ids, the best first."""
+    """The other products of each scene's acquisition, by its id: compressed items by their ids, the best first."""
 
     @property
     def name(self) -> str:

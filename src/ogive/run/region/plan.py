@@ -73,7 +73,7 @@ _MAX_STRETCH = 3.0
 
 @dataclass(frozen=True, repr=False)
 class RegionPlan:
-    """What a region's run will do. Print it for a summary.
+    """The plan of a region's run. Print it for a summary.
 
     Parameters
     ----------

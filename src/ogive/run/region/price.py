@@ -20,28 +20,29 @@ class Rates:
     """Speeds of one core of an AMD EPYC with the default kernel, sizes of files, and list prices of a large cloud."""
 
     seconds_per_pixel: float = 2.5e-8
-    """For each pair, and each pixel of the windows that its blocks read."""
+    """The time for each pair and each pixel of the windows that its blocks read."""
     seconds_per_searched_cell: float = 1.3e-5
-    """For each pair, and each cell that is searched: those within `SEARCHED_CELLS` of a wanted one."""
+    """The time for each pair and each searched cell: those within `SEARCHED_CELLS` of a wanted one."""
     seconds_per_cell: float = 4.2e-5
-    """For each pair and wanted cell: refining, writing, registering, filtering and inverting."""
+    """The time for each pair and wanted cell: refining, writing, registering, filtering and inverting."""
     fetched_bytes_per_pixel: float = 1.7
     """A compressed band, 200 MB for a Sentinel-2 tile, and its cloud mask."""
     stored_bytes_per_cell: float = 30.0
-    """For each pair and wanted cell, after compression."""
+    """The size of each pair and wanted cell, after compression."""
     core_hour_eur: float = 0.04
     million_reads_eur: float = 0.4
     million_writes_eur: float = 5.0
     terabyte_month_eur: float = 22.0
     seconds_per_strip_cell: float = 6e-5
-    """For each pair and wanted cell: finding and matching margins, on glaciers as ragged as those of the Alps."""
+    """The time for each pair and wanted cell to find and match margins, on glaciers as ragged as those of the Alps."""
 
 
 RATES = Rates()
 MATCHING_FRACTION = 0.8
 """The part of a run's time that goes to matching."""
 SEARCHED_CELLS = 44
-"""`Multipass` searches so far around a cell whose result is wanted, in cells of its default size."""
+"""The most that `Multipass` searches around a wanted cell, in cells of its default size. With its shortcuts only the
+coarse search goes beyond two cells, so the price of scattered ice is on the high side."""
 _WRITES_PER_BLOCK, _READS_PER_BLOCK = 16, 40
 """Objects of a block of matches that are written, and read back by the later steps."""
 _HEADER_READS = 3
@@ -60,7 +61,7 @@ class Work(NamedTuple):
     price_eur: float
     """Cores and requests, in the archive's cloud region; without storage."""
     memory_gb: float
-    """Of one block."""
+    """The memory of one block."""
 
 
 def estimate_work(unit: Unit, cube: xr.Dataset, pairs: pd.DataFrame, kernel: Kernel, rates: Rates = RATES) -> Work:

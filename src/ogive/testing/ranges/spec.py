@@ -10,7 +10,7 @@ SENSORS = ("sentinel-2", "landsat")
 
 @dataclass(frozen=True)
 class RangeSpec:
-    """What a synthetic range contains; by default 30 glaciers in 14 x 14 km on the border of UTM zones 32 and 33.
+    """The contents of a synthetic range; by default 30 glaciers in 14 x 14 km on the border of UTM zones 32 and 33.
 
     Attributes
     ----------
