@@ -1,7 +1,8 @@
 """The cost of default runs of one glacier, from files to report, and what their series are worth; needs OGIVE_DATA.
 
 Argentiere: 50 synthetic Sentinel-2 dates with cloud and snow, on the glacier's real outline. Oberaletsch: real
-Sentinel-2 images. Yahtse: one real Landsat pair. `--quick` takes 8 dates, and no real series.
+Sentinel-2 images, if that set is there; `make data` cannot fetch it. Yahtse: one real Landsat pair. `--quick` takes 8
+dates, and no real series.
 `one_glacier_ratios.py` sets these figures beside those of an earlier commit, and beside autoRIFT.
 """
 
@@ -59,11 +60,11 @@ def measure_glaciers(scenes: Path, folder: Path, *, quick: bool = False) -> dict
     jobs: dict[str, tuple[Any, dict[str, Any]]] = {
         "Argentiere": (outline, {"area": outline, "source": truth.source, "ice": truth.outlines})
     }
-    if not quick:
+    if not quick and OBERALETSCH.exists():
         ice = OBERALETSCH / "outline.geojson"
         jobs["Oberaletsch"] = gpd.read_file(ice), {"source": OBERALETSCH / "images", "ice": ice}
-        # This compiles what a series needs.
-        og.measure(source=OBERALETSCH / "images", dates="2018", ice=ice, output=folder / "warm-up", progress=False)
+    if not quick:  # this compiles what a series needs
+        og.measure(**jobs["Argentiere"][1], dates="2021-07/2021-08", output=folder / "warm-up", progress=False)
     turns = [time_run(folder / f"Yahtse {k}", {"source": YAHTSE})[1] for k in range(2 if quick else 5)]
     rows = {}
     for name, (glacier, arguments) in jobs.items():

@@ -1,6 +1,7 @@
 """A run of one glacier matches its ice, its places and some rock; in a dense archive, only the pairs that it needs."""
 
 import json
+import re
 from dataclasses import replace
 
 import geopandas as gpd
@@ -62,6 +63,8 @@ def test_a_glacier_gets_its_speed_and_its_neighbour_a_flag(valley, caplog):
         assert (data["flag"] == flags.NOT_ASKED).mean() > 0.4
         assert data["vx"].where(data["flag"] == flags.NOT_ASKED).count() == 0
     assert "all_cells" in result.notes["Cells"]
+    gaps = og.view.speed_map(mean).legends[0].get_texts()[0].get_text()
+    assert float(re.search(r"no valid velocity \((?:< )?([\d.]+) %", gaps)[1]) < 10
     assert "all_cells" in og.why(series, NEIGHBOUR, TOP - 3000, time="2022-06-15")
     assert result.tables["Pairs"]["valid on ice"].min() > 0.8
 
@@ -100,6 +103,7 @@ def test_only_an_outline_limits_the_cells(valley):
     assert not cells[25, 15:62].all()
     study_area = shapely.geometry.mapping(outline.buffer(0.01))
     assert choose(all_cells=True) is None
+    assert choose_cells(config, grid.isel(x=slice(40))) is None, "a small box is matched whole"
     assert choose(structure={"strain": True}) is None
     assert choose(search=query | {"aoi": study_area}) is None
     assert choose(search=query | {"aoi": list(outline.bounds)}) is None

@@ -61,8 +61,8 @@ class Multipass(KernelBase):
         Device and code for the search of integer offsets; "auto" takes a GPU that passes a self-test. The other steps
         run on the CPU. "cupy" has never run on a GPU.
     shortcuts : bool
-        False is slower, and is how runs that were begun before version 0.2 go on: each chip is refined
-        by itself, masked pixels are left out of every correlation, and `track(where=)` changes no bit.
+        Let chips share their sums, count masked pixels as 0, and search only near the wanted cells. Without these
+        shortcuts, matching is slower and no more accurate; runs that were begun before version 0.2 go on in that way.
 
     Raises
     ------

@@ -27,7 +27,7 @@ from ._steps.alignment import load_alignment
 from ._steps.cells import find_matched_cells
 from ._steps.exports import GEOTIFF, GLACIERS, list_exports
 from ._steps.mean import estimate_run_map
-from ._steps.stable import ice_outlines
+from ._steps.stable import ice_outlines, mask_outlined_ice
 from .config import MAP, MATCHES, SERIES, VELOCITY
 from .report import Chapter, Exhibit, _render_page
 from .result import CHECK, DOUBTS, FAILED_CHECK, MEAN_MAP
@@ -209,7 +209,11 @@ def write(
     windows = None if series is None else _windows(series)
     outlines = ice_outlines(config, corrected)
     mean = estimate_run_map(config, corrected) if mean is None else mean
-    points = {} if series is None else config.points or {"A": _fast_cell(mean, series["n_pairs"])}
+    points = (
+        {}
+        if series is None
+        else config.points or {"A": _fast_cell(mean, series["n_pairs"], mask_outlined_ice(config, mean))}
+    )
     points = name_points(points, grid.geobox_of(corrected))
     results = [_figures.speed_map(output, config, mean, points, outlines)]
     if series is not None:
@@ -322,10 +326,13 @@ def fastest(velocity: xr.Dataset) -> tuple[float, float]:
     return _fast_cell(map_at(velocity, ["v"]), velocity["vx"].count("mid_date"))
 
 
-def _fast_cell(velocity: xr.Dataset, pairs: xr.DataArray) -> tuple[float, float]:
+def _fast_cell(velocity: xr.Dataset, pairs: xr.DataArray, ice: xr.DataArray | None = None) -> tuple[float, float]:
     """Find the cell of `fastest` in a single map, by speed less twice its error, given each cell's valid pairs."""
     count = pairs.compute().sel(y=velocity["y"]).values
     often = count >= max(1, np.quantile(count, 0.9))
+    # Rock matches more often than ice, and may be all of that tenth.
+    if ice is not None and (measured := ice.values & (count > 0)).any():
+        often = measured & (count >= np.median(count[measured]))
     certain = velocity["v"] - 2 * velocity.get("v_error", 0)
     speed = np.where(often, certain.clip(0).fillna(-1.0), -1.0)
     # A high quantile, not the maximum: the very fastest cell is the one that is wrong.

@@ -41,6 +41,8 @@ ROCK_CELLS, _PATCH_CELLS = 1024, 8
 """The sample of rock: 16 squares of four chips. The outlier filter would take smaller ones for chance matches."""
 _GLACIER_RIM_CELLS, _PLACE_RIM_CELLS = 1, 3
 """Cells around the glacier, for the slope at its margin; and around other places, for their filters."""
+_MAX_FRACTION = 0.5
+"""More of a box is not worth a mask: the cells around it are searched too, and that is nearly all."""
 _MIN_ICE_FRACTION = 0.9
 """A polygon is a glacier if so much of it is outlined ice; outlines of two dates differ a little."""
 _OVERWRITE_FIX = advise("choose {another output}", "pass {overwrite=True} to match anew")
@@ -62,7 +64,8 @@ def choose_cells(config: RunConfig, grid: xr.Dataset) -> Mask | None:
     scale = max(round(Multipass.step / step), math.ceil(math.sqrt(rock.size / MAX_CELLS)))
     share = ROCK_CELLS * scale**2 / int(stable.sum())
     # The first chips of a row reach beyond the image.
-    return asked | sample_patches(rock, share, _PATCH_CELLS * scale, start=2 * scale)
+    cells = asked | sample_patches(rock, share, _PATCH_CELLS * scale, start=2 * scale)
+    return cells if cells.mean() <= _MAX_FRACTION else None
 
 
 def restore_cells(config: RunConfig, grid: xr.Dataset) -> Mask | None:
@@ -88,10 +91,8 @@ def restore_cells(config: RunConfig, grid: xr.Dataset) -> Mask | None:
     if cells.shape != tuple(grids.geobox_of(grid).shape):  # `write` refuses the other area, and says why
         return choose_cells(config, grid)
     if (asked := _find_asked_cells(config, grid)) is None or (asked & ~cells).any():
-        log.warning(
-            "the run now needs cells beyond the glacier and the places with which its matches were begun, and these "
-            "stay empty. Fix: match again with `ogive run --overwrite`, or overwrite=True in Python"
-        )
+        text = "the run now needs cells beyond those with which its matches were begun, and these stay empty. Fix: %s"
+        log.warning(text, _OVERWRITE_FIX)
     return cells
 
 
