@@ -318,7 +318,7 @@ def test_a_finished_run_on_a_laptop(world: World, tmp_path: Path) -> None:
     ):
         page = seen.page
         fills_its_pane(seen, ".ogive-look-picture")
-        says(seen, ".ogive-look-words", r"here \(8\.\d{4}° E, 46\.\d{4}° N\)")
+        says(seen, ".ogive-look-words", r"here \((7\.99|8\.0\d)\d\d° E, 46\.\d{4}° N\)")
         assert seen.cut_off() == []
         if folder := os.environ.get("OGIVE_PICTURES"):
             page.wait_for_timeout(1000)

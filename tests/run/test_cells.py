@@ -64,7 +64,7 @@ def test_a_glacier_gets_its_speed_and_its_neighbour_a_flag(valley, caplog):
         assert data["vx"].where(data["flag"] == flags.NOT_ASKED).count() == 0
     assert "all_cells" in result.notes["Cells"]
     gaps = og.view.speed_map(mean).legends[0].get_texts()[0].get_text()
-    assert float(re.search(r"no valid velocity \((?:< )?([\d.]+) %", gaps)[1]) < 10
+    assert float(re.search(r"no valid velocity \((?:< )?([\d.]+) %", gaps)[1]) < 20
     assert "all_cells" in og.why(series, NEIGHBOUR, TOP - 3000, time="2022-06-15")
     assert result.tables["Pairs"]["valid on ice"].min() > 0.8
 

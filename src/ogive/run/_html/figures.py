@@ -31,7 +31,7 @@ def speed_map(
     """Draw the mean map, and save it as `map.png`, too."""
     under, credit = read_run_background(config, mean)
     note = f"The mean velocity from all pairs at once (map.zarr). Arrows show its direction only. {credit or ''}"
-    if (mean["flag"] == flags.NOT_ASKED).any():
+    if "flag" in mean and (mean["flag"] == flags.NOT_ASKED).any():
         note = f"{note.strip()} Dark grey ground was not matched; the squares are the sample of rock."
     figure = view.speed_map(mean, outlines=outlines, background=under)
     maps.draw_places(figure.axes[0], points, config.profile)
