@@ -56,6 +56,7 @@ def tables(quick: bool) -> Iterator[Table]:
 def measure_glaciers(scenes: Path, folder: Path, *, quick: bool = False) -> dict[str, dict[str, float]]:
     """Run each glacier into `folder`, and return its figures. Of the short run of Yahtse, the best of five counts."""
     logging.getLogger("ogive").setLevel(logging.ERROR)
+    folder.mkdir(exist_ok=True)
     truth, outline = make_argentiere(scenes, dates=8 if quick else 50)
     jobs: dict[str, tuple[Any, dict[str, Any]]] = {
         "Argentiere": (outline, {"area": outline, "source": truth.source, "ice": truth.outlines})
