@@ -257,10 +257,10 @@ def coarse(velocity: xr.Dataset, factor: int) -> xr.Dataset:
     # 1. The maps.
     inputs = _select_inputs(velocity, kind, names, dims)
     values: dict[str, Any]
-    if inputs[0].chunks is None:
-        values = _cells(*(variable.values for variable in inputs), names=names, factor=factor, required=required)
+    if inputs[names[0]].chunks is None:
+        values = _average_block(*(v.values for v in inputs.values()), names=[*inputs], factor=factor, required=required)
     else:
-        values = _lazy_cells(inputs, names, factor, required)
+        values = _average_lazily(inputs, factor, required)
     if not kinds.is_built_in(kind):
         del values["flag"]
     attrs = {name: velocity[name].attrs for name in names} | {
@@ -288,30 +288,29 @@ def coarse(velocity: xr.Dataset, factor: int) -> xr.Dataset:
     return provenance.record(out, "overview", factor=factor)
 
 
-def _select_inputs(ds: xr.Dataset, kind: kinds.Kind, names: list[str], dims: tuple[Any, ...]) -> list[xr.Variable]:
-    """Return the arguments of `_cells`, each on (time, y, x); a flag of another table blanks the first map instead."""
-    inputs = [ds[name] for name in names]
+def _select_inputs(ds: xr.Dataset, kind: kinds.Kind, names: list[str], dims: tuple[Any, ...]) -> dict[str, xr.Variable]:
+    """Return the maps and the flag, each on (time, y, x); a flag of another table blanks the first map instead."""
+    inputs = {name: ds[name] for name in names if name != "flag"}
     if "flag" in ds and kinds.is_built_in(kind):
-        inputs.append(ds["flag"])
+        inputs["flag"] = ds["flag"]
     elif "flag" in ds:
-        inputs[0] = inputs[0].where((ds["flag"] | kind.warning_bits) == kind.warning_bits)
-    variables = [array.variable.transpose(*dims) for array in inputs]
-    return variables if len(dims) == 3 else [xr.Variable(("time", *dims), v.data[None]) for v in variables]
+        inputs[names[0]] = ds[names[0]].where((ds["flag"] | kind.warning_bits) == kind.warning_bits)
+    maps = {name: array.variable.transpose(*dims) for name, array in inputs.items()}
+    return maps if len(dims) == 3 else {name: xr.Variable(("time", *dims), v.data[None]) for name, v in maps.items()}
 
 
-def _lazy_cells(
-    inputs: list[xr.Variable], names: list[str], factor: int, required: tuple[str, ...]
-) -> dict[str, da.Array]:
+def _average_lazily(inputs: dict[str, xr.Variable], factor: int, required: tuple[str, ...]) -> dict[str, da.Array]:
     """Average block by block, and merge the results to whole maps as far as memory allows."""
-    chunks = inputs[0].chunksizes
+    names = list(inputs)
+    chunks = inputs[names[0]].chunksizes
     whole_cells = {
         dim: -(-c[0] // factor) * factor if len(c) > 1 else c for dim, c in chunks.items() if dim in ("y", "x")
     }
-    arrays = [variable.chunk({**chunks, **whole_cells}).data for variable in inputs]
+    arrays = [variable.chunk({**chunks, **whole_cells}).data for variable in inputs.values()]
     operands = [part for array in arrays for part in (array, "tyx")]
     coarse_chunks = {axis: tuple(-(-n // factor) for n in arrays[0].chunks[i]) for i, axis in ((1, "y"), (2, "x"))}
     cells = da.blockwise(
-        _cells,
+        _average_block,
         "tyx",
         *operands,
         names=names,
@@ -346,15 +345,14 @@ def _block_shape(chunks: tuple[tuple[int, ...], ...], cell_bytes: int) -> tuple[
     return times, min(down * rows, height), min(across * columns, width)
 
 
-def _cells(
-    *arrays: NDArray[Any], names: list[str], factor: int, required: tuple[str, ...] = kinds.COMPONENTS
+def _average_block(
+    *arrays: NDArray[Any], names: list[str], factor: int, required: tuple[str, ...]
 ) -> dict[str, NDArray[Any]]:
-    """Average all variables of one block (time, y, x); an array beyond those in `names` is the flag."""
-    values = dict(zip(names, arrays))
+    """Average all variables of one block (time, y, x). `names` names each array, and may include "flag"."""
+    values = dict(zip(names, arrays, strict=True))
     valid = np.logical_and.reduce([np.isfinite(values[name]) for name in required])
-    flag = np.ascontiguousarray(arrays[-1], np.uint16) if len(arrays) > len(names) else None
-    if flag is None:
-        flag = np.where(valid, 0, flags.NO_DATA).astype(np.uint16)
+    stated = values.pop("flag") if "flag" in values else np.where(valid, 0, flags.NO_DATA)
+    flag = np.ascontiguousarray(stated, np.uint16)
     valid &= ~flags.invalid(flag)
     bits, fraction = _flag_cells(valid, flag, factor)
     means = {n: _average_cells(np.ascontiguousarray(a, np.float32), valid, fraction, factor) for n, a in values.items()}
