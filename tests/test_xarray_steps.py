@@ -61,7 +61,10 @@ def on_ice(velocity):
 
 def test_every_documented_function_of_datasets_is_called_here():
     listed = re.findall(r"::: (\S+)", (Path(__file__).parents[1] / "docs/api.txt").read_text(encoding="utf-8"))
-    functions = [f for f in map(pkgutil.resolve_name, listed) if inspect.isfunction(f)]
+    # As attributes: `ogive.mosaic` and others are also the names that their modules had in earlier releases.
+    entries = [pkgutil.resolve_name(":".join(path.rsplit(".", 1))) for path in listed]
+    assert not any(map(inspect.ismodule, entries))
+    functions = list(filter(inspect.isfunction, entries))
     takes_data = lambda f: re.search("Dataset|DataArray", str(list(inspect.signature(f).parameters.values())))  # noqa: E731
     # Training takes minutes, and the other two read no value of a dataset.
     expected = {"finetune", "open_overview", "explain"}
