@@ -42,6 +42,7 @@ mask_assets: [qa_pixel, QA_PIXEL, QA_PIXEL.TIF]
 mask_decoder: qa_pixel
 # The proj:* fields of the item describe the 30 m bands; an asset of another pixel size needs fields of its own.
 pixel_size: {pan: 15.0}
+swir_pixel_m: 30.0
 
 bands: {}
 
@@ -49,6 +50,7 @@ bands: {}
 platforms:
   landsat-4:
     codes: [L, "4", T]
+    group: L4_L5
     # Tier 1 is within 12 m at 90 %, or 2.15 sigma. Scenes of ice sheets can be hundreds of metres off.
     registration_error_m: 5.6
     may_lack_ground_control: true
@@ -62,12 +64,14 @@ platforms:
       swir22: [swir22, B7, SR_B7, SR_B7.TIF]
   landsat-5:
     codes: [L, "5", T]
+    group: L4_L5
     registration_error_m: 5.6
     may_lack_ground_control: true
     equator_crossing_h: [9.6, 1.0]
     bands: *tm-bands
   landsat-7:
     codes: [L, "7", E]
+    group: L7
     registration_error_m: 5.6
     may_lack_ground_control: true
     equator_crossing_h: [10.0, 2.5]
@@ -81,6 +85,7 @@ platforms:
       pan: [pan, B8, B8.TIF]
   landsat-8:
     codes: [L, "8", C]
+    group: L8_L9
     bands: &oli
       coastal: [coastal, B1, SR_B1, SR_B1.TIF]
       blue: [blue, B2, SR_B2, SR_B2.TIF]
@@ -91,7 +96,7 @@ platforms:
       swir22: [swir22, B7, SR_B7, SR_B7.TIF]
       pan: [pan, B8, B8.TIF]
       cirrus: [cirrus, B9, B9.TIF]
-  landsat-9: {codes: [L, "9", C], bands: *oli}
+  landsat-9: {codes: [L, "9", C], group: L8_L9, bands: *oli}
 # The second letter of a Landsat id is the ITS_LIVE sensor code (C both instruments, O OLI only, E, T, M).
 id_sensor_code: "^L([COETM])\\d"
 

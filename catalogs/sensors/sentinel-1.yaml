@@ -27,6 +27,7 @@ platforms:
   sentinel-1b: {codes: [S, "1B", C], bands: *polarisations}
   sentinel-1c: {codes: [S, "1C", C], bands: *polarisations}
   sentinel-1d: {codes: [S, "1D", C], bands: *polarisations}
+group: S1A_S1B
 
 citation:
   name: Sentinel-1

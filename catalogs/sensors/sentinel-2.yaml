@@ -45,6 +45,7 @@ default_bands: [nir, red]
 mask_assets: [scl, SCL, SCL_20m, SCL.jp2]
 mask_decoder: scl
 pixel_size: {}
+swir_pixel_m: 20.0
 
 # Common band name -> asset keys, tried in this order (Earth Search, Planetary Computer, CDSE).
 bands: &msi
@@ -70,6 +71,7 @@ platforms:
   sentinel-2d: {codes: [S, "2D", MSI], bands: *msi}
   # Exports whose names do not tell which of them.
   sentinel-2: {codes: [S, "2", MSI], bands: *msi}
+group: S2A_S2B
 
 # ESA states 12 m at 95 % between two scenes, and 5 m since they are fitted to a global reference image.
 # A circle of 2.45 sigma holds 95 %.

@@ -13,8 +13,11 @@ from ogive.clean._sunlight import is_sunlit
 from ogive.core import _sensor_files
 from ogive.core._velocity.vector_errors import is_radar, sensor_error
 from ogive.cube._bands import PREFIX
+from ogive.invert._pairs import read_pair_fields
+from ogive.invert.screening import check_groups
 from ogive.run._paper.document import Methods, load_references
 from ogive.run._paper.paragraph import describe_images
+from ogive.run._steps.sunlight import describe_sunlight
 from ogive.scenes import _time_of_day, sensors
 from ogive.track import radar
 from support import ROOT
@@ -83,6 +86,23 @@ def test_its_nominal_error_is_used(add_sensor):
     assert sensor_error(make_pair()).item() == pytest.approx(5.0)  # half of an assumed pixel
     add_sensor()
     assert sensor_error(make_pair()).item() == pytest.approx(1.5)
+
+
+def test_its_satellites_are_screened_as_one_group(add_sensor):
+    pair = make_pair().assign(dict.fromkeys(("vx", "vy", "vx_error", "vy_error"), (("mid_date", "y", "x"), [[[1.0]]])))
+    add_sensor()
+    assert read_pair_fields(pair)[0]["groups"] == ("M1",)
+    add_sensor(RECIPE + "group: MySats\n")
+    assert read_pair_fields(pair)[0]["groups"] == ("MySats",)
+    check_groups(og.Screening(exclude=("MySats", "L4_L5", "L7", "L8_L9", "S1A_S1B", "S2A_S2B")), ())
+
+
+def test_the_report_names_it_in_the_correction_for_sunlight(add_sensor):
+    pair = make_pair().assign(vx_sun_shift=0.0, vy_sun_shift=0.0)
+    pair = og.provenance.record(pair, "correct.sunlight", sensors={"M1": {"reason": "too few pairs"}})
+    assert describe_sunlight(pair) == "Not corrected for the images: too few pairs."
+    add_sensor()
+    assert describe_sunlight(pair) == "Not corrected for MySat: too few pairs."
 
 
 def test_it_is_cited(add_sensor):

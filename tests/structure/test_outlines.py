@@ -163,6 +163,7 @@ def test_the_valley_from_search_to_polygons(valley, motion, tmp_path, sensor):
     cube = og.open_cube(items, BANDS)
     store = og.write(map_ice(cube, velocity=motion), tmp_path / "ice_cover.zarr", progress=False)
     assert og.verify(store).empty
+    assert og.open_store(store).attrs["swir_pixel"] == (20 if sensor == "sentinel-2" else 30)
     classes, truth = og.open_store(store)["ice"].values, valley.truth(cube)
     assert iou(classes == CLEAN, truth == CLEAN) >= 0.9
     assert iou(np.isin(classes, (CLEAN, DEBRIS)), truth > 0) >= 0.8

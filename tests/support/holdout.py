@@ -16,8 +16,9 @@ import pandas as pd
 import xarray as xr
 from numpy.typing import NDArray
 
+from ogive.core._sensor_files import list_groups
 from ogive.invert import METHODS, Observations, Screening
-from ogive.invert._pairs import GROUPS, read_pair_fields
+from ogive.invert._pairs import read_pair_fields
 
 Float = NDArray[np.float64]
 
@@ -94,7 +95,7 @@ def point(folder: Path, name: str) -> HoldOut:
     table, t1, t2 = table[use], t1[use], t2[use]
     vx, vy, ex, ey = (table[f"{c} [m/yr]"].to_numpy(float)[:, None] for c in ("vx", "vy", "vx_error", "vy_error"))
     satellites = (table["mission"].astype(str) + table["satellite"].astype(str)).str[:2]
-    group, groups = pd.factorize(satellites.map(GROUPS), sort=True)
+    group, groups = pd.factorize(satellites.map(list_groups()), sort=True)
     training = np.random.default_rng(0).random(t1.size) < 0.8
     first, last = np.quantile(t1, 0.02), np.quantile(t1, 0.96)
     test = ~training & (t1 >= first) & (t2 <= last) & (t2 - t1 <= LONGEST)

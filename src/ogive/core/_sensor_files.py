@@ -56,6 +56,30 @@ def look_up_registration_error(codes: NDArray[np.str_], dates: NDArray[np.dateti
     return errors_m
 
 
+def list_groups() -> dict[str, str]:
+    """Return the group of each satellite whose file states one, by its short code.
+
+    Examples
+    --------
+    >>> list_groups()["L9"], list_groups()["S2"]
+    ('L8_L9', 'S2A_S2B')
+    """
+    return {code: keys["group"] for code, keys in _iterate_platforms() if keys.get("group")}
+
+
+def name_sensor(prefix: str) -> str:
+    """Return the name in prose of the sensor whose short codes begin like this; "" unless there is exactly one.
+
+    Examples
+    --------
+    >>> name_sensor("L"), name_sensor("S2"), name_sensor("S"), name_sensor("XX")
+    ('Landsat', 'Sentinel-2', '', '')
+    """
+    sensors = (keys for code, keys in _iterate_platforms() if code.startswith(prefix))
+    names = {keys.get("citation", {}).get("name", keys["name"]) for keys in sensors}
+    return str(names.pop()) if len(names) == 1 else ""
+
+
 def _iterate_platforms() -> Iterator[tuple[str, dict[str, Any]]]:
     """Yield the short code of each platform and its keys, completed by those of its sensor."""
     for sensor in read_sensor_files():

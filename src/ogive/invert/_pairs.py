@@ -12,14 +12,12 @@ from ..clean._sunlight import is_sunlit
 from ..core import provenance
 from ..core._advice import advise
 from ..core._dates import parse_timestamps
+from ..core._sensor_files import list_groups
 from ..core._velocity.error_parts import GEOMETRY, SUNLIGHT, Sharing, Variances, find_parts, read_parts
 from ..core._velocity.vector_errors import total_error
 from ..errors import ParameterError
 from ._observations import Observations
 
-GROUPS = {"L4": "L4_L5", "L5": "L4_L5", "L7": "L7", "L8": "L8_L9", "L9": "L8_L9", "S1": "S1A_S1B", "S2": "S2A_S2B"}
-"""Satellite groups as in the ITS_LIVE composites, by mission and first digit of the satellite. Any other satellite is a
-group by itself."""
 _SAME_IMAGE_INTERVAL = np.timedelta64(120, "s")
 """Acquisitions of one satellite closer than this are one image: tiles of the same overpass share their errors."""
 
@@ -44,7 +42,7 @@ def read_pair_fields(velocity: xr.Dataset) -> tuple[dict[str, Any], NDArray[np.d
         )
     satellites = [_read_satellites(velocity, k, t1.size) for k in (1, 2)]
     image1, image2 = _number_images(np.concatenate(satellites), np.concatenate([t1, t2]))
-    group, groups = _factorize(np.array([GROUPS.get(name[:2], name) for name in satellites[0]]))
+    group, groups = _factorize(_name_groups(satellites[0]))
     source, sources = _factorize(
         velocity["source"].values.astype(str) if "source" in velocity else np.full(t1.size, "")
     )
@@ -145,6 +143,14 @@ def _read_satellites(velocity: xr.Dataset, k: int, n_pairs: int) -> NDArray[np.s
         ],
         str,
     )
+
+
+def _name_groups(satellites: NDArray[np.str_]) -> NDArray[np.str_]:
+    """Return the group of each satellite. One whose sensor file states none is a group by itself."""
+    groups = satellites
+    for code, group in list_groups().items():
+        groups = np.where(np.char.startswith(satellites, code), group, groups)
+    return groups
 
 
 def _number_images(

@@ -10,6 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ..core._jit.cache import njit
+from ..core._sensor_files import list_groups
 from ..core._statistics import MAD_TO_SIGMA
 from ..core.grid import YEAR_DAYS
 from ..errors import ParameterError
@@ -29,7 +30,6 @@ from ._observations import (
     Screened,
     Screening,
 )
-from ._pairs import GROUPS
 
 MEANINGS: dict[int, str] = {
     MISSING: "no_velocity_or_error",
@@ -76,7 +76,7 @@ def check_groups(screening: Screening | None, groups: tuple[str, ...]) -> None:
     ParameterError
         An excluded group is neither among those of the pairs nor one of ITS_LIVE.
     """
-    valid_names = {*GROUPS.values(), *groups} - {""}
+    valid_names = {*list_groups().values(), *groups} - {""}
     if screening is not None and not valid_names.issuperset(screening.exclude):
         rule = f"must name groups among {', '.join(sorted(valid_names))}"
         raise ParameterError("Screening.exclude", rule=rule, value=screening.exclude)

@@ -31,6 +31,7 @@ from ..cube._bands import PREFIX
 from ..cube._unreadable import unwrap_lazy
 from ..cube.windows import map_windows
 from ..errors import ParameterError, join_names
+from ..scenes.sensors import sensors
 from ._outlines import common, ratio
 from ._outlines.common import CLEAN, DEBRIS, NO_ICE, UNKNOWN, Mask
 from ._outlines.debris import find_debris, find_moving_ice
@@ -67,7 +68,6 @@ _NORTHERN_MONTHS, _SOUTHERN_MONTHS = (8, 9), (2, 3)
 _TROPIC_DEGREES = 23.4
 _OPEN_FIX = 'open the scenes with open_cube(items, ["red", "nir", "swir16"])'
 _LANDSAT_LEVEL_1 = re.compile(r"L[A-Z]\d\d_L1|L[A-Z]\d{14}")
-_SWIR_PIXEL_M = {"sentinel-2": 20.0, "landsat": 30.0}
 
 
 class _Stack(NamedTuple):
@@ -311,7 +311,8 @@ def _select_stack(cube: xr.Dataset, months: Sequence[int] | None) -> _Stack:
     image, mask = (cube[name].variable for name in ("image", "mask"))
     maps = xr.Dataset({"image": image, "mask": mask}).rename_dims(time="scene")
     ids = _read_text(cube, "scene_id").tolist()
-    swir_pixel = max(ground.pixel_size(geobox), *(_SWIR_PIXEL_M.get(name, 0.0) for name in _read_text(cube, "sensor")))
+    stated_m = [sensor.swir_pixel_m for name, sensor in sensors().items() if name in _read_text(cube, "sensor")]
+    swir_pixel = max([ground.pixel_size(geobox), *stated_m])
     maps = maps.assign_coords(grids.georeference(geobox))
     return _Stack(maps, cube["time"].values, ids, _find_gains(cube, ids), chosen, swir_pixel, notes)
 

@@ -8,10 +8,10 @@ import xarray as xr
 from ...clean import correct
 from ...core import provenance
 from ...core._datasets import standard_input
+from ...core._sensor_files import name_sensor
 from ...errors import GridError, MaskError
 
 _STEP = "correct.sunlight"
-_SENSOR_NAMES = {"L": "Landsat", "S2": "Sentinel-2"}
 
 
 @standard_input(directions="unused", velocity="pairs")
@@ -42,7 +42,7 @@ def describe_sunlight(velocity: xr.Dataset) -> str:
     sensors = steps[-1]["sensors"]
     if not sensors:
         return f"Not corrected: {steps[-1].get('reason', 'radar images and hillshades do not depend on the sun')}."
-    sentences = [_describe_sensor(_SENSOR_NAMES.get(name, "the images"), fit) for name, fit in sensors.items()]
+    sentences = [_describe_sensor(name_sensor(code) or "the images", fit) for code, fit in sensors.items()]
     largest = float(((velocity["vx_sun_shift"] ** 2 + velocity["vy_sun_shift"] ** 2) ** 0.5).max())
     if largest:
         sentences.append(f"This changes a pair by up to {largest:.1f} m/yr, on {steps[-1]['ice_cells']} cells of ice.")

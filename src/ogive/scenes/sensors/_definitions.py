@@ -43,6 +43,8 @@ class Platform:
     """The overpass time of this satellite, if it differs from that of its sensor."""
     may_lack_ground_control: bool = False
     """Some scenes lie hundreds of metres off, so registration sets no limit to their offset."""
+    group: str = ""
+    """The group of this satellite, if it differs from that of its sensor."""
 
 
 @dataclass(frozen=True)
@@ -111,6 +113,10 @@ class Sensor:
     other_files : `mask`, `quality`, `angles`, `heights` or `derived` -> pattern of the words, in lower case, that mark
         such a file among the images of a product.
     citation : name and reference for methods paragraphs (`Citation`). Default: `name`, and no reference.
+    group : name under which inversions screen the pairs of its satellites together (`Screening`), as the ITS_LIVE
+        composites do. Default: each satellite is a group.
+    swir_pixel_m : native pixel size of the shortwave infrared [m], which limits the accuracy of glacier outlines.
+        Default: the pixel size of the cube.
     """
 
     name: str
@@ -148,6 +154,8 @@ class Sensor:
     file_names: tuple[FileName, ...] = ()
     other_files: Mapping[str, str] = field(default_factory=dict)
     citation: Citation = field(default_factory=lambda: Citation(""))
+    group: str = ""
+    swir_pixel_m: float = 0.0
 
 
 @cache
