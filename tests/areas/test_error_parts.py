@@ -1,5 +1,6 @@
 """Every row of the table of error parts reaches every consumer of errors, and the manual shows the rows."""
 
+from dataclasses import replace
 from functools import cache
 from itertools import combinations
 from pathlib import Path
@@ -11,8 +12,10 @@ import shapely
 import xarray as xr
 
 import ogive as og
+from ogive.clean._registration import restore_kernel_errors
 from ogive.core._velocity.error_parts import (
     COMMON,
+    DRIFT,
     GEOMETRY,
     MATCHING,
     PAIR,
@@ -30,6 +33,7 @@ from ogive.invert._mean_fit.passes import Ground
 from ogive.invert._pairs import read_pair_fields
 from ogive.products.regional._means import estimate_means
 from ogive.products.regional._vectors import _collect_maps
+from ogive.structure._outlines.typical import reduce_to_map
 from ogive.validate._sample import read_cells, stack_errors
 from support import areas
 
@@ -44,7 +48,7 @@ INVENTED = [
         ("New neighbours", Sharing.NEIGHBOURS, "v_new_error", SMOOTHING, {"inside": SMOOTHING}),
         ("New season", Sharing.SEASON, "{}_new_error", SUNLIGHT, {"in_totals": False}),
     )
-]
+] + [replace(DRIFT, name="New drift", variable="{}_new_error")]
 """Rows that no source file knows: a row and a call of `add_part` must be enough."""
 
 
@@ -60,10 +64,14 @@ def make_plain(kind: str) -> xr.Dataset:
     return pairs.assign(dict.fromkeys(SMOOTHING.variables, zero) | {"flag": zero.astype(np.uint16)})
 
 
+def make_sigma(part: ErrorPart, kind: str) -> xr.Variable:
+    dims = part.dims[kind]
+    return xr.Variable(dims, np.full([make_plain(kind).sizes[dim] for dim in dims], SIGMA, np.float32))
+
+
 def make_with(part: ErrorPart, kind: str) -> xr.Dataset:
     """The plain dataset with `SIGMA` of a part, as its producer gives it."""
-    plain, dims = make_plain(kind), part.dims[kind]
-    sigma = xr.Variable(dims, np.full([plain.sizes[dim] for dim in dims], SIGMA, np.float32))
+    plain, sigma = make_plain(kind), make_sigma(part, kind)
     if kind == "pairs":
         return add_part(plain, part, sigma)
     added = SIGMA * (drift_fraction(31) if part.sharing is Sharing.SEASON else 1) * part.in_totals
@@ -103,8 +111,13 @@ def measure_validation(dataset: xr.Dataset) -> float:
     return stack_errors(sample, smoothing=False).mean()
 
 
+def measure_motion(dataset: xr.Dataset) -> float:
+    return reduce_to_map(dataset.assign(flag=xr.zeros_like(dataset["vx"], np.uint16)), None)["vx_error"].mean()
+
+
 ALL_KINDS = ("pairs", "series", "map")
 CONSUMERS = {
+    "fusion": (lambda pairs: measure_area(og.fuse([pairs]).compute()), ("pairs",)),
     "areas": (measure_area, ALL_KINDS),
     "areas at each time": (lambda data: og.areas.mean(data, PLACE, crs=32632)["v_error"].mean(), ("pairs", "series")),
     "gates": (measure_gate, ALL_KINDS),
@@ -114,14 +127,15 @@ CONSUMERS = {
     "series": (lambda pairs: og.invert(pairs.isel(y=[0], x=[0]), every="30D")["vx_error"].mean(), ("pairs",)),
     "validation": (measure_validation, ("pairs", "series")),
     "strain": (lambda data: og.structure.strain_rates(data, width=400)["e1_error"].mean(), ALL_KINDS),
+    "motion": (measure_motion, ALL_KINDS),
 }
 """The error that each consumer gives, and the kinds of dataset that it takes."""
 ROWS = [*PARTS, *INVENTED]
 
 
 @cache
-def measure_plain(consumer: str, kind: str) -> float:
-    return float(CONSUMERS[consumer][0](make_plain(kind)))
+def measure(consumer: str, kind: str, part: ErrorPart | None = None) -> float:
+    return float(CONSUMERS[consumer][0](make_with(part, kind) if part else make_plain(kind)))
 
 
 @pytest.fixture
@@ -144,7 +158,7 @@ def label(value) -> str:
     ids=label,
 )
 def test_the_error_grows_with_a_part_unless_its_row_says_why_not(part, consumer, kind):
-    ratio = float(CONSUMERS[consumer][0](make_with(part, kind))) / measure_plain(consumer, kind)
+    ratio = measure(consumer, kind, part) / measure(consumer, kind)
     # Only the parts that are one number for a pair are known to be the same in all cells.
     if consumer in part.no_effect and (consumer != "strain" or kind == "pairs"):
         assert ratio == pytest.approx(1, abs=1e-3)
@@ -152,11 +166,41 @@ def test_the_error_grows_with_a_part_unless_its_row_says_why_not(part, consumer,
         assert ratio > 1.02
 
 
-@pytest.mark.parametrize(
-    "part", [row for row in ROWS if "pairs" in row.dims and row is not MATCHING], indirect=True, ids=label
-)
-def test_a_shared_part_averages_out_less_than_noise(part):
-    assert measure_area(make_with(part, "pairs")) > 1.1 * measure_area(make_with(MATCHING, "pairs"))
+SHARED = [row for row in ROWS if "pairs" in row.dims and row is not MATCHING]
+
+
+@pytest.mark.parametrize("consumer", ["areas", "gates"])
+@pytest.mark.parametrize("part", SHARED, indirect=True, ids=label)
+def test_a_shared_part_averages_out_less_than_noise(part, consumer):
+    assert measure(consumer, "pairs", part) > 1.1 * measure(consumer, "pairs", MATCHING)
+
+
+# The inversions take the geometry from the labels of the images, not from its variable.
+LASTING = [row for row in SHARED if row.sharing is not Sharing.IMAGE and row is not GEOMETRY]
+
+
+@pytest.mark.parametrize("consumer", ["regions", "mean map", "series"])
+@pytest.mark.parametrize("part", LASTING, indirect=True, ids=label)
+def test_a_lasting_part_averages_out_less_than_noise_in_one_cell(part, consumer):
+    assert measure(consumer, "pairs", part) > 1.1 * measure(consumer, "pairs", MATCHING)
+
+
+def test_the_totals_of_pairs_hold_only_parts_that_inversions_and_regions_carry():
+    outer = {row for row in SHARED if row.in_totals and row.inside is None}
+    assert outer == {REGISTRATION, SMOOTHING}, "give the new row one of these two as `inside`"
+
+
+@pytest.mark.parametrize("part", SHARED, indirect=True, ids=label)
+def test_the_errors_of_the_kernel_are_restored_without_a_part(part):
+    pairs = make_plain("pairs")
+    for name in ("vx", "vy"):
+        floor, scale = pairs[f"{name}_registration_error"], xr.full_like(pairs[f"{name}_registration_error"], 2)
+        total = np.hypot(xr.full_like(pairs[name], 4), floor)
+        pairs = pairs.assign({f"{name}_error_px": total, f"{name}_error_floor": floor, f"{name}_error_scale": scale})
+    restored = restore_kernel_errors(add_part(pairs, part, make_sigma(part, "pairs")).chunk())
+    assert restored["vx_error_px"].chunks
+    np.testing.assert_allclose(restored["vx_error_px"], 2, rtol=1e-4)
+    assert all((name in restored) != part.in_totals for name in part.variables)
 
 
 @pytest.mark.parametrize("part", [row for row in ROWS if "pairs" in row.dims], indirect=True, ids=label)

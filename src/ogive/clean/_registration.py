@@ -20,7 +20,7 @@ from ..core._attrs import make_variable, with_attrs
 from ..core._datasets import standard_input
 from ..core._datasets.needs import provide
 from ..core._statistics import MAD_TO_SIGMA
-from ..core._velocity.error_parts import PARTS, REGISTRATION, SMOOTHING, ErrorPart
+from ..core._velocity.error_parts import PARTS, REGISTRATION, ErrorPart, list_outer_parts, subtract_parts
 from ..core._velocity.vector_errors import is_corrected, sensor_error
 from ..core.provenance import record
 from ..cube import masks
@@ -278,17 +278,15 @@ def restore_kernel_errors(velocity: xr.Dataset) -> xr.Dataset:
     """Restore the per-vector errors of the kernel, if an earlier correction has calibrated them."""
     if "vx_error_floor" not in velocity:
         return velocity
-    added_fields = ("error_scale", "error_floor", "registration_error", "smoothing_error", "smoothing_estimate")
-    added = [f"{name}_{field}" for name in COMPONENTS for field in added_fields]
-    out = velocity.drop_vars(added + _list_inside(SMOOTHING), errors="ignore")
+    added = [f"{name}_{field}" for name in COMPONENTS for field in ("error_scale", "error_floor", "smoothing_estimate")]
+    added += [name for part in PARTS if part.in_totals and "pairs" in part.dims for name in part.variables]
+    out = velocity.drop_vars(added, errors="ignore")
+    # The floor holds the parts that are one number for each pair.
+    parts = [part.variable for part in list_outer_parts(velocity) if not part.is_uniform]
     for name in COMPONENTS:
-        total, smoothing = velocity[f"{name}_error_px"], velocity.get(f"{name}_smoothing_error")
-        scaled_variance = (
-            total**2 - velocity[f"{name}_error_floor"] ** 2 - (0 if smoothing is None else smoothing.fillna(0) ** 2)
-        )
-        out[f"{name}_error_px"] = with_attrs(
-            scaled_variance.clip(0) ** 0.5 / velocity[f"{name}_error_scale"], total.attrs
-        )
+        total, *errors = (velocity[key.format(name)] for key in ("{}_error_px", "{}_error_floor", *parts))
+        scaled = subtract_parts(total, *errors, min_fraction=0) ** 0.5
+        out[f"{name}_error_px"] = with_attrs(scaled / velocity[f"{name}_error_scale"], total.attrs)
     return out
 
 

@@ -11,10 +11,10 @@ from numpy.typing import NDArray
 from .. import flags
 from ..core import grid
 from ..core._advice import advise
+from ..core._velocity.error_parts import REGISTRATION, subtract_parts
 from ..core._velocity.vector_errors import has_matcher_errors, registration_error, total_error
 from ..errors import GridError, ParameterError
 from ._coarse_pairs import COARSE_STUCK, find_coarse_long
-from ._mean_fit.blocks import MIN_LOCAL_FRACTION
 from ._mean_fit.offsets import Offsets
 from ._mean_fit.pairs import SHORT_YEARS
 from ._pairs import read_pair_fields, to_epoch_days
@@ -77,10 +77,9 @@ def remove_offsets(velocity: xr.Dataset, mean: xr.Dataset) -> tuple[xr.Dataset, 
         parts = (ends[1] - ends[0])[:, 1 + k] * rate, common * is_free, np.hypot(ends[0][:, 3], ends[1][:, 3]) * rate
         offset, removed, remaining = (xr.Variable("mid_date", values.astype(np.float32)) for values in parts)
         total = total_error(velocity, name).variable
-        local = np.maximum(total**2 - removed**2, np.float32(MIN_LOCAL_FRACTION) * total**2)
         changed[name] = velocity[name].variable - offset
-        changed[f"{name}_error"] = np.sqrt(local + remaining**2).where(total > 0)
-        changed[f"{name}_registration_error"] = remaining  # so that no reader adds that of the sensor
+        changed[f"{name}_error"] = np.sqrt(subtract_parts(total, removed) + remaining**2).where(total > 0)
+        changed[REGISTRATION.variable.format(name)] = remaining  # so that no reader adds that of the sensor
     return velocity.drop_vars(["vx_error_px", "vy_error_px"], errors="ignore").assign(changed), stored["velocity_error"]
 
 

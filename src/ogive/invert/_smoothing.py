@@ -8,6 +8,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core import grid
+from ..core._velocity.error_parts import subtract_parts
 from ._observations import Observations, Variable
 from ._series import window_variable
 
@@ -22,8 +23,6 @@ _BIAS_PER_ESTIMATE = 1.5
 it."""
 _ESTIMATE_NOISE_RATIO = 0.6
 """1.5 sigma of an estimate, divided by the error of its vector. This much of the mean estimate is treated as noise."""
-_MIN_NOISE_FRACTION = 0.01
-"""Fraction of a vector's variance that is always left as noise, in case a user has replaced the total error."""
 
 
 def read_smoothing(velocity: xr.Dataset) -> list[xr.DataArray]:
@@ -43,8 +42,7 @@ def without_smoothing(total: Real, smoothing: Real) -> Real:
     >>> without_smoothing(np.float32([[5, 5]]), np.float32([[4, np.nan]])).tolist()
     [[3.0, 5.0]]
     """
-    noise = np.sqrt(np.maximum(total**2 - smoothing**2, np.float32(_MIN_NOISE_FRACTION) * total**2))
-    return np.where((smoothing > 0) & (total > 0), noise, total)
+    return np.where((smoothing > 0) & (total > 0), np.sqrt(subtract_parts(total, smoothing)), total)
 
 
 def with_smoothing(

@@ -9,6 +9,7 @@ from numpy.typing import NDArray
 from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._statistics import MAD_TO_SIGMA
+from ..core._velocity.error_parts import subtract_parts
 from ..core._velocity.median_map import median_valid
 from ..core._velocity.vector_errors import registration_error
 from ..errors import ParameterError
@@ -172,7 +173,8 @@ def _find_outliers(vectors: _Vectors, usable: NDArray[np.bool_], days: Float) ->
 
 def _propagate(vectors: _Vectors, weights: Float, references: Float, network: PairNetwork) -> tuple[Float, Float]:
     """Variance of the weighted sum of each pair's references, and its covariance with the pair: (N, 2, n) each."""
-    variance = _sum_pairs(references, weights[:, None] ** 2 * (vectors.sigma**2 - vectors.registration**2))
+    local = subtract_parts(vectors.sigma, vectors.registration, min_fraction=0)
+    variance = _sum_pairs(references, weights[:, None] ** 2 * local)
     covariance = np.zeros(variance.shape)
     per_image = vectors.registration / np.sqrt(2)
     for image in np.union1d(network.image1, network.image2):

@@ -2,7 +2,7 @@
 
 Datasets store total errors, and beside them the parts that do not average out like noise. Consumers do not name these
 parts. They treat each by what shares it, so a new part takes a row in `PARTS` and a producer that calls `add_part`.
-The table in docs/errors.md is made from the rows.
+Fits weight their vectors by what `subtract_parts` leaves. The table in docs/errors.md is made from the rows.
 """
 
 from collections.abc import Container, Iterable, Mapping, Sequence
@@ -19,6 +19,8 @@ from .._attrs import make_variable
 
 BY_IMAGE = 0.8
 """Share of the variance of registration that belongs to the two images. Real pairs close to 0.4 of their errors."""
+_MIN_NOISE_FRACTION = 0.01
+"""Fraction of a vector's variance that a fit always takes for noise, in case a user has replaced the total error."""
 _JULIAN_YEAR_DAYS = 365.25
 _COMPONENTS = ("vx", "vy")
 PAIR, MAP = ("mid_date",), ("y", "x")
@@ -132,7 +134,11 @@ SUNLIGHT = ErrorPart(
     "v_sun_drift_error",
     "seasonal drift that the error of the sun's shift leaves on ice, rms of a component over a year",
     in_totals=False,
-    no_effect={**_CANCELS_IN_GRADIENT, "validation": "the checks test the errors of single vectors, which omit it"},
+    no_effect={
+        **_CANCELS_IN_GRADIENT,
+        "validation": "the checks test the errors of single vectors, which omit it",
+        "motion": "the test for motion has its own allowance for changes of light",
+    },
 )
 DRIFT = ErrorPart(
     "Drift",
@@ -213,6 +219,27 @@ def read_parts(layers: Any, parts: Iterable[ErrorPart], component: str, total: A
             rest = np.maximum(rest - fraction * variance, 0)
         sums[part.sharing] = sums[part.sharing] + variance
     return Variances(*(sums | {Sharing.NONE: rest}).values())
+
+
+def subtract_parts(total: Any, *errors: Any, min_fraction: float = _MIN_NOISE_FRACTION) -> Any:
+    """Return the variance of a total error without some of its parts, all 1 sigma; lazy if the inputs are.
+
+    NaN in a part counts as 0. At least `min_fraction` of the total's variance is left, so that weights stay finite.
+
+    Examples
+    --------
+    >>> subtract_parts(np.array([5.0, 5.0, 5.0]), np.array([4.0, np.nan, 9.0])).tolist()
+    [9.0, 25.0, 0.25]
+    """
+    rest = variance = total**2
+    for error in errors:
+        rest = rest - np.fmax(error**2, 0)
+    return np.maximum(rest, min_fraction * variance if min_fraction else 0)
+
+
+def list_outer_parts(names: Container[Any]) -> list[ErrorPart]:
+    """List the stated parts of pairs that add up to the total with the noise: those that are inside no other."""
+    return [part for part in find_parts(names, "pairs") if part.in_totals and part.inside is None]
 
 
 def add_part(pairs: xr.Dataset, part: ErrorPart, errors: xr.Variable | Sequence[xr.Variable]) -> xr.Dataset:

@@ -13,6 +13,7 @@ from numpy.typing import NDArray
 from ...areas._average import Place, find_seen_cells
 from ...areas._periods import Period
 from ...areas._source import AreaInput
+from ...core._velocity.error_parts import subtract_parts
 from ...core.kinds import Kind, register_own_kind
 from . import thickness_maps
 from .physics import THICKNESS_PER_FREEBOARD, DepthFactor
@@ -283,7 +284,7 @@ def _measure_dates(
     place = Place(job.source, cells, block, np.arange(block.shape[1]), np.ones(block.shape[2], bool))
     means = place.over(job.periods) if job.periods else place.at_times()
     smoothing = place.smoothing_error(job.periods)
-    error = np.sqrt(np.maximum(means["v_normal_error"] ** 2 - smoothing**2, 0.0))
+    error = np.sqrt(subtract_parts(means["v_normal_error"], smoothing, min_fraction=0))
     # A cloud over the fast centre hides more of the flux than of the section.
     valid, carried = job.source.times.valid(block), np.abs((weights * pattern).sum(axis=0))[used] + 1e-100
     by_flux, by_section = valid @ carried / carried.sum(), valid @ cells.weights

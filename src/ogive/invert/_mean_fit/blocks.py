@@ -9,6 +9,7 @@ from numpy.typing import NDArray
 
 from ... import flags
 from ...core._velocity.baselines import Baselines, find_decorrelated
+from ...core._velocity.error_parts import list_outer_parts, subtract_parts
 from ...core.grid import YEAR_DAYS
 from .._smoothing import average_smoothing
 from . import cells
@@ -21,8 +22,6 @@ Layers = Mapping[str, NDArray[Any]]
 components `_smoothing_error` with `_smoothing_estimate`."""
 
 _COMPONENTS = ("vx", "vy")
-MIN_LOCAL_FRACTION = 0.01
-"""Fraction of a vector's variance that always counts as local, in case a user has replaced the total error."""
 _BATCH_VECTORS = 2**20
 """Vectors that are fitted at once; each takes some 60 bytes."""
 
@@ -71,9 +70,9 @@ class CellFitter:
         flow, variances = np.empty(vx.shape, np.complex64), np.empty((2, *vx.shape), np.float32)
         flow.real, flow.imag = vx - self.offsets.real, vy - self.offsets.imag
         for k, name in enumerate(_COMPONENTS):
-            smoothing = np.nan_to_num(layers[f"{name}_smoothing_error"].T) if f"{name}_smoothing_error" in layers else 0
-            local = errors[k] ** 2 - self.stated_common[k].astype(np.float32) ** 2 - smoothing**2
-            variances[k] = np.where(errors[k] > 0, np.maximum(local, MIN_LOCAL_FRACTION * errors[k] ** 2), np.nan)
+            maps = [layers[part.variable.format(name)].T for part in list_outer_parts(layers) if not part.is_uniform]
+            local = subtract_parts(errors[k], self.stated_common[k].astype(np.float32), *maps)
+            variances[k] = np.where(errors[k] > 0, local, np.nan)
         if "flag" in layers:
             flag = np.ascontiguousarray(layers["flag"].T, np.uint16)
             flow[flag & np.uint16(0xFFFF & ~flags.WARNINGS | flags.INTERPOLATED) != 0] = np.nan

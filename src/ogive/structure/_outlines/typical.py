@@ -16,6 +16,7 @@ from ...core import provenance
 from ...core._chunks import merge_time_chunks
 from ...core._statistics import MAD_TO_SIGMA, compute_weighted_median
 from ...core._velocity.baselines import baselines_of, find_decorrelated_pairs
+from ...core._velocity.error_parts import Sharing, find_parts
 from ...core._velocity.median_map import time_dimension
 from ...core._velocity.vector_errors import total_error
 from ...cube import masks
@@ -68,6 +69,7 @@ def reduce_to_map(velocity: xr.Dataset, error: float | None) -> dict[str, xr.Var
         raise ParameterError("velocity", rule=rule, value=dict(velocity["vx"].sizes), fix=fix)
     is_measured = _find_measured(velocity, time)
     floor = _compute_speed_floor(velocity, time)
+    seasonal = [part for part in find_parts(velocity, "series") if part.sharing is Sharing.SEASON]
     maps: dict[str, xr.Variable] = {}
     for name in COMPONENTS:
         values = velocity[name].where(is_measured).variable
@@ -88,9 +90,9 @@ def reduce_to_map(velocity: xr.Dataset, error: float | None) -> dict[str, xr.Var
                 output_dtypes=[np.float32] * 2,
                 keep_attrs=False,
             )
-        shared = velocity["v_drift_error"].variable.fillna(0) if "v_drift_error" in velocity else 0.0  # type: ignore[no-untyped-call]
         if error is None:
-            errors = (errors**2 + shared**2 + floor**2) ** 0.5
+            drift: Any = sum(velocity[part.variable.format(name)].fillna(0).variable ** 2 for part in seasonal)
+            errors = (errors**2 + drift + floor**2) ** 0.5
         maps |= {name: values, f"{name}_error": errors}
     return {name: xr.Variable(("y", "x"), a.transpose("y", "x").data.astype(np.float32)) for name, a in maps.items()}
 

@@ -15,7 +15,7 @@ from ...core import grid, ground
 from ...core._advice import advise, register_stored
 from ...core._datasets.lengths import lengths_of
 from ...core._tables.units import unit_of
-from ...core._velocity.error_parts import find_parts
+from ...core._velocity.error_parts import list_outer_parts
 from ...core._velocity.median_map import time_dimension
 from ...core.kinds import COMPONENTS
 from ...cube.masks import as_mask
@@ -139,9 +139,7 @@ def _select_errors(velocity: xr.Dataset, error: Any) -> tuple[dict[str, xr.Varia
         return {f"{name}_error": xr.Variable((), sigma, {"units": "m/yr"}) for name in COMPONENTS}, ""
     variables, layers = velocity.variables, dict[str, xr.Variable]()
     # Other products state the scatter that remains after their registration, so nothing is taken from it.
-    uniform = [
-        part for part in find_parts(variables, "pairs") if part.is_uniform and part.in_totals and part.inside is None
-    ]
+    uniform = [part for part in list_outer_parts(variables) if part.is_uniform]
     for name in COMPONENTS:
         stated = [variables[key] for key in (f"{name}_error_px", f"{name}_error", "v_error") if key in variables]
         layers |= dict(zip((f"{name}_error", f"{name}_fallback"), stated[: 1 + (f"{name}_error_px" in variables)]))

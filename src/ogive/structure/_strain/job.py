@@ -16,6 +16,7 @@ from odc.geo.geobox import GeoBox
 
 from ... import flags
 from ...core import ground
+from ...core._velocity.error_parts import subtract_parts
 from ...core.blocks import BlockCost, BlockJob, JobContext, pick
 from ...core.kinds import COMPONENTS
 from ...errors import ParameterError
@@ -32,8 +33,6 @@ _BLOCK_VALUES = 2**22
 """Most cells times maps in a block of the default size: 200 MB of rates."""
 _WORK_BYTES = 200
 """Memory for each cell of the one map that is being fitted."""
-_MIN_NOISE_SHARE = np.float32(0.01)
-"""Share of a variance that stays, even if the registration error is stated to be all of it."""
 
 
 @dataclass(eq=False)
@@ -108,16 +107,16 @@ class StrainJob(BlockJob):
         return flow, noise, state
 
     def _noise_variance(self, layers: Layers, component: str) -> Real:
-        """Return the variance of a component without the registration error, which cancels in a gradient."""
+        """Return the variance of a component without what all cells share, which cancels in a gradient."""
         total, fallback, shared = (
-            np.square(layers[name].astype(np.float32, copy=False) * np.float32(self.factors[name]))
+            layers[name].astype(np.float32, copy=False) * np.float32(self.factors[name])
             if (name := f"{component}_{part}") in layers
             else None
             for part in ("error", "fallback", "shared")
         )
         assert total is not None
         total = total if fallback is None else np.where(np.isnan(total), fallback, total)
-        variance: Real = total if shared is None else np.fmax(total - shared, _MIN_NOISE_SHARE * total)
+        variance: Real = np.square(total) if shared is None else subtract_parts(total, shared)
         return variance
 
     def _invert_stretch(self, top: int, left: int, rows: int, columns: int) -> Float:
