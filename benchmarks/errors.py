@@ -69,10 +69,10 @@ def series_halves(cases: dict[str, xr.Dataset], ice: xr.DataArray) -> pd.DataFra
     return _table("errors from", {name: summarize(check, None) for name, check in checks.items()})
 
 
-def withheld_ground(folder: Path) -> pd.DataFrame:
+def withheld_ground(folder: Path, names: tuple[str, ...] = ("Yahtse", "Berlin", "Kaiserberg")) -> pd.DataFrame:
     """Each half of the stable ground, corrected and calibrated by the other."""
     rows = {}
-    for name in ("Yahtse", "Berlin", "Kaiserberg"):
+    for name in names:
         matches, stable, noise = site(name, folder)
         mask = on_grid(stable, matches)
         filtered = og.filters.local_median(og.correct.stable_ground(matches, mask), noise=noise)

@@ -371,7 +371,6 @@ def test_without_a_gpu_such_a_run_ends() -> None:
         list(execute(abs, iter([("a", (-1,))]), client=client, resources={"GPU": 1}))
 
 
-@pytest.mark.long
 @pytest.mark.slow
 def test_tasks_whose_workers_are_all_gone_go_to_those_that_came_instead(monkeypatch, tmp_path) -> None:
     def all_replaced(lives: int) -> dict[str, Any]:
@@ -505,7 +504,6 @@ def test_a_run_whose_scheduler_dies_ends(processes, tmp_path) -> None:
                     scheduler.kill()
 
 
-@pytest.mark.long
 @pytest.mark.slow
 def test_a_block_that_kills_its_worker_is_a_failed_block(client, tmp_path) -> None:
     """Last in this file: it costs a worker."""

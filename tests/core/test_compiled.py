@@ -56,7 +56,6 @@ def printed(package: Path, program: str, timeout: int = 300, **environment: str)
     return subprocess.run([sys.executable, "-c", program], env=here, capture_output=True, text=True, timeout=timeout)
 
 
-@pytest.mark.long
 @pytest.mark.slow
 def test_a_change_in_a_file_that_is_only_called_reaches_compiled_code(copied: Path, tmp_path: Path) -> None:
     kept = {"NUMBA_CACHE_DIR": str(tmp_path / "kept")}

@@ -5,9 +5,9 @@ import sys
 
 import pytest
 
-from support import ROOT
+from support import ROOT, long
 
-pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.slow]
+pytestmark = [pytest.mark.real, pytest.mark.slow]
 
 
 @pytest.fixture(scope="module")
@@ -21,6 +21,7 @@ def bench(data):
         sys.modules.pop(name, None)
 
 
+@pytest.mark.long
 def test_vectors_of_perito_moreno_hold_with_rock_and_without(bench, tmp_path):
     table = bench.across_flow(*bench.perito_moreno(tmp_path, longest=30)).set_index("errors from")
     assert table.loc["matching alone", bench.INSIDE] < 50
@@ -31,7 +32,8 @@ def test_vectors_of_perito_moreno_hold_with_rock_and_without(bench, tmp_path):
     assert table.loc["rock", "RMSE [px]"] < 0.6 * table.loc["no rock, by the ice", "RMSE [px]"]
 
 
-def test_stable_ground_that_the_correction_has_not_seen_holds(bench, tmp_path):
-    table = bench.withheld_ground(tmp_path)
+@pytest.mark.parametrize("site", ["Yahtse", *long("Berlin", "Kaiserberg")])
+def test_stable_ground_that_the_correction_has_not_seen_holds(bench, site, tmp_path):
+    table = bench.withheld_ground(tmp_path, (site,))
     assert table[bench.INSIDE].between(90, 99).all(), table
     assert (table["width [px]"] < 6 * table["RMSE [px]"]).all(), table

@@ -24,7 +24,7 @@ from ogive.run.region._units import load_unit
 from ogive.scenes.local import write_items
 from ogive.testing.ranges import RangeSpec, make_range
 
-pytestmark = [pytest.mark.slow, pytest.mark.long]
+pytestmark = pytest.mark.slow
 WEST, EAST = "18GYS", "19GBM"
 SPEC = RangeSpec.small(years=(2021,), sensors=("sentinel-2",), orbits=1, clouds=0.0, speeds=(40.0, 200.0), overpasses=3)
 
@@ -104,6 +104,7 @@ def assert_same(products, expected, ignore=()):
     assert [name for name in products if products[name] != expected[name] and not name.endswith(ignore)] == []
 
 
+@pytest.mark.long
 def test_a_unit_that_fails_leaves_the_others_and_is_tried_again(project, clean):
     lost = {path: path.read_bytes() for path in (project.folder / "range").rglob("*.tif") if EAST in str(path)}
     for path in lost:
@@ -131,6 +132,33 @@ def test_a_unit_that_fails_leaves_the_others_and_is_tried_again(project, clean):
     assert_same(project.products(), clean.products())
 
 
+def test_a_run_after_a_fault_gives_the_bytes_of_a_run_without_one(scenes, tmp_path, monkeypatch):
+    """The shortest way through a fault: two images of each tile, large cells, and no figures."""
+    monkeypatch.setattr("ogive.run.region._run._renew_report", lambda *_: None)
+    first = min(item.datetime for item in scenes.items)
+    faulty, sound = (make_project(scenes, tmp_path / name) for name in ("faulty", "sound"))
+    for project in (faulty, sound):
+        project.offer(leave_out=lambda item: item.datetime.date() == first.date())
+        run_file = project.folder / "run.yaml"
+        run_file.write_text(run_file.read_text().replace("step: 8", "step: 16").replace("tion: 20", "tion: 160"))
+    lost = {path: path.read_bytes() for path in (faulty.folder / "range").rglob("*.tif") if EAST in str(path)}
+    for path in lost:
+        path.write_bytes(b"no image")
+    result, before = faulty.run(), faulty.times()
+    assert list(result.failed) == [EAST]
+    n_values = int(result.open_mosaic()["v"].count())
+
+    for path, data in lost.items():
+        path.write_bytes(data)
+    result = faulty.run()
+    assert result.failed == {}
+    assert 0 < n_values < result.open_mosaic()["v"].count()
+    assert before.items() >= {(name, time) for name, time in faulty.times().items() if f"{WEST}/matches" in name}
+    sound.run()
+    assert_same(faulty.products(), sound.products())
+
+
+@pytest.mark.long
 def test_a_run_in_which_all_units_fail_says_why(project):
     for path in (project.folder / "range").rglob("*.tif"):
         path.unlink()
@@ -139,6 +167,7 @@ def test_a_run_in_which_all_units_fail_says_why(project):
     assert not (project.output / "mosaic.zarr").exists()
 
 
+@pytest.mark.long
 def test_an_interrupted_run_resumes_to_the_same_bytes(project, clean):
     def interrupt(store, row):
         if EAST in store:
@@ -153,6 +182,7 @@ def test_an_interrupted_run_resumes_to_the_same_bytes(project, clean):
     assert all(time == project.times()[name] for name, time in before.items() if WEST in name)
 
 
+@pytest.mark.long
 def test_damaged_and_deleted_products_are_made_again(project, clean):
     shutil.copytree(clean.output, project.output)
     (project.output / "mosaic.zarr/v/c/0/0/1").write_bytes(b"damaged")
@@ -164,6 +194,7 @@ def test_damaged_and_deleted_products_are_made_again(project, clean):
     assert_same(project.products(), clean.products())
 
 
+@pytest.mark.long
 def test_lost_chunks_of_units_and_mosaic_are_computed_again(project, clean):
     shutil.copytree(clean.output, project.output)
     (project.output / "mosaic.zarr/v/c/0/0/1").unlink()
@@ -174,6 +205,7 @@ def test_lost_chunks_of_units_and_mosaic_are_computed_again(project, clean):
     assert_same(project.products(), clean.products())
 
 
+@pytest.mark.long
 def test_a_new_scene_renews_only_its_unit_and_its_blocks_and_rows(project, scenes, clean):
     last = max(item.datetime for item in scenes.items if EAST in item.id)
     project.offer(leave_out=lambda item: EAST in item.id and item.datetime == last)
@@ -200,6 +232,7 @@ def test_a_new_scene_renews_only_its_unit_and_its_blocks_and_rows(project, scene
     )
 
 
+@pytest.mark.long
 def test_a_tile_that_comes_later_takes_only_the_ground_that_is_left(project):
     project.offer(leave_out=lambda item: EAST in item.id)
     old = project.run()
@@ -213,6 +246,7 @@ def test_a_tile_that_comes_later_takes_only_the_ground_that_is_left(project):
     assert set(new.glaciers["reason"]) == {""}
 
 
+@pytest.mark.long
 def test_overwrite_keeps_the_matches_that_fit_and_the_files_of_the_user(project, clean):
     shutil.copytree(clean.output, project.output)
     (project.output / "units" / "notes.txt").write_text("mine")
@@ -229,6 +263,7 @@ def test_overwrite_keeps_the_matches_that_fit_and_the_files_of_the_user(project,
     assert (project.output / "units" / "notes.txt").read_text() == "mine"
 
 
+@pytest.mark.long
 def test_other_settings_are_refused_but_another_map_needs_no_matching(project, clean, scenes):
     shutil.copytree(clean.output, project.output)
     before, text = project.times(), (project.folder / "run.yaml").read_text()
@@ -251,6 +286,7 @@ def test_other_settings_are_refused_but_another_map_needs_no_matching(project, c
     assert all(time == project.times()[name] for name, time in before.items() if "matches.zarr" in name)
 
 
+@pytest.mark.long
 def test_filters_sunlight_and_invert_renew_just_what_depends_on_them(project, clean):
     shutil.copytree(clean.output, project.output)
     run_file, parts = project.folder / "run.yaml", ("matches", "rock", "registration", "sunlight", "mosaic", "series")
