@@ -190,11 +190,7 @@ def test_gdal_opens_ours(velocity: xr.Dataset, tmp_path: Path) -> None:
     stores = [f'ZARR:"{export.to_itslive(velocity, tmp_path / "i.zarr")}":/vx', -32767]
     netcdf = [f'NETCDF:"{export.to_ticoi(velocity, tmp_path / "t.nc")}":vx', np.nan]
     for name, nodata in (stores, netcdf):
-        try:
-            image = rasterio.open(name)
-        except rasterio.errors.RasterioIOError:
-            pytest.skip(f"this GDAL does not open {name.split(':', maxsplit=1)[0]}")
-        with image:
+        with rasterio.open(name) as image:
             assert image.crs.to_epsg() == 32645
             assert np.allclose(tuple(image.transform), tuple(box.affine), rtol=0, atol=1e-6)
             assert np.array_equal(image.nodata, nodata, equal_nan=True)
