@@ -305,6 +305,7 @@ def fills_its_pane(seen: Watched, picture: str) -> None:
     )
 
 
+@pytest.mark.long
 def test_a_finished_run_on_a_laptop(world: World, tmp_path: Path) -> None:
     """Where screenshots are saved, the run has two summers."""
     if os.environ.get("OGIVE_PICTURES"):

@@ -393,6 +393,7 @@ def finished(tmp_path_factory: pytest.TempPathFactory) -> App:
     return app
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_run_goes_into_a_bucket_and_opens_from_there(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)

@@ -3,6 +3,7 @@
 import json
 import shutil
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from matplotlib.figure import Figure
@@ -12,6 +13,7 @@ from ogive.explore._explorer import Explorer
 from ogive.explore._widgets.areas import Picture
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import World, make_world
+from support.runs import plain_report
 from support.servers import free_ports
 
 SPEC = WorldSpec(
@@ -32,7 +34,9 @@ def folder(world: World, tmp_path_factory: pytest.TempPathFactory) -> Path:
     search = {"source": str(world.items_file), "outlines": str(world.outlines), "aoi": "RGI60-00.00001"}
     search |= {"leave_out": [world.items[0].id]}
     kernel = {"name": "ncc", "chip": 24, "search": 8, "step": 12}
-    og.run.run(og.run.RunConfig(output=str(output), search=search, pairs={"days": DAYS}, kernel=kernel), progress=False)
+    config = og.run.RunConfig(output=str(output), search=search, pairs={"days": DAYS}, kernel=kernel)
+    with mock.patch("ogive.run.summary.write", plain_report):
+        og.run.run(config, progress=False)
     return output
 
 

@@ -20,7 +20,7 @@ import xarray as xr
 import ogive as og
 from ogive import run
 from ogive.core._storage import ledger
-from support import GOLDEN
+from support import GOLDEN, long
 from support.runs import plain_report
 
 RELEASES = {path.name.split(".")[0].removeprefix("results-"): path for path in sorted(GOLDEN.glob("results-*.zip*"))}
@@ -220,7 +220,7 @@ def test_an_unfinished_job_is_finished_as_it_was_begun(results, job: str) -> Non
 
 
 @pytest.mark.parametrize("job", ["run", "region"])
-@pytest.mark.parametrize("step", ["again", "update"])
+@pytest.mark.parametrize("step", ["update", *long("again")])
 def test_a_finished_job_keeps_its_matches(results, job: str, step: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """A second run reads the run file; an update reads the settings that the release saved, and finds a new scene."""
     monkeypatch.setattr("ogive.run.summary.write", plain_report)

@@ -2,6 +2,7 @@
 
 import json
 from dataclasses import replace
+from functools import cache
 
 import dask
 import numpy as np
@@ -130,13 +131,18 @@ def test_order_of_the_pairs_does_not_matter(method):
     np.testing.assert_array_equal(a["flag"], b["flag"])
 
 
+@cache
+def invert_whole(method):
+    cube, _ = small(method, 4)
+    return cube, invert(cube, method=method)
+
+
 @pytest.mark.slow
 @every_method
 @settings(max_examples=5, deadline=None)
 @given(chunks=st.tuples(st.integers(7, 100), st.integers(1, 4), st.integers(1, 4)))
 def test_chunks_do_not_matter(method, chunks):
-    cube, _ = small(method, 4)
-    whole = invert(cube, method=method)
+    cube, whole = invert_whole(method)
     lazy = invert(cube.chunk(dict(zip(("mid_date", "y", "x"), chunks, strict=True))), method=method)
     assert lazy["vx"].chunks is not None
     computed = lazy.compute(scheduler="threads")

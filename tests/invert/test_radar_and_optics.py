@@ -9,6 +9,7 @@ from odc.geo.geobox import GeoBox
 import ogive as og
 from ogive.invert import Screening
 from ogive.testing.fronts import Front
+from support import long
 from support.polar_year import in_summer, polar_year
 
 pytestmark = pytest.mark.slow
@@ -20,8 +21,15 @@ def monthly(velocity, **how):
     return og.invert(velocity, every="MS", start="2017-01-01", end="2020-01-01", **how).compute()
 
 
-@pytest.mark.parametrize("direction", [0, 45, 90])
-@pytest.mark.parametrize(("sigma", "worst"), [(SENTINEL1, 24), ((1.0, 1.0), 16), ((0.25, 0.6), 12)], ids=str)
+@pytest.mark.parametrize(
+    ("sigma", "worst", "direction"),
+    [
+        (sigma, worst, direction)
+        for sigma, worst, usual in [(SENTINEL1, 24, 45), ((1.0, 1.0), 16, 0), ((0.25, 0.6), 12, 90)]
+        for direction in (usual, *long(*sorted({0, 45, 90} - {usual})))
+    ],
+    ids=str,
+)
 def test_intervals_hold_in_both_halves_of_the_year(sigma, worst, direction):
     optical, radar, truth = polar_year(direction, sigma)
     series = monthly(og.fuse([optical, radar], names=["optical", "radar"]).compute())

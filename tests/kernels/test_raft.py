@@ -157,7 +157,7 @@ def test_the_kernel_finds_what_the_network_finds_on_the_whole(shipped, twice) ->
     np.testing.assert_allclose(sigma, kernel._card.spread * np.exp(scale.clip(-5, 3))[inner], rtol=1e-3)
 
 
-@pytest.mark.parametrize("motion", ["transposed", "upside down"])
+@pytest.mark.parametrize("motion", ["transposed", *long("upside down")])
 def test_the_network_turns_with_the_images(motion) -> None:
     torch.manual_seed(0)
     net = learn.Raft(16).eval()

@@ -35,6 +35,7 @@ def run_blocks(first: str, caplog: pytest.LogCaptureFixture) -> dict[str, Any]:
     return names
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_page_runs_against_local_servers(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture

@@ -128,6 +128,7 @@ def test_a_bucket_gets_the_files_of_a_folder_and_another_machine_goes_on(bucket,
     assert "Nothing is new" in invoke("update", output)
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("no_figures")
 def test_a_run_file_its_script_and_overwrite_work_in_the_hubs_bucket(bucket, tmp_path, monkeypatch):
     make_valley(tmp_path)

@@ -79,6 +79,7 @@ def test_a_glacier_gets_its_speed_and_its_neighbour_a_flag(valley, caplog):
         measure(valley, all_cells=True)
 
 
+@pytest.mark.long
 def test_a_place_that_is_named_too_late_gets_a_warning(valley, caplog):
     measure(valley, invert=None)
     measure(valley, invert=None, profile=[(OWN, TOP - 2000), (NEIGHBOUR, TOP - 2000)])

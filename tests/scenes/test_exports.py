@@ -18,6 +18,7 @@ from ogive.run._run import write_matches
 from ogive.scenes import _date_orbits
 from ogive.scenes.local import LEFT_OUT, local_items
 from ogive.scenes.search import scene_table
+from support.runs import plain_report
 
 GRID = Affine(10, 0, 600000, 0, -10, 5200000)
 STEREO = "20121223_0456_1050410000E0AE00_1050410000E8C900-DEM_32m_trans"
@@ -199,7 +200,10 @@ def test_real_scenes_get_the_same_pairs_without_their_names(glacier, data, tmp_p
 
 @pytest.mark.slow
 @pytest.mark.parametrize("begun_without_orbits", [pytest.param(False, marks=pytest.mark.long), True])
-def test_a_run_says_which_orbits_it_assumed_and_an_older_run_keeps_its_pairs(begun_without_orbits, tmp_path):
+def test_a_run_says_which_orbits_it_assumed_and_an_older_run_keeps_its_pairs(
+    begun_without_orbits, tmp_path, monkeypatch
+):
+    monkeypatch.setattr("ogive.run.summary.write", plain_report)
     (images := tmp_path / "images").mkdir()
     save_dates(images, TWO_ORBITS)
     settings = {"pairs": {"days": [5, 10]}, "kernel": {"name": "ncc", "chip": 16, "search": 4, "step": 16}}

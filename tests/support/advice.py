@@ -15,6 +15,8 @@ from ogive import cli
 from ogive.core._advice import Advice, Mention, Step, advise
 from ogive.run._advice import KEYS, list_fields
 
+from . import once
+
 PACKAGE = Path(ogive.__file__).parent
 COMMANDS = cast(Any, typer.main.get_command(cli.app)).commands
 UNKNOWN = "0"
@@ -52,7 +54,7 @@ def read_texts(node: ast.AST) -> Iterator[str]:
             yield from read_texts(child)
 
 
-@cache
+@once.shared
 def list_fixes() -> list[Fix]:
     """List the texts of `advise` and `fix=`, of variables that are called a fix, of the limits, and after "Fix: "."""
     fixes = [Fix("core/limits.py", limit.fix) for limit in ogive.limits.LIMITS]

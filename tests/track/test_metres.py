@@ -118,6 +118,7 @@ def test_stores_with_wrong_velocities_are_not_continued(moving: Callable[..., An
         matched(moving, box_at(*PLACES[place], shape=(80, 96)), lengths="map")
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_run_goes_on_with_the_metres_it_began_with(tmp_path: Path) -> None:
     scenes = ["2021-07-01", "2021-07-06", "2021-07-11"]
