@@ -373,6 +373,8 @@ def test_without_a_gpu_such_a_run_ends() -> None:
 
 @pytest.mark.slow
 def test_tasks_whose_workers_are_all_gone_go_to_those_that_came_instead(monkeypatch, tmp_path) -> None:
+    monkeypatch.setattr(_dispatch, "_FETCH_TIMEOUT_S", 1.0)  # for a result that died with its worker
+
     def all_replaced(lives: int) -> dict[str, Any]:
         monkeypatch.setattr(_dispatch, "MAX_WORKER_LOSSES", lives)
         permit = tmp_path / f"permit {lives}"
