@@ -24,7 +24,8 @@ from support import long, programs
 from support.runs import INVERTED, READER, counted_run, run_file, unreadable
 
 FIRST = ["2021-07-01", "2021-07-06", "2021-07-11", "2021-07-21", "2021-07-26", "2021-07-31"]
-LATE, HALF = "2021-08-10 with_a_long_name", "2021-08-10 half"
+# The rock moves by 0.78 m a day, and offsets are corrected up to 30 m: in all pairs of HALF, but not in all of LATE.
+LATE, HALF = "2021-08-10 with_a_long_name", "2021-08-07 half"
 BETWEEN, BEFORE = "2021-07-16", "2021-06-25"
 
 
@@ -232,6 +233,21 @@ def test_series_are_inverted_only_where_a_new_pair_has_a_vector(job: Path) -> No
     assert step["step"] == "update"
     assert len(step["tiles"]) == sum(touched)
     assert store.verify(result.series).empty
+
+
+@pytest.mark.long
+@pytest.mark.slow
+def test_offsets_of_images_that_the_map_finds_renew_all_tiles(job: Path) -> None:
+    """The error that remains of the offsets is shared by all cells, also by those without a new vector."""
+    INVERTED.clear()
+    result = update(run_file(job, [*FIRST, "2021-08-10 half"]))
+    velocity, mean = store.open_velocity(result.velocity), store.open_store(job / "result" / run.MAP)
+    assert (velocity["stable_shift_flag"].values == 0).sum() == 1
+    assert velocity["vx"][-len(FIRST) :, :, 64:].isnull().all()
+    assert len([s for s in INVERTED if s[1] > 1]) == 3
+    series, whole = store.open_velocity(job / "result" / run.SERIES), og.invert(velocity, every="10D", mean=mean)
+    for name, values in whole.compute().data_vars.items():
+        np.testing.assert_array_equal(series[name].values, values.values, err_msg=str(name))
 
 
 @pytest.mark.long
