@@ -11,9 +11,10 @@ Every step inspects the stores first: an update resumes where a killed one stopp
 
 import json
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container
 from contextlib import suppress
 from functools import partial
+from itertools import filterfalse
 from pathlib import Path
 from typing import Any
 
@@ -39,9 +40,8 @@ from ..cube import open_cube
 from ..cube._pixel_sizes import mark_own_pixels
 from ..errors import GridError, ParameterError, StoreError
 from ..kernels import Kernel
-from ..scenes._acquisitions import find_replacements
 from ..scenes._remote.kept import keep_searches
-from ..store._append import append, pair_names, pending_pairs, roll_back_append
+from ..store._append import append, pair_names, pending_pairs
 from ..store._identity.graph import identify_computation
 from ..store._identity.metadata import kernel_changes, step_changes
 from ..store._identity.scene_files import SceneFiles, warn_of_replaced
@@ -76,6 +76,7 @@ from ._steps.alignment import Alignment, align_update, load_alignment, recover_a
 from ._steps.areas import check_areas
 from ._steps.cells import flag_other_cells, restore_cells
 from ._steps.cleaning import correct_and_filter
+from ._steps.extension import Matcher, StoredMatches
 from ._steps.ice import Ice, load_mask, rasterize_ice, read_step, restore_ice, takes_shortcuts
 from ._steps.mean import renew_map
 from ._steps.outlines import restore_outlines
@@ -87,11 +88,11 @@ from ._steps.series_update import read_steps, remove_series, update_series
 from ._steps.sharing import compute_here, restore_settings_files, share_rasters
 from ._steps.stable import has_settled_ground
 from ._steps.stored_pairs import (
-    exclude_matched_cells,
+    PairIds,
     find_enforced_pixel,
     label_stored_pairs,
+    list_pair_ids,
     merge_stored_pairs,
-    read_scene_dates,
     restore_stored_cube,
 )
 from ._steps.zones import drop_scenes, list_copies
@@ -151,7 +152,8 @@ def update(config: RunConfig | str | Path, *, client: Any = None, progress: bool
     reused, so old pairs keep their velocities. In the series, tiles without a new match keep their values; windows that
     only other tiles need are flagged GAP there. Registration errors that come from other pairs, the parallax between
     orbits, `correct.sunlight` and the calving fronts change with every new scene: velocity and series are then
-    recomputed from the matches. The whole series is also inverted again if the mean map finds stuck pairs.
+    recomputed from the matches. The whole series is also inverted again if the mean map finds stuck pairs, or the
+    offsets of images that stable ground has not corrected.
     """
     config = _resolve_config(config)
     if config.region.wanted:
@@ -208,97 +210,77 @@ def _resolve_config(config: RunConfig | str | Path) -> RunConfig:
 
 def _update_matches(config: RunConfig, **write_options: Any) -> tuple[xr.Dataset, dict[str, Analysis]]:
     """Match the pairs that the store lacks; return all matches, and the analyses, whose inputs are checked first."""
-    path = as_path(config.output) / MATCHES
-    interrupted = pending_pairs(path)
-    stored = store.open_velocity(path, partial=True)
-    check_areas(config, stored)
-    begun = Choices(step=read_step(config.output), shortcuts=takes_shortcuts(config.output))
-    kernel = (load_choices(config.output) or begun).kernel(config)
-    _assert_same_kernel(kernel, stored)
-
-    # 1. List all pairs of the current scenes, and the row of each in the table.
-    stored_pairs = pair_names(stored)
+    output = as_path(config.output)
+    stored = StoredMatches(output / MATCHES)
+    check_areas(config, stored.dataset)
+    kernel = _restore_kernel(config, stored.dataset)
     with compute_here(config):
-        items, cube, alignment = _open_updated_cube(config, kernel, stored, set(np.ravel(stored_pairs).tolist()))
-        analyses = prepare_analyses(config, stored, partial(select_items, items, cube))
-        pairs = pairs_of(config, cube, matched={*stored_pairs, *interrupted})
-    if chooses_pairs(config):
-        pairs = _add_started_pairs(
-            pairs, candidate_pairs(cube, pair_rules(config.pairs)), {*stored_pairs, *interrupted}
+        items, cube, alignment = _open_updated_cube(
+            config, kernel, stored.dataset, set(np.ravel(stored.pairs).tolist())
         )
-    pairs = merge_stored_pairs(config, cube, pairs, stored_pairs)
-    row_of: dict[tuple[Any, ...], int] = {
-        pair: row for row, pair in enumerate(zip(pairs["id1"], pairs["id2"], strict=True))
-    }
-    plan, lengths = open_ledger(path)[1], read_lengths(path)
-    ice, cells = _restore_ice(config, cube), restore_cells(config, stored)
-    tile, batch = max(chunks[0] for chunks in plan.chunks[1:]), plan.chunks[0][0]
+        analyses = prepare_analyses(config, stored.dataset, partial(select_items, items, cube))
+        table = _tabulate_pairs(config, cube, stored)
+    row_of = {pair: row for row, pair in enumerate(list_pair_ids(table))}
+    matcher = _make_matcher(config, kernel, cube, stored, table, row_of, write_options)
+    if not stored.is_complete:
+        _assert_pairs_found(stored, row_of)
+        stored.finish(matcher, restore_stored_cube(config, cube))
 
-    def track_pairs(pair_ids: Iterable[tuple[Any, ...]], first_pair_id: int, cube: xr.Dataset) -> xr.Dataset:
-        """Track these pairs lazily, in the blocks of the store, numbering them from `first_pair_id`."""
-        table = pairs.iloc[[row_of[pair] for pair in pair_ids]].reset_index(drop=True)
-        table["pair_id"] = np.arange(first_pair_id, first_pair_id + len(table))
-        table.attrs = pairs.attrs
+    new = list(filterfalse(stored.recognise_pairs(cube), row_of))
+    log.info("%s: %s", MATCHES, format_count(len(new), "new pair"))
+    begin_step(f"reading and matching {format_count(len(new), 'new pair')}" * bool(new))
+    paired = {scene for pair in (*stored.pairs, *new) for scene in pair}
+    save_left_out(list_left_out(config, items, cube, paired, cube.encoding["copies"]), output)
+    if new:
+        save_alignment(alignment, output)
+    elif stored.is_complete:  # `append` and `write` do this themselves
+        recorded = read_scene_record(Ledger(storage_of(stored.path)))
+        warn_of_replaced(str(stored.path), SceneFiles.of_cube(cube).find_replaced(recorded))
+    stored.extend(matcher, cube, lambda _: new, keep_begun=set(stored.begun) <= set(new))
+    save_config(config, output)
+    return label_stored_pairs(store.open_velocity(stored.path), cube), analyses
+
+
+def _make_matcher(
+    config: RunConfig,
+    kernel: Kernel,
+    cube: xr.Dataset,
+    stored: StoredMatches,
+    table: pd.DataFrame,
+    row_of: dict[tuple[Any, ...], int],
+    write_options: dict[str, Any],
+) -> Matcher:
+    """Return the matcher of rows of the table, with the tiles, lengths, ice and cells of the store."""
+    tile = max(chunks[0] for chunks in open_ledger(stored.path)[1].chunks[1:])
+    lengths, ice, cells = read_lengths(stored.path), _restore_ice(config, cube), restore_cells(config, stored.dataset)
+    as_stored: dict[str, Any] = {"tile": tile, "lengths": lengths, "ice": ice, "where": cells, "stack": "none"}
+
+    def track_pairs(cube: xr.Dataset, ids: PairIds, first_id: int, batch: int) -> xr.Dataset:
+        pairs = table.iloc[[row_of[pair] for pair in ids]].reset_index(drop=True)
+        pairs["pair_id"] = np.arange(first_id, first_id + len(pairs))
+        pairs.attrs = table.attrs
         matches = track(
-            cube,
-            table,
-            kernel,
-            unreadable=config.unreadable,
-            lengths=lengths,
-            tile=tile,
-            batch=batch,
-            offset=first_pair_id % batch,
-            stack="none",
-            where=cells,
-            ice=ice,
+            cube, pairs, kernel, unreadable=config.unreadable, batch=batch, offset=first_id % batch, **as_stored
         )
         return flag_other_cells(matches, cells)
 
-    # 2. If blocks are missing, after an interruption or a repair, resume with all stored pairs in their order.
-    if not (is_complete := is_intact(storage_of(path))):
-        if missing := [pair for pair in stored_pairs if pair not in row_of]:
-            raise StoreError(
-                str(path),
-                rule="is not finished, and scenes of its pairs are not found any more",
-                value=missing[0],
-                fix="search as the run did",
-            )
-        unfinished = track_pairs(stored_pairs, 0, restore_stored_cube(config, cube)).assign_attrs(stored.attrs)
-        with share_rasters(config, unfinished, write_options["client"]):
-            store.write(unfinished, path, **write_options)
+    return Matcher(track_pairs, write_options, partial(share_rasters, config, client=write_options["client"]))
 
-    # 3. Find the new pairs.
-    new_pairs = _select_new_pairs(row_of, stored, cube)
-    log.info("%s: %s", path.name, format_count(len(new_pairs), "new pair"))
-    begin_step(f"reading and matching {format_count(len(new_pairs), 'new pair')}" * bool(new_pairs))
-    paired = {scene for pair in (*stored_pairs, *new_pairs) for scene in pair}
-    save_left_out(list_left_out(config, items, cube, paired, cube.encoding["copies"]), path.parent)
 
-    if new_pairs:
-        save_alignment(alignment, path.parent)
-    elif is_complete:  # `append` and `write` do this themselves
-        warn_of_replaced(str(path), SceneFiles.of_cube(cube).find_replaced(read_scene_record(Ledger(storage_of(path)))))
-
-    # 4. Finish the pairs of an interrupted update first, exactly as they were started.
-    groups = [new_pairs]
-    if set(interrupted) <= set(new_pairs):
-        groups = [interrupted, [pair for pair in new_pairs if pair not in set(interrupted)]]
-    elif not new_pairs:
-        roll_back_append(path)
-    for group in filter(None, groups):
-        added = track_pairs(group, len(stored_pairs), exclude_matched_cells(cube, stored_pairs))
-        with share_rasters(config, added, write_options["client"]):
-            append(added, path, overwrite=True, **write_options)
-        stored_pairs = [*stored_pairs, *group]
-    save_config(config, path.parent)
-    return label_stored_pairs(store.open_velocity(path), cube), analyses
+def _assert_pairs_found(stored: StoredMatches, found: Container[tuple[Any, ...]]) -> None:
+    if missing := [pair for pair in stored.pairs if pair not in found]:
+        rule = "is not finished, and scenes of its pairs are not found any more"
+        raise StoreError(str(stored.path), rule=rule, value=missing[0], fix="search as the run did")
 
 
 def _restore_ice(config: RunConfig, cube: xr.Dataset) -> Ice:
     return restore_ice(config.output, partial(rasterize_ice, config, cube))
 
 
-def _assert_same_kernel(kernel: Kernel, stored: xr.Dataset) -> None:
+def _restore_kernel(config: RunConfig, stored: xr.Dataset) -> Kernel:
+    """Return the kernel of the settings and the saved choices; refuse one that is not that of the store."""
+    begun = Choices(step=read_step(config.output), shortcuts=takes_shortcuts(config.output))
+    kernel = (load_choices(config.output) or begun).kernel(config)
     if changes := kernel_changes(describe_kernel(kernel), provenance.read(stored)["kernel"]):
         name, (new_value, stored_value) = min(changes.items())
         raise ParameterError(
@@ -309,32 +291,19 @@ def _assert_same_kernel(kernel: Kernel, stored: xr.Dataset) -> None:
             ),
             value=f"{name.removeprefix('kernel ')}: {new_value}, in the run {stored_value}",
         )
+    return kernel
 
 
-def _select_new_pairs(pairs: Iterable[tuple[Any, ...]], stored: xr.Dataset, cube: xr.Dataset) -> list[tuple[Any, ...]]:
-    """Return the pairs that the store lacks.
-
-    A reprocessed scene whose preliminary version is stored is the same measurement, so it makes no new pair with old
-    scenes.
-    """
-    earlier_version_of = find_replacements(
-        read_scene_dates(stored), dict(zip(cube["scene_id"].values, cube["time"].values, strict=True))
-    )
-
-    def identify_measurement(pair: tuple[str, ...]) -> tuple[str, ...]:
-        return tuple(earlier_version_of.get(scene, scene) for scene in pair)
-
-    stored_measurements = {identify_measurement(pair) for pair in pair_names(stored)}
-    return [pair for pair in pairs if identify_measurement(pair) not in stored_measurements]
-
-
-def _add_started_pairs(pairs: pd.DataFrame, candidates: pd.DataFrame, started: set[Any]) -> pd.DataFrame:
-    """Add to the chosen pairs the stored ones that a clearer scene has since displaced from their range."""
-    replaced = started - set(zip(pairs["id1"], pairs["id2"], strict=True))
-    rows = [pair in replaced for pair in zip(candidates["id1"], candidates["id2"], strict=True)]
-    all_pairs = pd.concat([pairs, candidates.loc[rows, pairs.columns]], ignore_index=True) if any(rows) else pairs
-    all_pairs.attrs = pairs.attrs
-    return all_pairs
+def _tabulate_pairs(config: RunConfig, cube: xr.Dataset, stored: StoredMatches) -> pd.DataFrame:
+    """Return the pairs of the current scenes, with the started ones that a clearer scene has since displaced."""
+    started = {*stored.pairs, *stored.begun}
+    table = pairs = pairs_of(config, cube, matched=started)
+    if chooses_pairs(config):
+        displaced, candidates = started - set(list_pair_ids(pairs)), candidate_pairs(cube, pair_rules(config.pairs))
+        if any(rows := [pair in displaced for pair in list_pair_ids(candidates)]):
+            table = pd.concat([pairs, candidates.loc[rows, pairs.columns]], ignore_index=True)
+            table.attrs = pairs.attrs
+    return merge_stored_pairs(config, cube, table, stored.pairs)
 
 
 def _open_updated_cube(

@@ -99,13 +99,13 @@ def merge_stored_pairs(config: RunConfig, cube: xr.Dataset, pairs: pd.DataFrame,
     """Add stored pairs of other tiles to the current pairs, and drop those whose ground a stored pair covers."""
     stored_ids = set(stored)
     table = pairs
-    if missing := stored_ids - set(_list_pair_ids(pairs)):
+    if missing := stored_ids - set(list_pair_ids(pairs)):
         rules = pair_rules(config.pairs)
         every_tile = _with_encoding(_rename_assumed_orbits(cube, "none"), EVERY_TILE, True)
         all_pairs = candidate_pairs(every_tile, rules) if chooses_pairs(config) else select_pairs(every_tile, rules)
-        if any(rows := [pair in missing for pair in _list_pair_ids(all_pairs)]):
+        if any(rows := [pair in missing for pair in list_pair_ids(all_pairs)]):
             table = pd.concat([pairs, all_pairs.loc[rows, pairs.columns]], ignore_index=True)
-    is_stored = np.array([pair in stored_ids for pair in _list_pair_ids(table)])
+    is_stored = np.array([pair in stored_ids for pair in list_pair_ids(table)])
     table = table[
         ~SceneCoverage(build_scene_table(cube)).is_redundant(table["i1"].to_numpy(), table["i2"].to_numpy(), is_stored)
     ]
@@ -116,6 +116,11 @@ def merge_stored_pairs(config: RunConfig, cube: xr.Dataset, pairs: pd.DataFrame,
 def exclude_matched_cells(cube: xr.Dataset, stored: PairIds) -> xr.Dataset:
     """Return the cube whose new pairs skip the cells that the stored pairs have measured."""
     return _with_encoding(cube, MATCHED_PAIRS, stored)
+
+
+def list_pair_ids(pairs: pd.DataFrame) -> list[tuple[Any, ...]]:
+    """Return the ids of both scenes for each row of a table of pairs."""
+    return list(zip(pairs["id1"], pairs["id2"], strict=True))
 
 
 def _rename_assumed_orbits(cube: xr.Dataset, names: Any) -> xr.Dataset:
@@ -130,10 +135,6 @@ def _with_encoding(cube: xr.Dataset, key: str, value: Any) -> xr.Dataset:
     copy = cube.copy()
     copy.encoding = {**cube.encoding, key: value}
     return copy
-
-
-def _list_pair_ids(pairs: pd.DataFrame) -> list[tuple[Any, ...]]:
-    return list(zip(pairs["id1"], pairs["id2"], strict=True))
 
 
 def _same_day(stored_time: np.datetime64 | None, time: np.datetime64) -> bool:

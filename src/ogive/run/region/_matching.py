@@ -6,9 +6,9 @@ The stores hold all state: a unit first finishes the pairs that an interrupted r
 import logging
 from collections.abc import Callable, Collection
 from concurrent.futures import ThreadPoolExecutor, as_completed
-from contextlib import suppress
 from contextvars import copy_context
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -24,18 +24,16 @@ from ...core._storage._ledger import COMPLETE, STATUS, attributes_of, is_store
 from ...core._storage.objects import Storage, UnwritableError
 from ...errors import ClusterError, PairError, join_names
 from ...products.regional._tasks import Executor, Failure, describe_error
-from ...scenes._acquisitions import find_replacements
-from ...store._append import append, pair_names, pending_pairs, roll_back_append
-from ...store._lost import is_intact
 from ...track import track
 from ...track._geometries import restore_geometries
 from ...track.blocks import BATCH
 from .._fallbacks import warn_of_fallbacks
-from .._steps.stored_pairs import exclude_matched_cells, read_scene_dates
+from .._steps.extension import IsMatched, Matcher, StoredMatches
+from .._steps.stored_pairs import PairIds, list_pair_ids
 from ..config import RunConfig
 from ._ice import select_shapes
 from ._logs import only_new_warnings
-from ._pairs import PairIds, choose_pairs, select_scenes_on_ice, tabulate_pairs
+from ._pairs import choose_pairs, select_scenes_on_ice, tabulate_pairs
 from ._scenes import UnitScenes
 from ._survey import sample_local_scenes, survey_unit
 from ._units import Unit, save_unit
@@ -161,57 +159,44 @@ def match_unit(
         if overwrite:
             store.remove(storage_of(path))
         return
-    cube, kernel = unit.open_cube(items, config), unit.make_kernel(config)
+    cube, matcher = unit.open_cube(items, config), Matcher(partial(_track_pairs, unit, config), options)
     known = set(cube["scene_id"].values)
-
-    def track_pairs(ids: PairIds, earlier: PairIds) -> xr.Dataset:
-        # A store that began with few pairs keeps their number as its batch.
-        batch = open_ledger(path)[1].chunks[0][0] if stored else BATCH
-        return track(
-            exclude_matched_cells(cube, earlier),
-            tabulate_pairs(cube, ids, len(earlier), config),
-            kernel,
-            stack="none",
-            unreadable=config.unreadable,
-            batch=batch,
-            offset=len(earlier) % batch,
-            where=wanted,
-            ice=unit.unpack_ice_pixels(),
-        )
-
-    # 1. Pairs that were begun are finished as they were, unless the source has lost a scene of theirs.
-    stored, begun, dates = PairIds(), PairIds(), {}
-    if is_store(storage_of(path)) and not overwrite:
-        begun, old = pending_pairs(path), store.open_store(path, partial=True)
-        stored, dates = pair_names(old), read_scene_dates(old)
-        if not is_intact(storage_of(path)):
-            if known.issuperset(dates):
-                cube = restore_geometries(cube, old)
-                store.write(track_pairs(stored, []).assign_attrs(old.attrs), path, where=wanted, **options)
-            else:
-                stored, dates = [], {}
-        elif begun and known.issuperset(np.ravel(begun)):
-            append(track_pairs(begun, stored), path, overwrite=True, **options)
-            stored += begun
-        elif begun:
-            roll_back_append(path)
-    # 2. New pairs. A reprocessed scene is the same measurement as its stored version.
-    earlier_version = find_replacements(dates, dict(zip(cube["scene_id"].values, cube["time"].values, strict=True)))
-    measured = {tuple(earlier_version.get(scene, scene) for scene in pair) for pair in stored}
-
-    def is_matched(pair: tuple[str, str]) -> bool:
-        return tuple(earlier_version.get(scene, scene) for scene in pair) in measured
-
-    new = PairIds()
-    with suppress(PairError):  # clouds have left none
-        pairs = choose_pairs(unit, cube, config, is_matched)
-        new = [pair for pair in zip(pairs["id1"], pairs["id2"], strict=True) if not is_matched(pair)]
-    if new and stored:
-        append(track_pairs(new, stored), path, overwrite=True, **options)
-    elif new:
-        store.write(track_pairs(new, []), path, where=wanted, overwrite=True, resume=overwrite, **options)
+    stored = StoredMatches(path) if is_store(storage_of(path)) and not overwrite else None
+    # An unfinished store starts anew if the source has lost one of its scenes.
+    if stored is not None and (stored.is_complete or known.issuperset(np.ravel(stored.pairs))):
+        if not stored.is_complete:
+            cube = restore_geometries(cube, stored.dataset)
+            stored.finish(matcher, cube, where=wanted)
+        choose = partial(_choose_pair_ids, unit, cube, config)
+        stored.extend(matcher, cube, choose, keep_begun=known.issuperset(np.ravel(stored.begun)))
+    elif pairs := _choose_pair_ids(unit, cube, config, lambda _: False):
+        matches = matcher.track(cube, pairs, 0, BATCH)
+        store.write(matches, path, where=wanted, overwrite=True, resume=overwrite, **options)
     elif overwrite:
         store.remove(storage_of(path))
+
+
+def _choose_pair_ids(unit: Unit, cube: xr.Dataset, config: RunConfig, is_matched: IsMatched) -> PairIds:
+    try:
+        return list_pair_ids(choose_pairs(unit, cube, config, is_matched))
+    except PairError:  # clouds have left none
+        return []
+
+
+def _track_pairs(
+    unit: Unit, config: RunConfig, cube: xr.Dataset, ids: PairIds, first_id: int, batch: int
+) -> xr.Dataset:
+    return track(
+        cube,
+        tabulate_pairs(cube, ids, first_id, config),
+        unit.make_kernel(config),
+        stack="none",
+        unreadable=config.unreadable,
+        batch=batch,
+        offset=first_id % batch,
+        where=np.logical_or(*unit.unpack_masks()),
+        ice=unit.unpack_ice_pixels(),
+    )
 
 
 def is_finished(path: str) -> bool:

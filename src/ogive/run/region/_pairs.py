@@ -15,10 +15,10 @@ from ...errors import PairError
 from ...track.ladder import cross_orbit_pairs
 from .._defaults.choices import Choices
 from .._defaults.thinning import is_dense, may_thin, reaches_into, thin_pairs
+from .._steps.stored_pairs import PairIds
 from ..config import RunConfig, pair_rules
 from ._units import Unit, project_footprints
 
-PairIds = list[tuple[str, str]]
 _MAX_ICE_POINTS = 2000
 
 
