@@ -26,13 +26,13 @@ from ..core.provenance import record
 from ..cube import masks
 from ..errors import ParameterError
 from ._correlation import Correlation, fit_correlation
+from ._error_parts import add_error_parts
 from ._geometry import add_geometry_error
 from ._ground.calibration import MIN_VALUES, fit_errors
 from ._ground.offsets import OffsetNetwork, errors_from_ice, errors_from_shifts, widen_outlier_errors
 from ._ground.stationarity import MOTION_THRESHOLD_PX
 from ._ground.statistics import MISMATCH_SIGMAS
 from ._ground.steady import Complex, Float, SteadyFit, fit_steady
-from ._smoothing import add_smoothing_error
 
 COMPONENTS = ("vx", "vy")
 SAMPLE_VECTORS = 2_500_000
@@ -157,7 +157,7 @@ def add_registration_error(velocity: xr.Dataset) -> xr.Dataset:
     out = apply_registration(velocity, registration, rock)
     if registration.correlation is not None:
         out = out.assign_attrs(registration.correlation.attributes())
-    return add_geometry_error(add_smoothing_error(record(out, "correct.add_registration_error")))
+    return add_error_parts(record(out, "correct.add_registration_error"))
 
 
 def sample_ice(velocity: xr.Dataset, not_ice: NDArray[np.bool_] | None = None) -> xr.Dataset:

@@ -1,6 +1,6 @@
-"""The section `filters` of a run file: filters by name, one after another, and how far they reach together."""
+"""The order in which runs and regions clean their pairs, the filters by name, and how far these reach together."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 import xarray as xr
@@ -10,8 +10,10 @@ from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._inputs.wrong_types import ArgumentError
 from ..errors import ParameterError
 from . import filters
+from ._error_parts import add_error_parts
 from ._filtering import Plan
 from ._holes import radius_in_cells
+from ._registration import add_registration_error
 from ._scales import scales_of
 
 FILTERS = (
@@ -26,8 +28,37 @@ FILTERS = (
     "median",
 )
 """The filters that a run file can name."""
-VALUE_FILTERS = ("fill", "median")
-"""The filters that change values; the others only flag."""
+
+Correction = Callable[[xr.Dataset], xr.Dataset]
+
+
+def clean_pairs(
+    raw: xr.Dataset, named: Mapping[str, Mapping[str, Any]], *, register: Correction | None, sunlight: Correction | None
+) -> xr.Dataset:
+    """Register pairs, add the parts of their errors, filter them and correct for sunlight; lazy if the input is.
+
+    The parallax is left in: its correction needs all pairs of a cell, and a region cleans one batch at a time.
+
+    Parameters
+    ----------
+    raw : xr.Dataset
+        Matches of one pixel size.
+    named : mapping
+        The filters and their parameters, in order.
+    register, sunlight : callable or None
+        The steps that need the whole scene. A run fits them now; a region applies the fits that it has stored.
+        Without `register` the errors come last, because the filtered ice must then show how large the offsets are.
+
+    Raises
+    ------
+    ParameterError
+        See `apply_named_filters`.
+    """
+    # A run warns when it registers, and a region once for all its windows.
+    velocity = add_error_parts(register(raw), warn=False) if register else raw
+    velocity = apply_named_filters(velocity, named)
+    velocity = sunlight(velocity) if sunlight else velocity
+    return velocity if register else add_registration_error(velocity)
 
 
 def apply_named_filters(velocity: xr.Dataset, named: Mapping[str, Mapping[str, Any]]) -> xr.Dataset:

@@ -24,7 +24,7 @@ from ..core.provenance import UNCORRECTED_PAIRS, record
 from ..cube import masks
 from ..errors import MaskError, ParameterError
 from ._correlation import Correlation
-from ._geometry import add_geometry_error
+from ._error_parts import add_error_parts
 from ._ground.calibration import scale as scale
 from ._ground.find import find_stable_ground as find_stable_ground
 from ._ground.register import COLUMNS, MIN_COUNT, GroundCells, register_in_blocks
@@ -47,7 +47,6 @@ from ._registration import (
     select_evenly,
 )
 from ._registration import add_registration_error as add_registration_error
-from ._smoothing import add_smoothing_error
 from ._sunlight import sunlight as sunlight
 
 Float = NDArray[np.float64]
@@ -211,7 +210,7 @@ def stable_ground(
         settings["found"] = True
     if ignore is not None:
         settings["ignore_crc"] = zlib.crc32(np.ascontiguousarray(ignore.values).tobytes())
-    return add_geometry_error(add_smoothing_error(record(out, "correct.stable_ground", **settings)))
+    return add_error_parts(record(out, "correct.stable_ground", **settings))
 
 
 def _subtract_shifts(velocity: xr.Dataset, statistics: dict[str, xr.Variable], stationary: xr.Variable) -> xr.Dataset:

@@ -1,6 +1,7 @@
-"""Filters and sunlight do to a unit what they do in an ordinary run, in whatever windows it is read."""
+"""Errors, filters and sunlight do to a unit what they do in an ordinary run, in whatever windows it is read."""
 
 import json
+from dataclasses import replace
 
 import dask.array as da
 import numpy as np
@@ -8,17 +9,21 @@ import pytest
 import xarray as xr
 
 import ogive as og
+from ogive.clean import _error_parts
 from ogive.clean._sequence import FILTERS, apply_named_filters, measure_filter_halo
 from ogive.core._storage import storage_of
+from ogive.core._velocity import error_parts
 from ogive.products.regional._block import compute_block
 from ogive.products.regional._matches import open_matches
 from ogive.products.regional._registration import cleaning
 from ogive.products.regional._registration.cleaning import Cleaner, Cleaning
 from ogive.products.regional._registration.rock import _list_pairs
 from ogive.products.regional._registration.table import REGISTRATION, write_table
-from ogive.products.regional._vectors import UnitState
+from ogive.products.regional._vectors import UnitState, list_pairs
 from ogive.products.regional.ownership import UnitArea
 from ogive.run import RunConfig, apply_filters
+from ogive.run._steps.cleaning import _clean_pairs
+from ogive.scenes.sensors._geometry import COPERNICUS_DEM, PLANET_DEM
 from ogive.testing.drifting import drifting
 from ogive.testing.velocity_cubes import velocity_cube
 
@@ -65,6 +70,53 @@ def test_filters_act_as_in_a_run(unit, filters):
     assert np.array_equal(found["vx"], raw["vx"], equal_nan=True) == (not filters)
     for name in ("vx", "vy", "flag"):
         np.testing.assert_array_equal(found[name], expected[name])
+
+
+def test_runs_and_regions_give_the_same_errors_also_with_a_new_part(unit, tmp_path, monkeypatch):
+    new = replace(error_parts.GEOMETRY, sharing=error_parts.Sharing.IMAGE, variable="v_new_error")
+    add_smoothing_error, filters = _error_parts.add_smoothing_error, {"local_median": {}, "fill": PARAMETERS["fill"]}
+
+    def produce(pairs):
+        sigma = xr.Variable("mid_date", np.full(pairs.sizes["mid_date"], 7, "f4"))
+        return add_smoothing_error(pairs if new.variable in pairs else error_parts.add_part(pairs, new, sigma))
+
+    # Noisy chips with a false match, and one pair of two geometries.
+    raw, rock = unit[1].isel(mid_date=slice(6)).drop_encoding().copy(deep=True), xr.ones_like(unit[1]["vx"][0], bool)
+    raw["vx"][:, 4, 4] += 15 * 365 / raw["date_dt"]
+    raw.attrs["provenance"] = json.dumps({"kernel": {"name": "ncc", "chip": 24}, "cube": {"pixel_size": 10.0}})
+    registered = og.correct.stable_ground(raw, rock, max_offset=1e4)
+    raw = raw.assign_coords(
+        geometry_img1=("mid_date", np.array([PLANET_DEM] * 6, object)),
+        geometry_img2=("mid_date", np.array([PLANET_DEM] * 5 + [COPERNICUS_DEM], object)),
+    )
+    table = _list_pairs(raw)
+    for name in ("vx", "vy"):
+        table[f"{name}_shift"] = registered[f"{name}_stable_shift"].values
+        for field in ("error", "error_scale", "error_floor", "registration_error"):
+            table[f"{name}_{field}"] = registered[f"{name}_{field}"].values
+    (tmp_path / "units/A").mkdir(parents=True)
+    og.write(
+        raw.assign({k: v.chunk() for k, v in raw.items() if v.ndim == 3}),
+        tmp_path / "units/A/matches.zarr",
+        progress=False,
+    )
+    write_table(storage_of(tmp_path), "A", REGISTRATION, table)
+    monkeypatch.setattr(error_parts, "PARTS", [*error_parts.PARTS, new])
+    monkeypatch.setattr(_error_parts, "add_smoothing_error", produce)
+
+    run = _clean_pairs(RunConfig(filters=filters, stable={"max_offset": 1e4}), rock, raw)
+    region = Cleaner(str(tmp_path), "A", table, Cleaning(json.dumps(filters))).clean(raw)
+    parts = error_parts.find_parts(run, "pairs")
+    assert parts == [error_parts.REGISTRATION, error_parts.SMOOTHING, error_parts.GEOMETRY, new]
+    for name in ("vx", "vx_error", "vx_error_px", "vy_error_px", *(name for part in parts for name in part.variables)):
+        assert (abs(run[name]) > 0).any(), name
+        np.testing.assert_array_equal(region[name], run[name], name)
+    assert _error_parts.add_error_parts(run) is run
+
+    area = UnitArea("A", "A", 0, str(raw.odc.crs), ((0, 0), (0, 1), (1, 0)))
+    pairs = list_pairs(str(tmp_path), UnitState(area, "1", "1"))
+    assert (pairs[new.variable] == 7).all()
+    np.testing.assert_allclose(pairs["vx_registration_error"], np.hypot(table["vx_registration_error"], 7), rtol=1e-4)
 
 
 @pytest.mark.parametrize("filters", CASES, ids="+".join)

@@ -54,16 +54,21 @@ class Matches:
     def read_window(self, batch: int, rows: slice, columns: slice, names: Sequence[str] = NAMES) -> xr.Dataset:
         """Read a window of one batch as a velocity in memory."""
         pairs = slice(*self._edges[0][batch : batch + 2])
-        out = self._make_empty(names, pairs.stop - pairs.start, rows.stop - rows.start, columns.stop - columns.start)
+        window = self.make_blank(rows, columns, names, pairs)
         for tile in sorted(self._tiles):
             top, left = (max(span.start, edges[k]) for span, edges, k in zip((rows, columns), self._edges[1:], tile))
             bottom, right = (min(s.stop, edges[k + 1]) for s, edges, k in zip((rows, columns), self._edges[1:], tile))
             if top < bottom and left < right:
                 at = slice(top - rows.start, bottom - rows.start), slice(left - columns.start, right - columns.start)
                 for name, values in self._read(names, batch, tile, [top, bottom], [left, right]).items():
-                    out[name][:, *at] = values
-        maps = {name: (("mid_date", "y", "x"), values, self._attrs[name][1]) for name, values in out.items()}
-        return self.pairs.isel(mid_date=pairs, y=rows, x=columns).assign(maps)
+                    window.variables[name].values[:, *at] = values
+        return window
+
+    def make_blank(self, rows: slice, columns: slice, names: Sequence[str], pairs: slice = slice(None)) -> xr.Dataset:
+        """Make a window of some pairs in which no cell is computed."""
+        window, dims = self.pairs.isel(mid_date=pairs, y=rows, x=columns), ("mid_date", "y", "x")
+        maps = self._make_empty(names, *(window.sizes[dim] for dim in dims))
+        return window.assign({name: (dims, values, self._attrs[name][1]) for name, values in maps.items()})
 
     def read_cells(self, batch: int, rows: NDArray[Any], columns: NDArray[Any]) -> dict[str, NDArray[Any]]:
         """Read scattered cells of one batch; each variable is (pairs, cells)."""

@@ -25,8 +25,8 @@ from ...core._velocity.vector_errors import total_error
 from ...cube import masks
 from ...track._geometries import describe_mixed
 from ._matches import open_matches
-from ._registration.cleaning import DEFAULT_CLEANING, Cleaner, Cleaning, read_sunlight
-from ._registration.table import COMPONENTS, REGISTRATION, label_pairs, read_table
+from ._registration.cleaning import DEFAULT_CLEANING, Cleaner, Cleaning
+from ._registration.table import COMPONENTS, REGISTRATION, read_table
 from .ownership import UnitArea
 
 Float = NDArray[np.float64]
@@ -88,7 +88,7 @@ class Vectors(NamedTuple):
     """The vectors of some pairs at some cells."""
 
     pairs: pd.DataFrame
-    """`t1`, `t2`, the labels of both images, `pixel` [m], and the columns of the registration."""
+    """`t1`, `t2`, the labels of both images, `pixel` [m], and the columns of registration and errors."""
     values: dict[str, NDArray[Any]]
     """`flag`, and `vx`, `vy` with each of `FIELDS`; each (pairs, cells)."""
 
@@ -98,24 +98,36 @@ class Vectors(NamedTuple):
 
 
 @lru_cache(8)
+def _open_cleaner(output: str, unit: UnitState) -> Cleaner:
+    return Cleaner(output, unit.area.name, read_table(storage_of(output), unit.area.name, REGISTRATION), unit.cleaning)
+
+
+@lru_cache(8)
 def list_pairs(output: str, unit: UnitState) -> pd.DataFrame:
-    """Return the table of a unit's pairs, in the order of its store."""
-    table = read_table(storage_of(output), unit.area.name, REGISTRATION)
-    pairs = label_pairs(open_matches(output, unit.area.name, unit.matches).pairs, table)
+    """Return the table of a unit's pairs, in the order of its store, with each error that is one number for a pair."""
+    cleaner = _open_cleaner(output, unit)
+    pairs = cleaner.describe_pairs(open_matches(output, unit.area.name, unit.matches))
     labels = {name: pairs[name].values for name in (*_LABELS, "image_id1", "image_id2")}
     dates = {f"t{k}": pairs[f"acquisition_date_img{k}"].values for k in (1, 2)}
-    if unit.cleaning.sunlight:
-        table[error_parts.SUNLIGHT.variable] = read_sunlight(output, unit.area.name)[0].drift_error
+    parts = [part for part in error_parts.find_parts(pairs, "pairs") if part.is_uniform]
+    table = cleaner.table.assign(
+        **{name: pairs[name].values.astype(float) for part in parts for name in part.variables}
+    )
+    if error_parts.GEOMETRY in parts:  # the means follow its jumps with their signs instead
+        jump = table.pop(error_parts.GEOMETRY.variable).to_numpy()[:, None]
+        table[REGISTRATION_ERRORS] = np.sqrt(np.maximum(table[REGISTRATION_ERRORS].to_numpy() ** 2 - jump**2, 0))
     return table.assign(**labels, **dates, days=grids.pair_days(pairs).values, pixel=masks.image_pixel(pairs))
 
 
 def turn_pairs(output: str, unit: UnitState, crs: str) -> pd.DataFrame:
-    """Return `list_pairs` with its `REGISTRATION_ERRORS` along the axes that another map has at the unit's centre."""
+    """Return `list_pairs` with its errors along the axes that another map has at the unit's centre."""
     pairs, centre = list_pairs(output, unit).copy(), unit.area.polygon.centroid
     transform = get_transformer(unit.area.crs, crs).transform
     east = complex(*transform(centre.x + 1, centre.y)) - complex(*transform(centre.x, centre.y))
-    variances, kept = pairs[REGISTRATION_ERRORS].to_numpy() ** 2, (east.real / abs(east)) ** 2
-    pairs[REGISTRATION_ERRORS] = np.sqrt(kept * variances + (1 - kept) * variances[:, ::-1])
+    kept = (east.real / abs(east)) ** 2
+    for part in error_parts.find_parts(pairs, "pairs"):
+        variances = pairs[list(part.variables)].to_numpy() ** 2
+        pairs[list(part.variables)] = np.sqrt(kept * variances + (1 - kept) * variances[:, ::-1])
     return pairs
 
 
@@ -148,7 +160,7 @@ def read_vectors(output: str, unit: UnitState, points: Points, is_ice: Callable[
     x, y = points.x, points.y
     if points.crs != unit.area.crs:
         x, y = get_transformer(points.crs, unit.area.crs).transform(x, y)
-    cleaner = Cleaner(output, unit.area.name, table, unit.cleaning)
+    cleaner = _open_cleaner(output, unit)
     affine, halo = matches.grid.affine, cleaner.measure_halo(matches) + measure_radius(matches.pairs)
     positions = (y - affine.f) / affine.e - 0.5, (x - affine.c) / affine.a - 0.5
     positions = tuple(np.clip(k, 0, n - 1) for k, n in zip(positions, matches.grid.shape, strict=True))  # type: ignore[assignment]

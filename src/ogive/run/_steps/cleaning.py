@@ -1,4 +1,4 @@
-"""The corrections and filters of a run, in their order."""
+"""The corrections and filters of a run: `clean_pairs` with its ground and its ice, then parallax and fronts."""
 
 from functools import partial
 
@@ -6,7 +6,7 @@ import xarray as xr
 
 from ...clean import correct
 from ...clean._pixel_sizes import clean_by_pixel
-from ...clean._sequence import apply_named_filters
+from ...clean._sequence import apply_named_filters, clean_pairs
 from ..config import RunConfig
 from .fronts import flag_velocity
 from .parallax import correct_parallax
@@ -34,12 +34,20 @@ def correct_and_filter(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
 
 def _clean_pairs(config: RunConfig, mask: xr.DataArray | None, velocity: xr.Dataset) -> xr.Dataset:
     """Correct and filter pairs that were matched on one size of pixels."""
-    if mask is not None:
-        velocity = correct.stable_ground(velocity, mask, max_offset=config.stable.max_offset)
-    velocity = apply_filters(config, velocity)
-    if config.correct.sunlight:
-        velocity = correct_sunlight(velocity, mask_outlined_ice(config, velocity))
-    return correct_parallax(velocity if mask is not None else correct.add_registration_error(velocity))
+
+    def register(pairs: xr.Dataset) -> xr.Dataset:
+        return correct.stable_ground(pairs, mask, max_offset=config.stable.max_offset)
+
+    def sunlight(pairs: xr.Dataset) -> xr.Dataset:
+        return correct_sunlight(pairs, mask_outlined_ice(config, pairs))
+
+    cleaned = clean_pairs(
+        velocity,
+        config.filters,
+        register=None if mask is None else register,
+        sunlight=sunlight if config.correct.sunlight else None,
+    )
+    return correct_parallax(cleaned)
 
 
 def apply_filters(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:

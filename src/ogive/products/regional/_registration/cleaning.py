@@ -1,9 +1,10 @@
-"""A unit's pairs after the steps of an ordinary run: registration, filters, and the correction for sunlight.
+"""A unit's pairs after `clean_pairs`, as in an ordinary run, with the unit's own registration and sunlight.
 
 Nothing but tables is stored. Each task cleans the window that it reads, with a halo that covers all filters.
 """
 
 import json
+from functools import partial
 from io import BytesIO
 from typing import NamedTuple
 
@@ -12,15 +13,13 @@ import pandas as pd
 import xarray as xr
 from numpy.typing import NDArray
 
-from ....clean._geometry import add_geometry_error
-from ....clean._scales import scales_of
-from ....clean._sequence import VALUE_FILTERS, apply_named_filters, measure_filter_halo
-from ....clean._smoothing import add_smoothing_error
+from ....clean._error_parts import measure_error_halo
+from ....clean._sequence import clean_pairs, measure_filter_halo
 from ....clean._sunlight import SunShifts, fit_sun_shifts, subtract_sun_shifts
 from ....core._storage import storage_of
 from .._matches import NAMES, UNITS, Matches, open_matches
 from .._tasks import put_if_changed
-from .table import COMPONENTS, REGISTRATION, apply_table, label_pairs, read_table
+from .table import COMPONENTS, REGISTRATION, apply_table, read_table
 
 Float = NDArray[np.float64]
 Mask = NDArray[np.bool_]
@@ -29,7 +28,7 @@ SUNLIGHT = "sunlight.npz"
 """File of a unit: its `SunShifts`, and the ice on which they are subtracted."""
 _WINDOW_CELLS = 256
 """Side of the windows in which the sample for that fit is filtered."""
-_ALL = slice(None)
+_ALL, _CORNER = slice(None), slice(0, 2)
 
 
 class Cleaning(NamedTuple):
@@ -47,34 +46,33 @@ class Cleaner:
     """Cleans the matches of one unit, whole or window by window."""
 
     def __init__(self, output: str, unit: str, table: pd.DataFrame, cleaning: Cleaning) -> None:
-        self._table, self._filters = table, json.loads(cleaning.filters)
+        self.table, self._filters = table, json.loads(cleaning.filters)
         self._names = (*NAMES, "corr") if "correlation" in self._filters else NAMES
-        self._sunlight = read_sunlight(output, unit) if cleaning.sunlight else None
+        self._sunlight = _read_sunlight(output, unit) if cleaning.sunlight else None
 
     def clean(self, raw: xr.Dataset, pairs: slice = _ALL, rows: slice = _ALL, columns: slice = _ALL) -> xr.Dataset:
         """Correct and filter raw matches, which are this part of the unit; lazy if they are."""
-        table = self._table.iloc[pairs]
-        velocity = apply_table(raw, table)
-        for name, parameters in self._filters.items():
-            if name in VALUE_FILTERS:  # a smoothed map would hide the curvature that causes this error
-                velocity = add_smoothing_error(velocity)
-            velocity = apply_named_filters(velocity, {name: parameters})
-        velocity = add_geometry_error(label_pairs(add_smoothing_error(velocity), table), warn=False)
-        if self._sunlight is None:
-            return velocity
-        (shift, drift_error, sensors), ice = self._sunlight
-        shifts = SunShifts(shift[:, pairs], drift_error[pairs], sensors)
-        return subtract_sun_shifts(velocity, shifts, ice[rows, columns])
+        sunlight = None
+        if self._sunlight is not None:
+            (shift, drift_error, sensors), ice = self._sunlight
+            shifts = SunShifts(shift[:, pairs], drift_error[pairs], sensors)
+            sunlight = partial(subtract_sun_shifts, shifts=shifts, ice=ice[rows, columns])
+        register = partial(apply_table, table=self.table.iloc[pairs])
+        return clean_pairs(raw, self._filters, register=register, sunlight=sunlight)
 
     def read_window(self, matches: Matches, batch: int, rows: slice, columns: slice) -> xr.Dataset:
         """Read and clean a window of one batch; cells within `measure_halo` of its edge lack neighbours."""
         raw = matches.read_window(batch, rows, columns, self._names)
         return self.clean(raw, dict(matches.batches())[batch], rows, columns)
 
+    def describe_pairs(self, matches: Matches) -> xr.Dataset:
+        """Clean a corner without vectors, to get the provenance and all that cleaning gives a pair as a whole."""
+        return self.clean(matches.make_blank(_CORNER, _CORNER, self._names), _ALL, _CORNER, _CORNER)
+
     def measure_halo(self, matches: Matches) -> int:
-        """Return the cells around a vector on which the filters and the smoothing error depend."""
-        corner = self.read_window(matches, 0, slice(0, 2), slice(0, 2))
-        return measure_filter_halo(corner) + 2 * int(scales_of(corner).min_chip + 1)
+        """Return the cells around a vector on which the filters and the parts of its error depend."""
+        corner = self.describe_pairs(matches)
+        return measure_filter_halo(corner) + measure_error_halo(corner)
 
 
 def measure_sunlight(output: str, unit: str, version: str, filters: str, ice: Mask, matched: Mask) -> str:
@@ -114,7 +112,7 @@ def measure_sunlight(output: str, unit: str, version: str, filters: str, ice: Ma
     return "" if shift.any() else next(reasons, "the drift is within its error")
 
 
-def read_sunlight(output: str, unit: str) -> tuple[SunShifts, Mask]:
+def _read_sunlight(output: str, unit: str) -> tuple[SunShifts, Mask]:
     """Read the file `SUNLIGHT` of a unit."""
     with np.load(BytesIO(storage_of(output).get(f"{UNITS}/{unit}/{SUNLIGHT}"))) as saved:
         return SunShifts(saved["shift"], saved["drift_error"], json.loads(str(saved["sensors"]))), saved["ice"]

@@ -62,7 +62,7 @@ def read_table(output: Storage, unit: str, name: str) -> pd.DataFrame:
     return table.astype(dict.fromkeys(table.select_dtypes("integer").columns.drop("stable_shift_flag"), np.float64))
 
 
-def label_pairs(pairs: xr.Dataset, table: pd.DataFrame) -> xr.Dataset:
+def _label_pairs(pairs: xr.Dataset, table: pd.DataFrame) -> xr.Dataset:
     """Give the pairs of an older store their geometries, from the processing baselines in their rows of the table."""
     ends = [zip(pairs[f"image_id{k}"].values, table[f"epoch{k}"], strict=True) for k in "12" if f"epoch{k}" in table]
     return label_geometries(pairs, {scene: baseline for end in ends for scene, baseline in end})
@@ -108,7 +108,7 @@ def apply_table(raw: xr.Dataset, table: pd.DataFrame) -> xr.Dataset:
         )
         values, kernel_error = raw.variables[name], raw.variables[f"{name}_error_px"]
         new[name] = values.copy(data=(values - shift).data)
-        total = ((kernel_error * scale) ** 2 + floor**2 + tilt_variance) ** 0.5
+        total: Any = np.hypot(kernel_error * scale, np.sqrt(floor**2 + tilt_variance))
         new[f"{name}_error_px"] = kernel_error.copy(data=total.data)
         new[f"{name}_error"] = raw.variables[f"{name}_error"].copy(data=pair_error.values)
         new[f"{name}_registration_error"] = "mid_date", registration_error.values, {"units": "meter/year"}
@@ -118,4 +118,4 @@ def apply_table(raw: xr.Dataset, table: pd.DataFrame) -> xr.Dataset:
         "flag_meanings": "no_correction stationary_ground slow_ice neighbouring_unit",
     }
     new["stable_shift_flag"] = "mid_date", table["stable_shift_flag"].to_numpy(np.uint8), meanings
-    return record(raw.assign(new), "correct.stable_ground", planes=True)
+    return record(_label_pairs(raw.assign(new), table), "correct.stable_ground", planes=True)
