@@ -12,8 +12,8 @@ from numpy.typing import NDArray
 
 from .. import flags
 from ..clean._correlation import correlation_attributes
-from ..clean._geometry import add_geometry_error, list_jumps, read_geometries
-from ..clean._smoothing import add_smoothing_error
+from ..clean._error_parts import add_error_parts
+from ..clean._geometry import list_jumps, read_geometries
 from ..core import grid
 from ..core._attrs import TIME
 from ..core._chunks import split_spatial_chunks
@@ -141,7 +141,7 @@ def invert(
     every = estimator.every if every is None else every
     bounds, end_windows, cut = plan_windows(t1, t2, WindowRequest(every, length, start, end, partial), options)
     # Raw matches and older stores lack them.
-    velocity = add_geometry_error(add_smoothing_error(velocity))
+    velocity = add_error_parts(velocity)
     mean_checksum = None if mean is None else hash_mean(velocity, mean)
     if mean is not None:
         velocity, uniform = remove_offsets(velocity, mean)

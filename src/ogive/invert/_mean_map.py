@@ -12,11 +12,11 @@ from numpy.typing import NDArray
 
 from .. import flags
 from ..clean._correlation import assume_correlation, read_correlation
-from ..clean._geometry import add_geometry_error, list_jumps, read_geometries
+from ..clean._error_parts import add_error_parts
+from ..clean._geometry import list_jumps, read_geometries
 from ..clean._masks import read_mask
 from ..clean._pixel_sizes import split_by_pixel
 from ..clean._scales import scales_of
-from ..clean._smoothing import add_smoothing_error
 from ..clean._sunlight import is_sunlit
 from ..core import grid
 from ..core._advice import advise
@@ -129,7 +129,7 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
     _, t1, t2 = read_pair_fields(velocity)
     is_ice = np.ones((velocity.sizes["y"], velocity.sizes["x"]), np.bool_) if ice is None else _read_ice(ice, velocity)
     # In the order of the dates, so that no sum depends on the order of the store.
-    pairs, order = add_geometry_error(add_smoothing_error(velocity)), np.lexsort([t2, t1])
+    pairs, order = add_error_parts(velocity), np.lexsort([t2, t1])
     layers, scales = _collect_layers(pairs), scales_of(velocity)
     if layers["vx"].size <= _MAX_LOADED_VECTORS:
         layers = layers.compute()

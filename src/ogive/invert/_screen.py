@@ -8,8 +8,7 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from ..clean._geometry import add_geometry_error
-from ..clean._smoothing import add_smoothing_error
+from ..clean._error_parts import add_error_parts
 from ..core._datasets import standard_input
 from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated
 from ..errors import ParameterError
@@ -88,7 +87,7 @@ def screen(velocity: xr.Dataset, screening: Screening = _DEFAULT_SCREENING) -> x
 
 def _weighting_errors(velocity: xr.Dataset) -> list[xr.DataArray]:
     """Return the errors of vx and vy by which an inversion weights pairs: all parts but the chip's smoothing."""
-    velocity = add_geometry_error(add_smoothing_error(velocity), warn=False)
+    velocity = add_error_parts(velocity, warn=False)
     errors = [read_total_error(velocity, name) for name in ("vx_error", "vy_error")]
     for k, part in enumerate(read_smoothing(velocity)[:2]):
         total, part = errors[k].astype(np.float32), part.astype(np.float32)
