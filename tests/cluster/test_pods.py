@@ -22,6 +22,7 @@ from ogive.run import summary
 from ogive.testing.fakes.stores import contents
 from support.chaos import archive
 from support.pods import HOME, pods, worker
+from support.runs import plain_report
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="each process has a folder of its own in Linux only")
 CURE = "Fix: .*folder that all workers share.* bucket"
@@ -163,7 +164,7 @@ def test_a_run_file_works_from_the_shared_folder(client, shared, monkeypatch) ->
             "kernel": {"name": "ncc", "chip": 16, "search": 4, "step": 8, "refine": "quadric"},
         }
     )
-    monkeypatch.setattr(summary, "write", lambda output, *told: output / "report.html")  # figures take long
+    monkeypatch.setattr(summary, "write", plain_report)
     assert og.explain(run.prepare(config)[1], client, calibrate=True).blocks
     seen: list[str] = []
     run.run(config, client=client, progress=False, watch=lambda path, row: seen.append(Path(path).name))

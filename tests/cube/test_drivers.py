@@ -46,7 +46,7 @@ def test_a_missing_driver_is_named_before_a_file_is_read(items, tmp_path, monkey
 
 @pytest.mark.long
 @pytest.mark.slow
-def test_workers_without_the_driver_begin_no_block(items, tmp_path, monkeypatch):
+def test_workers_without_the_driver_begin_no_block(items, tmp_path, monkeypatch, fresh_workers):
     drivers.assert_driver("a.jp2")
     monkeypatch.setenv("GDAL_SKIP", drivers.JPEG_2000)
     with (
