@@ -41,6 +41,7 @@ OPTIONS = {"ticoi": TicoiOptions(delete_outliers=USUAL[2])}
 COVERED = Limit("within 1.96 s", 0.9, 0.99)
 report.FORMATS.update(
     {"px/s": ",.0f", "ms/px": ",.2f", "TICOI ms/px": ",.1f", "RMSE": ".2f", "bias": "+.2f", "difference": ".4f"}
+    | {"s / true": ".2f"}
     | {f"{name} RMSE": ".2f" for name in ("adaptive", "ticoi", "TICOI", "TICOI's best")}
     | dict.fromkeys(("adaptive x", "ticoi x", "x, no filter"), ".1f")
     | {"RMSE / best": ".3f", "median": ".1f", "p75": ".0f", "count": ",.0f", "TICOI's best": ".1f"}

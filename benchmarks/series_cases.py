@@ -122,7 +122,7 @@ def timed(run: Callable[[], Series], repeats: int) -> tuple[float, Series]:
 
 
 def score(series: Series, true: NDArray[np.float64], where: Any = True) -> dict[str, float]:
-    """RMSE of the vectors, bias along flow, coverage of the intervals, share of valid windows."""
+    """RMSE of the vectors, bias along flow, coverage and width of the intervals, share of valid windows."""
     found, sigma = (np.stack([series[f"{c}{end}"] for c in ("vx", "vy")]) for end in ("", "_error"))
     good = np.isfinite(found).all(axis=0) & where
     error, sigma = (found - true)[:, good], sigma[:, good]
@@ -131,6 +131,7 @@ def score(series: Series, true: NDArray[np.float64], where: Any = True) -> dict[
     if np.isfinite(sigma).all():
         z = np.abs(error) / sigma
         figures |= {"within 1 s": float((z < 1).mean()), "within 1.96 s": float((z < 1.96).mean())}
+        figures["s / true"] = float(sigma.mean() / np.sqrt((error**2).mean()))
     return figures | {"valid": float(good.sum() / np.sum(np.broadcast_to(where, good.shape)))}
 
 

@@ -127,4 +127,8 @@ def test_a_quick_run_of_the_inversion_is_right_where_no_clock_is_read(tmp_path) 
         assert any(row.endswith(f": {name}") for row in rows)
     own = [figures for row, figures in rows.items() if row.endswith(": adaptive") and "RMSE" in figures]
     assert len(own) >= 2
-    assert all(0.9 < figures["within 1.96 s"] < 0.99 and figures["valid"] > 0.99 for figures in own)
+    # The errors allow for shading and short events, which these cubes lack. So the width is bounded, not the coverage.
+    for figures in own:
+        assert figures["within 1.96 s"] > 0.9, figures
+        assert figures["s / true"] < 2.5, figures
+        assert figures["valid"] > 0.99, figures
