@@ -1,6 +1,6 @@
 """Write api.md from the docstrings: the call and the summary of each entry of api.txt. Run it with `make reference`.
 
-api.txt holds the headings, and a line `::: ogive.name` for each entry. The site shows that file, with whole docstrings.
+api.txt holds the headings, and a line `::: <name>` for each entry. The site shows that file, with whole docstrings.
 """
 
 import inspect

@@ -5,7 +5,6 @@ import os
 import signal
 import sys
 import threading
-import time
 from pathlib import Path
 
 import psutil
@@ -214,19 +213,20 @@ def test_an_interruption_stops_all_units(world, on_threads, client, tmp_path):
 
 def run_and_kill_a_worker(config, client):
     """The worker has a block at that moment."""
-    pids, killed = client.run(os.getpid), []
+    pids, killed, has_ended = client.run(os.getpid), [], threading.Event()
 
     def kill_a_busy_worker():
-        end = time.monotonic() + WAIT_S
-        while not killed and time.monotonic() < end:
+        while not killed and not has_ended.wait(0.01):
             for worker, keys in client.processing().items():
-                if not killed and any("-0.0.0-" in key for key in keys):
+                if not killed and any("0.0.0" in key for key in keys):
                     os.kill(pids[worker], signal.SIGKILL)
                     killed.append(pids[worker])
-            time.sleep(0.01)
 
     threading.Thread(target=kill_a_busy_worker, daemon=True).start()
-    result = run_region(config, client=client)
+    try:
+        result = run_region(config, client=client)
+    finally:
+        has_ended.set()
     assert killed
     assert not psutil.pid_exists(killed[0])
     assert result.failed == {}
