@@ -179,12 +179,12 @@ def test_the_script_matches_as_the_run_does_and_can_be_continued(folder):
     assert og.update(edited, progress=False).open_velocity().sizes["mid_date"] == 2
 
 
-def match_by_hand(folder, *, has_ice):
+def match_by_hand(folder, *, has_ice, shortcuts=True):
     """Match as the scripts of earlier releases do, which save no choices."""
     (output := folder / "result").mkdir()
     cube = og.open_cube(og.search(None, source=folder / "images"))
     ice = run.keep_ice(og.masks.ice(folder / "ice.gpkg", cube).values, output) if has_ice else None
-    kernel = og.Multipass(max_shift=32, step=run.choose_step(ice) if has_ice else 8)
+    kernel = og.Multipass(max_shift=32, step=run.choose_step(ice) if has_ice else 8, shortcuts=shortcuts)
     og.write(og.track(cube, og.make_pairs(cube, days=(5, 25)), kernel, ice=ice), output / run.MATCHES, progress=False)
 
 
@@ -201,7 +201,7 @@ def test_matches_of_an_earlier_script_keep_their_ice(folder):
 @pytest.mark.parametrize("has_choices", [False, True])
 def test_matches_begun_with_square_chips_keep_them(folder, has_choices):
     config = settings(folder, NARROW)
-    match_by_hand(folder, has_ice=False)
+    match_by_hand(folder, has_ice=False, shortcuts=not has_choices)  # a run that saved such choices took none
     if has_choices:
         (folder / "result" / CHOICES).write_text(json.dumps({"max_shift": None}))
     assert plan(config) == (None, 8)

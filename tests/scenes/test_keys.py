@@ -48,7 +48,7 @@ def test_keys_that_do_not_open_an_archive_are_refused_before_the_first_block(
     for name, value in keys.items():
         monkeypatch.setenv(name, value)
     rows: list = []
-    with pytest.raises(StoreError, match=f"archive bucket: no scene .* none was begun .*{reason}.*AWS_PROFILE") as said:
+    with pytest.raises(StoreError, match=f"archive bucket: no scene .* none was begun:.*{reason}.*AWS_PROFILE") as said:
         og.write(in_the_bucket(items), tmp_path / "v.zarr", progress=False, watch=rows.append)
     assert rows == []
     assert "planted" not in str(said.value)
