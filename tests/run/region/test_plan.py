@@ -250,8 +250,8 @@ def test_a_map_with_heights_counts_as_its_plane():
         ({"invert": {"every": "often"}}, "every: "),
         ({"filters": {"local_median": {"window": 4}}}, "window: must be odd"),
         ({"filters": {"fill": {"where": "ice.gpkg"}}}, "filters.fill.where: does not apply"),
+        ({"invert": {"method": "best"}}, "method: must be one of"),
         *long(
-            ({"invert": {"method": "best"}}, "method: must be one of"),
             ({"invert": {"every": "900D"}}, "no window fits"),
             ({"filters": ["best"]}, "filters: are"),
             ({"filters": {"fill": {"max_distance": 5}}}, "max_distance: must be 1 to 50 cells"),

@@ -106,7 +106,7 @@ def check_later_steps(config: RunConfig, cells: Iterable[GeoBox]) -> None:
         ).assign(corr=(dims, ones), flag=(dims, (0 * ones).astype(np.uint16)))
         apply_named_filters(pair, config.filters)
         if wants_series(config):
-            plan_series(config, pair)
+            plan_series(config, pair.isel(mid_date=[0, 0]))  # a single pair would not be inverted
 
 
 def open_output(config: RunConfig) -> Storage:
