@@ -2,6 +2,7 @@
 
 import json
 import logging
+import re
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
@@ -273,7 +274,7 @@ def test_the_command_maps_two_images_and_says_what_is_missing(tmp_path: Path) ->
     assert done.exit_code == 0
     said = " ".join(done.output.split())
     assert "one pair gives one map" in said
-    assert "uncorrected" in said
+    assert "no pair is corrected on stable ground" in said
     assert "cells have a series" not in said
 
     with pytest.raises(StoreError, match="pass overwrite=True"):
@@ -289,7 +290,7 @@ def test_ice_that_leaves_a_fixed_search_is_reported(tmp_path: Path) -> None:
     with mock.patch.object(summary, "write", DRAW):
         result = measure(tmp_path, kernel=og.NCC(search=8))
     assert "search=8" in result.notes["Warning"]
-    assert "Warning: search=8" in result.report.read_text()
+    assert "Warning. search=8" in " ".join(re.sub("<[^>]*>", " ", result.report.read_text()).split())
 
 
 @pytest.mark.long

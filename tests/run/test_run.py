@@ -262,7 +262,7 @@ def test_the_result_as_json(finished: Path) -> None:
     told = json.loads(result.to_json())
     assert told["matches"] == str(finished / "matches.zarr")
     assert len(told["tables"]["Pairs"]) == PAIRS
-    assert set(result.tables) == {"Stable ground", "Pairs", "Flags", "Check of the errors"}
+    assert set(result.tables) == {"Speed", "Stable ground", "Pairs", "Flags", "Check of the errors"}
     before, after = result.tables["Stable ground"]["vx_median"]
     assert after < 0.2 * before
 
@@ -375,7 +375,7 @@ def test_without_stable_ground_nothing_is_corrected(make: Callable[..., run.RunC
     assert np.isfinite(raw["vx"]).any()
     np.testing.assert_array_equal(raw["vx"].values, velocity["vx"].values)
     assert "vx_stable_shift" not in velocity
-    assert set(result.tables) == {"Pairs", "Flags"}
+    assert set(result.tables) == {"Speed", "Pairs", "Flags"}
     assert "could not be checked" in result.notes["Errors"]
     assert "estimated from the ice itself" in result.notes["Registration"]
 

@@ -99,7 +99,7 @@ def test_tables_count_what_is_there(moving, tmp_path, monkeypatch) -> None:
     assert base64.b64encode((tmp_path / "map.png").read_bytes()).decode() in page
     words = " ".join(re.sub("<[^>]*>", " ", page).split())
     assert f"Vectors on ice {100 * valid.mean():.3g} every cell within the ice outlines" in words
-    assert f"whole area {100 * float(corrected['vx'].notnull().mean()):.3g} every cell in every pair" in words
+    assert f"whole area {100 * float(corrected['vx'].notnull().mean()):.3g} every matched cell in every pair" in words
     assert "chips of 16 px, a step of 8 px and a search range of ±3 px" in words
     assert "subtracted from 3 of 3 pairs" in words
     assert "NMAD in x (px)" in words
