@@ -288,7 +288,7 @@ def test_run_tells_machines_where_things_are(run_file: Path, finished: Path) -> 
 def test_report(finished: Path, tmp_path: Path) -> None:
     shutil.copytree(finished, tmp_path / "copy")
     (tmp_path / "copy" / "report.html").unlink()
-    assert "Stable ground" in invoke("report", tmp_path / "copy").stdout
+    assert "Stable ground" in invoke("report", tmp_path / "copy", "--verbose").stdout
     page = (tmp_path / "copy" / "report.html").read_text()
     assert "<html" in page
     assert re.search(r"\d+ of \d+ cells", page)
@@ -350,7 +350,7 @@ def test_invert(finished: Path, tmp_path: Path) -> None:
 @pytest.mark.slow
 def test_it_says_where_a_series_has_no_value_and_why(finished: Path, tmp_path: Path) -> None:
     """A store may be whole and yet hold nothing: after three cloudy images the exit code is 0."""
-    assert re.search(r"\d+ of \d+ cells .* \d+ valid pairs", invoke("report", finished).stdout)
+    assert re.search(r"\d+ of \d+ cells .* \d+ valid pairs", invoke("report", finished, "--verbose").stdout)
     cube, _ = velocity_cube("100")
     cube = cube.drop_vars(["outlier", "satellite_img1", "satellite_img2"]).isel(y=slice(0, 2), x=slice(0, 2))
     cube["vx"][:] = np.nan
