@@ -48,13 +48,17 @@ os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [str(Path(__file__).pare
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Leave the tests marked `long` to `make long`, and skip the tests of real data where there are none.
 
-    Files of hardly any but slow tests come first: browsers, hubs and installers wait a lot, while others compute.
+    Files whose tests state their minutes come first, so that none runs alone at the end. Files of hardly any but slow
+    tests follow: browsers, hubs and installers wait a lot, while others compute.
     """
     if not LONG:
         config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("long")])
         items[:] = [item for item in items if not item.get_closest_marker("long")]
     quick = Counter(item.path for item in items if not item.get_closest_marker("slow"))
-    items.sort(key=lambda item: quick[item.path] > 3)
+    minutes = Counter[Path]()
+    for item in items:
+        minutes[item.path] += sum(mark.kwargs.get("minutes", 0) for mark in item.iter_markers("long"))
+    items.sort(key=lambda item: (-minutes[item.path], quick[item.path] > 3))
     missing = {data_set.name for data_set in real_data.find_missing(DATA)}
     for item in items:
         marks = list(item.iter_markers("real"))

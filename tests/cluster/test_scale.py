@@ -27,7 +27,13 @@ def benchmark(monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("options", "blocks"), [(["--quick"], 200), ([], 100_000)], ids=["quick", "full"])
+@pytest.mark.parametrize(
+    ("options", "blocks"),
+    [
+        pytest.param(["--quick"], 200, id="quick"),
+        pytest.param([], 100_000, id="full", marks=pytest.mark.long(minutes=17)),
+    ],
+)
 def test_every_block_of_a_run_is_in_the_ledger_and_the_scheduler_holds_few(tmp_path, options, blocks) -> None:
     file = tmp_path / "figures.json"
     command = [sys.executable, str(PROGRAM), "--json", str(file), *options]

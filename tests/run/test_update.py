@@ -390,12 +390,12 @@ print(len(kills))
 """
 
 
-@pytest.mark.long
+@pytest.mark.long(minutes=20)
 @pytest.mark.slow
 def test_killed_at_any_step_the_next_update_finishes(finished: Path, tmp_path: Path) -> None:
     script = SCRIPT.format(finished=str(finished), folder=str(tmp_path), scenes=[*FIRST, HALF])
     # Two updates for each of about a hundred kills, on cores that other tests share.
-    assert int(programs.run(script, folder=tmp_path, timeout=3600)) > 90
+    assert int(programs.run(script, folder=tmp_path, timeout=7200)) > 90
 
 
 @pytest.mark.long
