@@ -1,4 +1,4 @@
-"""Does `explain` tell the memory of a job? `python benchmarks/memory.py` runs a hundred random ones, in 20 minutes.
+"""Does `explain` tell the memory of a job? `python benchmarks/memory.py` runs a hundred random ones, in 35 minutes.
 
 Each runs through `ogive.write` in a process of its own, after a job on a corner of the same cube has loaded what is
 compiled, and tells by how much its memory grew. The estimate must bound the growth of every job, and be no more than

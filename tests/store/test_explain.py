@@ -115,7 +115,7 @@ def cube_of(bands: int) -> xr.Dataset:
     return xr.Dataset(coords={"y": range(300), "x": range(300), "band": range(bands)})
 
 
-@pytest.mark.long(minutes=20)
+@pytest.mark.long(minutes=35)
 @pytest.mark.slow
 @pytest.mark.skipif(not Path("/proc/self/clear_refs").exists(), reason="this system does not say the peak of a process")
 def test_no_process_takes_more_than_was_announced(monkeypatch) -> None:
