@@ -48,8 +48,8 @@ os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [str(Path(__file__).pare
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Leave the tests marked `long` to `make long`, and skip the tests of real data where there are none.
 
-    Files whose tests state their minutes come first, so that none runs alone at the end. Files of hardly any but slow
-    tests follow: browsers, hubs and installers wait a lot, while others compute.
+    Files with a test marked `long(minutes=...)` come first, so that no such test runs alone at the end. Files of mostly
+    slow tests follow: browsers, hubs and installers wait a lot, while others compute.
     """
     if not LONG:
         config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("long")])

@@ -38,7 +38,7 @@ def test_every_block_of_a_run_is_in_the_ledger_and_the_scheduler_holds_few(tmp_p
     file = tmp_path / "figures.json"
     command = [sys.executable, str(PROGRAM), "--json", str(file), *options]
     environment = {**os.environ, "NUMBA_NUM_THREADS": "1"}
-    # 100,000 blocks need 25 minutes of CPU, on cores that other tests share.
+    # The timeout allows for cores that other tests share.
     done = subprocess.run(command, capture_output=True, text=True, timeout=7200, env=environment, check=False)
     assert done.returncode == 0, done.stderr
     tables = {table["title"]: table["rows"] for table in json.loads(file.read_text())["tables"]}
