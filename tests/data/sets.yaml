@@ -118,6 +118,12 @@ imagery/perito_moreno:
   licence: 'data: Copernicus Sentinel terms; repository: GPL-3.0'
   credit: Contains Copernicus Sentinel data
 
+imagery/rhone_as_published:
+  content: The 26 images of swiss_s2_rhone before their conversion, and the outlines of all Swiss glaciers
+  source: lgeibel/snowicesen
+  licence: 'data: Copernicus Sentinel terms; repository: GPL-3.0; outlines: unknown'
+  credit: Contains Copernicus Sentinel data
+
 imagery/s2_berlin_arosics_2016:
   content: A misregistered Sentinel-2 pair
   source: GFZ/arosics
@@ -133,6 +139,15 @@ imagery/swiss_s2_fiescher_be:
   credit: Contains Copernicus Sentinel data; map by Millan and others (2022)
   converted: The first of three bands, compressed, with the no-data tag 0 and made-up product names; one outline
     as GeoJSON. The map was cut.
+
+imagery/swiss_s2_gauli:
+  content: 14 Sentinel-2 dates of Gauligletscher
+  source: lgeibel/snowicesen at 96d88a9dc06193215978850d5592735567f7a428, RGB_Polygons; the outline from data/outlines/rgi_copy.shp
+    at f9523f902c3dec3bd0d53c94fe5a5d8724a330b0
+  licence: 'data: Copernicus Sentinel terms; repository: GPL-3.0'
+  credit: Contains Copernicus Sentinel data
+  converted: The first of three bands, compressed, with the no-data tag 0 and made-up product names; one outline
+    as GeoJSON.
 
 imagery/swiss_s2_morteratsch:
   content: 20 Sentinel-2 dates of Morteratsch
@@ -153,6 +168,25 @@ imagery/swiss_s2_oberaletsch:
   converted: The first of three bands, compressed, with the no-data tag 0 and made-up product names; one outline
     as GeoJSON. The map was cut.
 
+imagery/swiss_s2_obers_ischmeer:
+  content: 15 Sentinel-2 dates of Obers Ischmeer, and a published map
+  source: lgeibel/snowicesen at 96d88a9dc06193215978850d5592735567f7a428, RGB_Polygons; the outline from data/outlines/rgi_copy.shp
+    at f9523f902c3dec3bd0d53c94fe5a5d8724a330b0; the map from instructed-glacier-model/igm at 29f1b125e5977a471d9c4563da44d352584200b8,
+    examples/quick-demo/RGI60-11.01450/gridded_data.nc
+  licence: 'data: Copernicus Sentinel terms; repository: GPL-3.0; map: unknown'
+  credit: Contains Copernicus Sentinel data; map by Millan and others (2022)
+  converted: The first of three bands, compressed, with the no-data tag 0 and made-up product names; one outline
+    as GeoJSON. The map was cut.
+
+imagery/swiss_s2_plaine_morte:
+  content: 11 Sentinel-2 dates of Glacier de la Plaine Morte
+  source: lgeibel/snowicesen at 96d88a9dc06193215978850d5592735567f7a428, RGB_Polygons; the outline from data/outlines/rgi_copy.shp
+    at f9523f902c3dec3bd0d53c94fe5a5d8724a330b0
+  licence: 'data: Copernicus Sentinel terms; repository: GPL-3.0'
+  credit: Contains Copernicus Sentinel data
+  converted: The first of three bands, compressed, with the no-data tag 0 and made-up product names; one outline
+    as GeoJSON.
+
 imagery/swiss_s2_rhone:
   content: 26 Sentinel-2 dates of Rhonegletscher
   source: lgeibel/snowicesen at 96d88a9dc06193215978850d5592735567f7a428, RGB_Polygons; the outline from data/outlines/rgi_copy.shp
@@ -161,6 +195,24 @@ imagery/swiss_s2_rhone:
   credit: Contains Copernicus Sentinel data
   converted: The first of three bands, compressed, with the no-data tag 0 and made-up product names; one outline
     as GeoJSON. The two files in originals are unchanged.
+
+imagery/swiss_s2_trift:
+  content: 29 Sentinel-2 dates of Triftgletscher
+  source: lgeibel/snowicesen at 96d88a9dc06193215978850d5592735567f7a428, RGB_Polygons; the outline from data/outlines/rgi_copy.shp
+    at f9523f902c3dec3bd0d53c94fe5a5d8724a330b0
+  licence: 'data: Copernicus Sentinel terms; repository: GPL-3.0'
+  credit: Contains Copernicus Sentinel data
+  converted: The first of three bands, compressed, with the no-data tag 0 and made-up product names; one outline
+    as GeoJSON.
+
+imagery/swiss_s2_zmutt:
+  content: 24 Sentinel-2 dates of Zmuttgletscher
+  source: lgeibel/snowicesen at 96d88a9dc06193215978850d5592735567f7a428, RGB_Polygons; the outline from data/outlines/rgi_copy.shp
+    at f9523f902c3dec3bd0d53c94fe5a5d8724a330b0
+  licence: 'data: Copernicus Sentinel terms; repository: GPL-3.0'
+  credit: Contains Copernicus Sentinel data
+  converted: The first of three bands, compressed, with the no-data tag 0 and made-up product names; one outline
+    as GeoJSON.
 
 imagery/yahtse_landsat8_2016:
   content: A Landsat 8 pair of Yahtse Glacier
@@ -357,6 +409,21 @@ truth/daugaard_jensen_s1:
   source: magdalucka/TrackOff
   licence: 'data: Copernicus Sentinel terms; repository: none stated'
   credit: Lucka (2025), doi:10.1016/j.rsase.2025.101476
+
+truth/glamos_stakes:
+  content: Surveys of stakes on Rhone, Silvretta, Giétro and Schwarzberg in 2015 to 2018; Sentinel-2 images of the last
+    three; and ogive's pairs of Rhone
+  source: GLAMOS/database at bfc598636325f69fda4c064c1586ab733bd1d516, src/INSERT/flow_velocity; Giétro's stakes from
+    com-480-data-visualization/glaciers at 649b9ead5a0d074ea2fb26d6af8157a8f1af87bd, docs/velocity/velocity_map.html;
+    images and outlines from lgeibel/snowicesen, as for imagery/swiss_s2_rhone
+  licence: 'stakes: scientific and non-commercial use, with citation; their repositories: none stated; images: Copernicus
+    Sentinel terms, in a repository under GPL-3.0'
+  credit: GLAMOS (2025), Swiss Glacier Flow Velocity, release 2025, Glacier Monitoring Switzerland,
+    doi:10.18750/flowvelocity.2025.r2025; surveyed by VAW, ETH Zurich. Contains Copernicus Sentinel data
+  converted: The surveys became one table in LV03, with Giétro's positions projected from longitude and latitude. It
+    has the intervals of over 250 days, and the longest where a stake has several from one date. The column `site` was
+    added; it joins stakes within 70 m. Images and outlines were converted as in imagery/swiss_s2_rhone. rhone_pairs.zarr
+    is no ground truth, but the velocity.zarr of a default run of that set with ogive at 2770afcc.
 
 truth/greenland_flux_gates:
   content: Flux gates, and the discharge of fjords
