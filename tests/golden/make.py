@@ -5,8 +5,8 @@ A zip file holds two stores with their ledgers and, beside them, the values that
 `python tests/golden/make.py release`, run with a release on the path, writes its public names, its pickled
 tasks, and stores that it left unfinished at each later step.
 `PYTHONPATH=RELEASE/src:tests python tests/golden/make.py freeze COMMIT` writes the names and interface of a release,
-and its results: a run, a region, dh/dt and strain rates, each finished and unfinished, with their inputs; and
-the values and errors of the fusions, area means and discharges that it computes from those stores.
+and its results: a run, a region, dh/dt and strain rates, each finished and unfinished, with their inputs; a run without
+rock; and the values and errors of the fusions, area means and discharges that it computes from those stores.
 What is committed stays as it is: `tests/store/test_golden.py`, `tests/test_old_names.py` and `test_releases.py` open,
 or finish, it with every later ogive.
 """
@@ -258,6 +258,13 @@ def stop_in_second_block() -> Iterator[None]:
         yield
 
 
+def write_job(sections: dict[str, Any]) -> None:
+    """Write a run file that is named after its output, and run it."""
+    content = sections | {"workers": 1}
+    Path(f"{content['output']}.yaml").write_text(yaml.safe_dump(content), encoding="utf-8")
+    run.run(run.RunConfig(**content), progress=False)  # `load` would make the paths absolute
+
+
 def write_runs() -> None:
     """Write a run and a region with outlines and default tracking, whole and interrupted after one block."""
     jobs = {
@@ -266,11 +273,33 @@ def write_runs() -> None:
     }
     for job, sections in jobs.items():
         for output, context in ((job, nullcontext), (f"{job}-unfinished", stop_in_second_block)):
-            content = {"output": output, **sections, "stable": {"ice": "ice.geojson"}, "workers": 1}
-            Path(f"{output}.yaml").write_text(yaml.safe_dump(content), encoding="utf-8")
             with context():
-                run.run(run.RunConfig(**content), progress=False)  # `load` would make the paths absolute
-    # No step reads figures or reports, and they are larger than all the rest.
+                write_job({"output": output, **sections, "stable": {"ice": "ice.geojson"}})
+
+
+def write_run_without_rock() -> None:
+    """Write a run whose map holds offsets of images and stuck pairs.
+
+    The images are cut to the ice, which flows south at 292 m/yr, and each is off by some 0.3 px. The winter renews the
+    surface, so pairs of a year can match only the relief, which stays in place in the north.
+    """
+    shape, days = (64, 112), (0, 10, 20, 30, 360, 370, 380)
+    rows, columns = np.indices(shape)
+    is_ice = (abs(rows - 31.5) < 28) & (abs(columns - 31.5) < 28)
+    relief = 1.1 * (own_scenes.texture(shape, seed=2) - 5000) * (rows < 36)
+    offsets_px = np.random.default_rng(0).normal(0, 0.3, (len(days), 2))
+    for day, (down, right) in zip(days, offsets_px, strict=True):
+        surface = own_scenes.texture(shape, seed=3 + day // 360)
+        ground = relief + ndimage.shift(surface, (0.08 * day, 0), mode="grid-wrap")
+        image = ndimage.shift(ground, (down, right), mode="grid-wrap")
+        own_scenes.save(Path("cut-images", own_scenes.sentinel(day, "B08")), image.round(-2) * is_ice)
+    outline = shapely.box(600_040, 6_699_400, 600_600, 6_699_960)
+    gpd.GeoDataFrame(geometry=[outline], crs=32632).to_file("cut-ice.geojson")
+    write_job({"output": "no-rock", "search": {"source": "cut-images"}, "stable": {"ice": "cut-ice.geojson"}})
+
+
+def remove_figures() -> None:
+    """Remove figures and reports: no step reads them, and they are larger than all the rest."""
     for path in [path for path in Path().rglob("*") if path.suffix in (".png", ".html")]:
         path.unlink()
 
@@ -375,6 +404,8 @@ def freeze(commit: str) -> None:
     with tempfile.TemporaryDirectory() as name, chdir(name):
         write_scenes()
         write_runs()
+        write_run_without_rock()
+        remove_figures()
         write_maps()
         write_coarse_pairs()
         write_derived()

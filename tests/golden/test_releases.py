@@ -8,6 +8,7 @@ import runpy
 import shutil
 import zipfile
 from dataclasses import fields
+from itertools import product
 from pathlib import Path
 from pkgutil import resolve_name
 from typing import Any
@@ -24,11 +25,17 @@ from support import GOLDEN, long
 from support.runs import plain_report
 
 RELEASES = {path.name.split(".")[0].removeprefix("results-"): path for path in sorted(GOLDEN.glob("results-*.zip*"))}
-WITH_ERRORS = [release for release in RELEASES if release != "3243ade"]
-"""The releases that also froze their fusions, area means and discharges."""
+CONTINUED = [release for release in RELEASES if release != "e7a85f43"] + list(long("e7a85f43"))
+"""The releases whose work is continued. Only `make long` tries the one between the oldest and the newest."""
+WITH_ERRORS = [release for release in CONTINUED if release != "3243ade"]
+"""Those of them that also froze their fusions, area means and discharges."""
+WITH_MEAN_MAP = [release for release in RELEASES if release not in ("3243ade", "e7a85f43")]
+"""The releases whose runs have a mean map, and that also froze a run without rock."""
 MATCHES = {"vx": 0.05, "vy": 0.05, "corr": 1e-4, "flag": 0}
 """What must not change, with its tolerance: 0.05 m/yr is 0.00014 px in the shortest pair. Errors may be corrected."""
 MAPS = {"dhdt": {"dhdt": 1e-4, "elevation": 1e-2, "count": 0}, "strain": {"e1": 1e-5, "e2": 1e-5, "rotation": 1e-5}}
+VECTORS = dict.fromkeys(("vx", "vy", "vx_error", "vy_error"), 0.01)
+"""The variables by which series and mean maps are compared, with their tolerance [m/yr]."""
 
 pytestmark = pytest.mark.slow
 
@@ -101,7 +108,7 @@ def test_run_files_take_their_released_keys(interface, make) -> None:
 # --- results ----------------------------------------------------------------------------------------------------------
 
 
-@pytest.fixture(params=RELEASES)
+@pytest.fixture(params=CONTINUED)
 def results(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Work in a copy of the folder that a release left."""
     path = RELEASES[request.param]
@@ -137,10 +144,11 @@ def assert_same_matches(found: xr.Dataset, expected: xr.Dataset) -> None:
 
 def assert_glacier_flows(output: str) -> None:
     """Check the last product loosely, since later releases may correct it. The centre moves south at 146 m/yr."""
-    product = open_whole(Path(output, "series.zarr" if output.startswith("run") else "mosaic.zarr"))
-    assert float(product["vy"].min("x").median()) == pytest.approx(-146, rel=0.15)
+    last = open_whole(Path(output, "series.zarr" if output.startswith("run") else "mosaic.zarr"))
+    assert float(last["vy"].min("x").median()) == pytest.approx(-146, rel=0.15)
 
 
+@pytest.mark.parametrize("results", RELEASES, indirect=True)
 def test_finished_stores_open_whole(results) -> None:
     stores = [path for path in Path().rglob("*.zarr") if "unfinished" not in str(path)]
     assert {path.stem for path in stores} >= {"matches", "velocity", "series", "mosaic", "dhdt", "strain"}
@@ -173,11 +181,17 @@ def test_fusions_areas_and_gates_keep_their_values_and_errors(results, make) -> 
                 np.testing.assert_allclose(found[name], expected, rtol=rtol, atol=tolerance, err_msg=label)
 
 
-@pytest.mark.parametrize("results", WITH_ERRORS, indirect=True)
-def test_a_finished_run_is_reported_from_its_stores(results) -> None:
-    before = {path: ledger(path) for path in Path("run").glob("*.zarr")}
-    result = run.report("run")
-    assert Path("run/report.html").is_file()
+@pytest.mark.parametrize(
+    ("results", "output"),
+    [*product(WITH_MEAN_MAP, ["no-rock"]), *long(*product(WITH_ERRORS, ["run"]))],
+    indirect=["results"],
+)
+def test_a_finished_run_is_reported_from_its_stores(results, output: str) -> None:
+    """A report estimates the mean map anew if that is missing, or was made by another version."""
+    before = {path: ledger(path) for path in Path(output).glob("*.zarr") if path.stem != "map"}
+    result = run.report(output)
+    assert Path(output, "report.html").is_file()
+    assert np.isfinite(open_whole(Path(output, "map.zarr"))["v"]).any()
     assert result.map.is_file()
     assert all(ledger(path) == rows for path, rows in before.items())
 
@@ -241,3 +255,43 @@ def test_a_finished_job_keeps_its_matches(results, job: str, step: str, monkeypa
         added += new.sizes["mid_date"] - old.sizes["mid_date"]
     assert (added > 0) == (step == "update")
     assert_glacier_flows(job)
+
+
+# --- mean maps --------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("results", WITH_MEAN_MAP, indirect=True)
+@pytest.mark.parametrize("output", ["run", "no-rock"])
+def test_a_mean_map_opens_unchanged_and_gives_its_series(results, output: str) -> None:
+    """The series takes the offsets of images and the stuck pairs from the map, so these must keep their meaning."""
+    mean = open_whole(f"{output}/map.zarr")
+    with xr.open_zarr(f"{output}/map.zarr") as plain:
+        for name in plain:
+            np.testing.assert_array_equal(mean[name], plain[name], err_msg=str(name))
+        assert mean.attrs.get("image_offsets") == plain.attrs.get("image_offsets")
+    if output == "no-rock":
+        assert json.loads(mean.attrs["image_offsets"])["images"]
+        assert mean["stuck_count"].any()
+    series = og.invert(og.open_velocity(f"{output}/velocity.zarr"), mean=mean)
+    assert_same(series.compute(), open_whole(f"{output}/series.zarr"), VECTORS)
+
+
+@pytest.mark.parametrize("results", WITH_MEAN_MAP, indirect=True)
+def test_a_second_run_renews_the_mean_map(results, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Later releases may correct the map. The correction here is made up, so that the map differs in any release."""
+    estimates = []
+
+    def estimate_otherwise(*arguments: Any, **options: Any) -> xr.Dataset:
+        mean = og.mean_map(*arguments, **options)
+        estimates.append(mean.assign(vx=mean["vx"].copy(data=mean["vx"].values + 1)))
+        return estimates[-1]
+
+    monkeypatch.setattr("ogive.run._steps.mean.mean_map", estimate_otherwise)
+    monkeypatch.setattr("ogive.run.summary.write", plain_report)
+    released, rows = open_whole("no-rock/map.zarr"), ledger("no-rock/matches.zarr")
+    run.run(run.load("no-rock.yaml"), progress=False)
+    renewed = open_whole("no-rock/map.zarr")
+    assert not renewed["vx"].equals(released["vx"])
+    assert_same(renewed, estimates[-1], VECTORS)
+    assert ledger("no-rock/matches.zarr") == rows
+    assert np.isfinite(open_whole("no-rock/series.zarr")["v"]).any()
