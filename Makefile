@@ -196,8 +196,10 @@ bench-pairs: $(VENV)/.installed  ## the default chain on real pairs, beside auto
 bench-narrow: $(VENV)/.installed  ## glaciers of 100 to 800 m, icefalls and tongues on real textures: speed, flux and errors
 	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/narrow.py
 
-bench-maps: $(VENV)/.installed  ## mean maps of real mountain glaciers beside a published map, and autoRIFT as in bench-pairs
-	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/mean_maps.py
+bench-maps: $(VENV)/.installed  ## mean maps of real mountain glaciers beside a published map, autoRIFT and stakes; KEEP names a folder for the runs
+	for part in mean_maps stakes; do \
+	  NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/$$part.py $(if $(KEEP),--keep $(KEEP)) || exit; \
+	done
 
 bench-glacier: $(VENV)/.installed  ## CPU time and errors of default runs of one glacier, beside an earlier commit and AUTORIFT_PYTHON
 	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/one_glacier_ratios.py

@@ -3,14 +3,14 @@
     python benchmarks/mean_maps.py [--keep FOLDER]
 
 Swiss glaciers: beside the map of Millan and others (2022), which is smooth, noisy in basins, and no ground truth. With
-AUTORIFT_PYTHON (see real_pairs.py), autoRIFT matches the same pairs, and its map is their median.
+AUTORIFT_PYTHON (see real_pairs.py), autoRIFT matches the same pairs, and its map is their median. "Fastest 5 %" is the
+speed that 5 % of the points exceed after a median of 3 x 3 points: it falls if a map is blurred, and rises with false
+patches on still ice. Where two orbits have enough pairs, their maps are also compared with each other.
 Khumbu: hillshades, with rock that must stand still.
 Perito Moreno: two maps of one period from halves of the images, with and without rock.
 """
 
-import argparse
 import json
-import logging
 import os
 import subprocess
 import tempfile
@@ -24,31 +24,35 @@ import pyproj
 import rasterio
 import shapely
 import xarray as xr
+from default_runs import DATA, make_parser, run_glacier, run_once, runs_folder
 from errors import perito_moreno
+from mean_maps_orbits import compare_orbits
 from real_pairs_methods import WORKER
 
 import ogive as og
 from ogive.run.report import to_markdown
 
-DATA = Path(os.environ.get("OGIVE_DATA", "../shared/data"))
-SWISS = {"Oberaletsch": "oberaletsch", "Fiescher": "fiescher_be", "Rhone": "rhone", "Morteratsch": "morteratsch"}
+SWISS = {
+    "Oberaletsch": "oberaletsch",
+    "Fiescher": "fiescher_be",
+    "Obers Ischmeer": "obers_ischmeer",
+    "Rhone": "rhone",
+    "Morteratsch": "morteratsch",
+    "Trift": "trift",
+    "Zmutt": "zmutt",
+    "Gauli": "gauli",
+    "Plaine Morte": "plaine_morte",
+}
 UTM, FAST = 32632, 30.0
 MISPLACED = (-50.0, 50.0)
 """The published file lies so far east and north of its outlines [m]."""
 KHUMBU, ICEFALL = (86.80, 27.91, 86.93, 28.02), {"x": slice(487_000, 487_700), "y": slice(3_097_000, 3_096_200)}
 
 
-def run_once(output: Path, **arguments) -> Path:
-    """Return the folder of a default run, which is made unless it is there."""
-    if not (output / "report.html").exists():
-        og.measure(**arguments, output=output, progress=False)
-    return output
-
-
 def run_swiss(name: str, folder: Path) -> tuple[Path, Path]:
     """Return the folders of a Swiss glacier's data and of its run."""
     data = DATA / "imagery" / f"swiss_s2_{SWISS[name]}"
-    return data, run_once(folder / data.name, source=data / "images", stable={"ice": data / "outline.geojson"})
+    return data, run_glacier(data, folder)
 
 
 def track_with_autorift(python: str, data: Path, velocity: xr.Dataset) -> xr.Dataset:
@@ -98,6 +102,8 @@ def score_swiss(speeds: xr.Dataset, data: Path, crs: pyproj.CRS) -> dict[str, fl
         np.hypot(at["vx_error"], at["vy_error"]).values / np.sqrt(2) if "vx_error" in at else np.full(x.shape, np.nan)
     )
     row["median 1σ"] = np.median(sigma[valid])
+    smoothed_speed = np.where(valid, np.abs(around), 0)
+    row["fastest 5 %"] = np.percentile(smoothed_speed[inside], 95)
     if not known.any():
         return row
     miss, is_fast, both = np.where(valid, np.abs(flow - published), np.inf), np.abs(published) > FAST, known & valid
@@ -122,6 +128,17 @@ def tabulate_swiss(folder: Path) -> pd.DataFrame:
             maps["autoRIFT"] = track_with_autorift(python, data, og.open_velocity(run / "velocity.zarr"))
         crs = pyproj.CRS(mean["mapping"].attrs["crs_wkt"])
         rows += [{"glacier": name, "map": kind} | score_swiss(speeds, data, crs) for kind, speeds in maps.items()]
+    return pd.DataFrame(rows)
+
+
+def tabulate_orbits(folder: Path) -> pd.DataFrame:
+    """Return a row for each Swiss glacier that has a map from each of two orbits."""
+    rows = []
+    for name in SWISS:
+        data, run = run_swiss(name, folder)
+        velocity = og.open_velocity(run / "velocity.zarr").compute()
+        if scores := compare_orbits(velocity, data / "outline.geojson"):
+            rows.append({"glacier": name} | scores)
     return pd.DataFrame(rows)
 
 
@@ -177,14 +194,11 @@ def _summarize(misses: np.ndarray, errors: np.ndarray) -> dict[str, float]:
 
 def main() -> None:
     """Print the tables."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--keep", type=Path, help="keep the runs in this folder, and use those that are there")
-    keep = parser.parse_args().keep
-    logging.getLogger("ogive").setLevel(logging.ERROR)
-    with tempfile.TemporaryDirectory(prefix="ogive-bench-") as name:
-        (folder := keep or Path(name)).mkdir(exist_ok=True)
+    keep = make_parser(__doc__).parse_args().keep
+    with runs_folder(keep) as folder, tempfile.TemporaryDirectory(prefix="ogive-bench-") as name:
         tables = {
             "Swiss glaciers [m/yr]": tabulate_swiss(folder),
+            "Swiss glaciers, the maps of separate orbits [m/yr]": tabulate_orbits(folder),
             "Khumbu, rock and icefall [m/yr]": tabulate_khumbu(folder),
             "Perito Moreno, two halves of the images [m/yr]": tabulate_perito_moreno(Path(name)),
         }

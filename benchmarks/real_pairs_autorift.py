@@ -6,6 +6,7 @@ Reads a JSON list of jobs from standard input. Each names two `files`, `chips` a
 """
 
 import json
+import math
 import sys
 import time
 
@@ -18,10 +19,20 @@ OVERSAMPLING = {16: 16, 32: 32, 64: 64}
 """Steps per pixel of the peak of each chip size, as ITS_LIVE has them for optical images."""
 
 
+def pad(image, least_size):
+    """Add no-data below and to the right of an image, until each side has at least this size [px]."""
+    return np.pad(image, [(0, max(0, least_size - size)) for size in image.shape])
+
+
 def track(files, chips, spacing, centre, sparse=4):
     """Displacements at every `spacing`-th pixel from `centre` on, which counts the edges of pixels."""
     tracker = autoRIFT.autoRIFT()
-    tracker.I1, tracker.I2 = (gdal.Open(name).ReadAsArray().astype(np.float32) for name in files)
+    images = [gdal.Open(name).ReadAsArray().astype(np.float32) for name in files]
+    n_rows, n_columns = (len(range(centre - 1, size, spacing)) for size in images[0].shape)
+    # Its first, sparse search needs five points along a side at the largest chip, or it returns nothing at all.
+    least_points = 5 * max(1, min(chips) // spacing)
+    least_cells = math.ceil((least_points + 2) * max(chips) / min(chips))
+    tracker.I1, tracker.I2 = (pad(image, centre + (least_cells - 1) * spacing) for image in images)
     # A chip of even width is centred on the far edge of the pixel that the grid names.
     height, width = tracker.I1.shape
     tracker.yGrid, tracker.xGrid = np.mgrid[centre - 1 : height : spacing, centre - 1 : width : spacing]
@@ -31,16 +42,15 @@ def track(files, chips, spacing, centre, sparse=4):
     tracker.SearchLimitY = np.where(has_data, tracker.SearchLimitY, 0)
     tracker.ChipSize0X, tracker.ChipSizeMinX, tracker.ChipSizeMaxX = min(chips), min(chips), max(chips)
     tracker.GridSpacingX, tracker.OverSampleRatio = spacing, OVERSAMPLING
-    # Its first, sparse search needs five points along a side at the largest chip, or it returns nothing at all.
     points = min(shape) * min(chips) // max(chips) - 2
-    fitting = points // (5 * max(1, min(chips) // spacing))
+    fitting = points // least_points
     tracker.sparseSearchSampleRate = int(np.clip(fitting, 1, sparse))
     tracker.preprocess_filt_hps()
     tracker.uniform_data_type()
     tracker.runAutorift()
     if tracker.Dx is None:  # the sparse search has found too little
-        return np.full((2, *shape), np.nan)
-    return tracker.Dx, -tracker.Dy
+        return np.full((2, n_rows, n_columns), np.nan)
+    return tracker.Dx[:n_rows, :n_columns], -tracker.Dy[:n_rows, :n_columns]
 
 
 def main():

@@ -1,0 +1,30 @@
+"""The mean map of Rhone Glacier agrees with the stakes that GLAMOS surveyed on its ice."""
+
+import importlib
+import sys
+
+import pytest
+
+import ogive as og
+from support import ROOT
+
+
+@pytest.fixture
+def stakes(data, monkeypatch):
+    monkeypatch.syspath_prepend(ROOT / "benchmarks")
+    monkeypatch.setenv("OGIVE_DATA", str(data))
+    yield importlib.import_module("stakes")
+    del sys.modules["stakes"], sys.modules["default_runs"]
+
+
+@pytest.mark.real("truth/glamos_stakes", "imagery/swiss_s2_rhone")
+def test_the_map_of_rhone_holds_the_stakes_within_tight_errors(stakes, data):
+    """The pairs are stored, so a change of the matcher or the filters does not show here."""
+    pairs = og.open_velocity(data / "truth/glamos_stakes/rhone_pairs.zarr")
+    mean = og.mean_map(pairs, ice=data / "imagery/swiss_s2_rhone/outline.geojson")
+    scores = stakes.score_sites(stakes.sample_map(mean, "Rhone"))
+    assert scores["sites"] == scores["with a value"] == 15
+    assert scores["median"] < 4.5
+    assert scores["RMSE"] < 11.5
+    assert scores["inside [%]"] > 86
+    assert scores["median 1σ"] < 5.5
