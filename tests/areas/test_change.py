@@ -14,6 +14,7 @@ from ogive.errors import ParameterError
 from ogive.testing.correlated import Bend
 from ogive.view.layers import layer
 from support.areas import COLUMNS, ROWS, SIDE, at, box, pairs, series
+from support.dots import read_dotted
 
 TIMES = np.arange(24)[:, None, None]
 RAMP = 20.0 + 10.0 * COLUMNS
@@ -141,9 +142,9 @@ def test_periods_that_make_no_sense_are_refused(before, after, words):
 def test_a_change_is_drawn_with_its_significance_and_exported(tmp_path):
     change = og.areas.change(FASTER, 2021, 2022)
     for figure in (og.view.difference_map(change), og.view.layer_map(change, "change")):
-        colours, veil = figure.axes[0].images
+        (colours,) = figure.axes[0].images
         assert -colours.norm.vmin == colours.norm.vmax >= 30
-        assert (veil.get_array().mask == (ROWS < 16)).all()
+        assert (read_dotted(figure) == (ROWS >= 16)).all()
         assert "2022-01-01 to 2023-01-01" in figure.axes[0].get_title()
     assert layer(change, "change").text_at(*at(3, 20)).endswith("not significant")
     with pytest.raises(ParameterError, match="must be a change"):

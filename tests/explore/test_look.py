@@ -534,7 +534,7 @@ def test_nothing_valid_is_grey_and_zero_is_not() -> None:
     one["vx"][0, 0], one["vy"][0, 0] = 0.0, 0.0
     one["flag"][0, 0] = 0
     one["vx"][1, 1] = np.nan
-    picture = layers.layer(one[["vx", "vy", "flag"]], "speed", scale="log").rgb()  # without errors, nothing fades
+    picture = layers.layer(one[["vx", "vy", "flag"]], "speed", scale="log").rgb()
     assert picture[1, 1].tolist() == [212, 212, 212]
     assert picture[0, 0].tolist() == [255, 255, 217]  # the lowest colour
     assert style.INVALID == "#d4d4d4"

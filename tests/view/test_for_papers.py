@@ -23,6 +23,7 @@ from ogive.core import ground
 from ogive.products import _gis
 from ogive.scenes.local import _make_local_crs
 from ogive.view import maps
+from support.dots import read_dotted
 
 BOX = GeoBox((40, 60), Affine(100, 0, 498_000, 0, -100, 5_002_000), "EPSG:32632")
 ICE = gpd.GeoDataFrame({"name": ["ice"]}, geometry=[shapely.box(499_000, 4_999_000, 501_000, 5_000_000)], crs=32632)
@@ -61,12 +62,12 @@ def test_titles_state_the_period_not_the_centres():
     assert title.startswith("2019-01-01 to 2020-01-01\nminus 2018-01-01 to 2019-01-01\nmedian")
 
 
-def test_a_change_between_two_years_fades_what_is_not_significant():
+def test_a_change_between_two_years_dots_what_is_not_significant():
     figure = view.difference_map(make_series(), before=2018, after="2019")
-    change, veil = (np.ma.filled(image.get_array(), np.nan) for image in figure.axes[0].images)
+    (change,) = (np.ma.filled(image.get_array(), np.nan) for image in figure.axes[0].images)
     assert change[1:, :20] == pytest.approx(50, abs=0.1)
-    assert np.isnan(veil[:, :20]).all()
-    assert (veil[:, 20:] == 1).all()
+    assert not read_dotted(figure)[:, :20].any()
+    assert read_dotted(figure)[:, 20:].all()
 
 
 def test_paths_and_dates_as_text(tmp_path):

@@ -15,6 +15,7 @@ import ogive as og
 from ogive import elevation, grid, view
 from ogive.core.kinds import kind_of
 from ogive.errors import OgiveError, ParameterError
+from support.dots import read_dotted
 from support.mass import GAP, MASS, shared_results
 
 pytestmark = pytest.mark.slow
@@ -88,14 +89,14 @@ def test_every_map_is_drawn_and_exported_from_its_store(folder, tmp_path, name):
     assert drawn(view.layer_map(coarse, "value"))[10, 10] == pytest.approx(float(square.mean()), rel=1e-5)
 
 
-def test_a_balance_within_its_error_is_faded(folder):
+def test_a_balance_within_its_error_is_dotted(folder):
     balance = og.open_store(folder / "mass_balance.zarr").load()
     balance["balance_error"][:] = abs(balance["balance"]) * np.where(np.arange(50) < 20, 1, 0.1)
     figure = view.balance_map(balance)
-    faded = np.isfinite(figure.axes[0].images[-1].get_array().filled(np.nan))
-    np.testing.assert_array_equal(faded[:, :20], np.isfinite(drawn(figure)[:, :20]))
-    assert not faded[:, 20:].any()
-    assert any(text.startswith("faded: not significant") for text in legend(figure))
+    dotted = read_dotted(figure)
+    np.testing.assert_array_equal(dotted[:, :20], np.isfinite(drawn(figure)[:, :20]))
+    assert not dotted[:, 20:].any()
+    assert any(text.startswith("dotted: not significant") for text in legend(figure))
 
 
 def test_a_geotiff_keeps_values_with_a_warning_and_blanks_the_invalid(rates, tmp_path):

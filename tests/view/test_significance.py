@@ -1,4 +1,4 @@
-"""Colours and arrows follow significant speeds; noise fades, and ground that is known to be still does not."""
+"""Colours and arrows follow significant speeds; noise is dotted, and ground that is known to be still is not."""
 
 import numpy as np
 import pytest
@@ -10,7 +10,8 @@ from odc.geo.geobox import GeoBox
 from ogive import grid, view
 from ogive.run.region._maps import RangeMap, draw_speed
 from ogive.view import layers
-from ogive.view._significance import FADED, read_errors
+from ogive.view._significance import UNCERTAIN, read_errors
+from support.dots import read_dotted
 
 BOX = GeoBox((40, 60), Affine(100, 0, 498_000, 0, -100, 5_002_000), "EPSG:32632")
 BASIN, ROCK, TONGUE = np.s_[:20], np.s_[20:30], np.s_[30:]
@@ -38,21 +39,21 @@ def make_cube(time, count=3):
 
 
 def read_figure(figure):
-    """The end of the colours, the faded cells, and the words of the legend."""
+    """The end of the colours, the dotted cells, and the words of the legend."""
     images = figure.axes[0].images
     top = next(image for image in images if image.colorbar).norm.vmax
-    return top, ~np.ma.getmaskarray(images[-1].get_array()), " ".join(t.get_text() for t in figure.legends[0].texts)
+    return top, read_dotted(figure), " ".join(t.get_text() for t in figure.legends[0].texts)
 
 
-def assert_shows_the_glacier(top, faded, words):
+def assert_shows_the_glacier(top, dotted, words):
     assert top == 30
-    assert faded[BASIN].mean() > 0.99
-    assert not faded[20:].any()
-    assert FADED in words
+    assert dotted[BASIN].mean() > 0.99
+    assert not dotted[20:].any()
+    assert UNCERTAIN in words
 
 
 @pytest.mark.parametrize("time", [None, "time", "mid_date"])
-def test_noise_fades_and_the_tongue_has_colours_and_arrows(time):
+def test_noise_is_dotted_and_the_tongue_has_colours_and_arrows(time):
     figure = view.speed_map(make_cube(time).chunk(y=25) if time else make_map())
     assert_shows_the_glacier(*read_figure(figure))
     (arrows,) = figure.axes[0].findobj(Quiver)
@@ -73,19 +74,19 @@ def test_layers_and_the_map_of_a_region_follow_the_same_rule():
 
 @pytest.mark.long
 def test_an_animation_follows_the_same_rule(tmp_path):
-    top, faded, words = read_figure(view.speed_animation(make_cube("time", 2), tmp_path / "a.gif"))
-    assert_shows_the_glacier(top, faded, words)
+    top, dotted, words = read_figure(view.speed_animation(make_cube("time", 2), tmp_path / "a.gif"))
+    assert_shows_the_glacier(top, dotted, words)
     assert "no valid velocity" in words
 
 
 @pytest.mark.parametrize("errors", [None, np.nan, 0.0])
-def test_without_errors_nothing_fades(errors):
+def test_without_errors_nothing_is_dotted(errors):
     one = make_map()[["vx", "vy"]]
     shown = layers.layer(one if errors is None else one.assign(v_error=xr.full_like(one["vx"], errors)))
     assert (shown.norm.vmax, shown.faded) == (400, None)
 
 
-def test_where_nothing_moves_rock_looks_still_and_noise_fades():
+def test_where_nothing_moves_rock_looks_still_and_noise_is_dotted():
     rock, basin = (layers.layer(make_map().isel(y=rows)) for rows in (ROCK, BASIN))
     assert (rock.norm.vmax, rock.faded.any()) == (10, False)
     assert basin.faded.mean() > 0.99

@@ -19,6 +19,7 @@ from ogive.products.overview import coarse
 from ogive.testing.calving import Fjord
 from ogive.testing.fractures import Rift, crevasse_field
 from ogive.view import _quantities
+from ogive.view._doubt import find_dots
 
 pytestmark = pytest.mark.slow
 DATES = pd.date_range("2020-05-01", periods=4, freq="90D")
@@ -74,10 +75,10 @@ def test_crosses_lie_along_the_principal_axes_and_are_as_long_as_their_rates():
     assert red > 2 * blue
 
 
-def test_what_is_within_its_error_is_faded_and_has_no_cross():
+def test_what_is_within_its_error_is_dotted_and_has_no_cross():
     figure = view.strain_map(structure.strain_rates(flow(30, 0.002, 0.001), width=500, error=50.0))
-    assert "faded: not significant at 95 % (100 % of values)" in legend(figure)
-    assert not figure.axes[0].collections
+    assert "dotted: not significant at 95 % (100 % of values)" in legend(figure)
+    assert list(figure.axes[0].collections) == find_dots(figure.axes[0]) != []
 
 
 @pytest.mark.parametrize(

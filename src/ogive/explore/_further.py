@@ -21,7 +21,7 @@ from ..core._crs import get_transformer
 from ..core._storage.paths import AnyPath
 from ..core._velocity.median_map import time_dimension
 from ..store import open_store
-from ..view._areas import VEIL
+from ..view._doubt import DOT
 from ..view._one_date import select_date
 from ..view._quantities import NO_ICE, QUANTITIES, Cells, assert_quantity, describe_period, find_caveat, read_cells
 from ..view.layers import Layer
@@ -71,13 +71,13 @@ class FurtherLayer(Layer):
         return self.cells.count_reasons()
 
     def gaps(self) -> list[tuple[str, str, float]]:
-        """Return the `reasons` of the cells without a value, and of the faded ones."""
+        """Return the `reasons` of the cells without a value, and of the dotted ones."""
         missing = float((~self.valid).mean())
         gaps = [(colour, text, share * missing) for colour, text, share in self.cells.count_reasons(~self.valid)]
-        return gaps if self.veiled is None else [*gaps, (VEIL, "not significant", float(self.veiled.mean()))]
+        return gaps if self.veiled is None else [*gaps, (DOT, "not significant", float(self.veiled.mean()))]
 
     def rgb(self) -> NDArray[np.uint8]:
-        """Return the picture (y, x, 3)."""
+        """Return the colour of each cell (y, x, 3), without dots."""
         palette = np.round(255 * to_rgba_array([colour for _, colour in self.cells.reasons])[:, :3]).astype(np.uint8)
         states = palette[self.cells.states]
         return states if self.name == "flag" else np.where(self.valid[..., None], super().rgb(), states)
@@ -194,5 +194,5 @@ def _colour(cells: Cells, show: str) -> FurtherLayer:
     norm = Normalize(0, 1) if name == "flag" else cells.norm(show)
     values, label, colours = cells.numbers(show), cells.label(show), cells.colours(show)
     return FurtherLayer(
-        name, values, cells.geobox, label, colours, norm, veiled=cells.find_faded(show), cells=cells, show=show
+        name, values, cells.geobox, label, colours, norm, veiled=cells.find_doubtful(show), cells=cells, show=show
     )

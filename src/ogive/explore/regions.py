@@ -264,7 +264,7 @@ class Areas:
             self.layer.value = "speed"
             raise ParameterError("change", rule="is not computed yet", fix="enter two periods and press “Compare”")
         if self.layer.value == "change" and self.change is not None:
-            self.map.show(layer(self.change, "change"), "After minus before; faded where not significant")
+            self.map.show(layer(self.change, "change"), "After minus before; dotted where not significant")
         elif self.source is not None:
             self.map.show(self.source.median("speed"), f"{self.source.name}, median speed", arrows=False)
 

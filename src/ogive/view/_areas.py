@@ -5,11 +5,7 @@ from typing import Any
 
 import numpy as np
 import xarray as xr
-from matplotlib.axes import Axes
-from matplotlib.colors import ListedColormap, to_rgba
-from matplotlib.patches import Patch
 from numpy.typing import NDArray
-from odc.geo.geobox import GeoBox
 
 from ..core._advice import advise
 from ..core._velocity.median_map import map_at, time_dimension
@@ -18,8 +14,6 @@ from . import style
 
 MOST_PLACES = 12
 """Places in one figure: twelve panels fill two pages."""
-VEIL, VEIL_OPACITY = "#e4e4dc", 0.8
-"""The colour and opacity over values that are not significant. White would claim that nothing moves or has changed."""
 
 
 def is_area_mean(dataset: xr.Dataset) -> bool:
@@ -76,9 +70,9 @@ def change_maps(change: xr.Dataset, variable: str) -> tuple[xr.Dataset, NDArray[
     return maps, np.isfinite(values) & ~(np.abs(values) > 1.959964 * maps[f"{name}_error"].values)
 
 
-def change_limit(values: NDArray[Any], veiled: NDArray[np.bool_]) -> float:
+def change_limit(values: NDArray[Any], doubtful: NDArray[np.bool_]) -> float:
     """Return a round number for both ends of the colours: it holds most changes, and most of the significant ones."""
-    limits = [style.robust_limits(part) for part in (values, values[~veiled]) if np.isfinite(part).any()]
+    limits = [style.robust_limits(part) for part in (values, values[~doubtful]) if np.isfinite(part).any()]
     return style.nice_above(float(np.abs(limits).max())) if limits else 1.0
 
 
@@ -86,20 +80,3 @@ def change_title(change: xr.Dataset) -> str:
     """Return the two periods of a change in words."""
     after, before = (str(change.attrs.get(name, name)).replace("/", " to ") for name in ("after", "before"))
     return f"{after}\nminus {before}"
-
-
-def draw_veil(
-    ax: Axes,
-    geobox: GeoBox,
-    veiled: NDArray[np.bool_],
-    valid: NDArray[np.bool_],
-    *,
-    share: bool = True,
-    meaning: str = "not significant at 95 %",
-) -> Patch:
-    """Fade the cells that are not significant; their entry in the legend."""
-    options: dict[str, Any] = {"extent": style.extent(geobox), "interpolation": "nearest", "zorder": 2.5}
-    ax.imshow(np.where(veiled, 1.0, np.nan), cmap=ListedColormap([to_rgba(VEIL, VEIL_OPACITY)]), **options)
-    part = 100 * veiled.sum() / max(valid.sum(), 1)
-    count = f" ({'< 1' if 0 < part < 1 else f'{part:.0f}'} % of values)" if share else ""
-    return Patch(fc=VEIL, ec="grey", lw=0.5, label=f"faded: {meaning}{count}")

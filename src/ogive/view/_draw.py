@@ -22,11 +22,11 @@ from ..core import grid
 from ..core._advice import advise
 from ..errors import GridError
 from . import style
-from ._areas import draw_veil
 from ._arrows import arrows_on, draw_arrows
+from ._doubt import NOT_SIGNIFICANT, draw_dots, explain_dots
 from ._mosaic import GROUND, Remarks, draw_remarks
 from ._setting import Setting, read_outlines
-from ._significance import FADED, find_faded
+from ._significance import UNCERTAIN, find_uncertain
 
 _OPACITY_ON_ICE = 0.85
 """The opacity of a clipped map over an image: crevasses show through, and the colours stay close to those of the
@@ -49,9 +49,9 @@ def value_figure(
     remarks: Remarks | None = None,
     setting: Setting | None = None,
 ) -> Figure:
-    """Draw a map of any number with its colour bar, arrows where `vectors` show motion, and `veiled` cells faded.
+    """Draw a map of any number with its colour bar, arrows where `vectors` show motion, and `veiled` cells dotted.
 
-    `vectors` are `vx` and `vy`. With the `errors` of a speed, noise fades and gets no arrows. A `setting` replaces
+    `vectors` are `vx` and `vy`. With the `errors` of a speed, noise is dotted and gets no arrows. A `setting` replaces
     `outlines` and `background`.
     """
     setting = setting or Setting(geobox, outlines=outlines, background=background)
@@ -66,9 +66,9 @@ def value_figure(
         remarks = remarks if setting.inside is None else Remarks(*(mask & setting.inside for mask in remarks))
         entries = draw_remarks(ax, geobox, remarks, valid, shares=not setting.for_print)
     if veiled is not None:
-        entries.append(draw_veil(ax, geobox, veiled & valid, valid, share=not setting.for_print))
-    if (faded := find_faded(values, errors, norm)) is not None and faded.any():
-        entries.append(draw_veil(ax, geobox, faded, valid, share=not setting.for_print, meaning=FADED))
+        entries.append(draw_doubt(ax, veiled, valid, setting, NOT_SIGNIFICANT))
+    if (uncertain := find_uncertain(values, errors, norm)) is not None and uncertain.any():
+        entries.append(draw_doubt(ax, uncertain, valid, setting, UNCERTAIN))
     if vectors is not None:
         arrows = arrows_on(geobox, *vectors, norm, errors=errors, setting=setting)
         if arrows.x.size:
@@ -76,6 +76,15 @@ def value_figure(
             entries += [] if setting.for_print else [entry]
     finish_map(ax, geobox, title, entries, valid, setting)
     return figure
+
+
+def draw_doubt(
+    ax: Axes, doubtful: NDArray[np.bool_], valid: NDArray[np.bool_], setting: Setting, meaning: str
+) -> Patch:
+    """Dot the doubtful cells that have a value; return their entry in the legend."""
+    doubtful = doubtful & valid
+    draw_dots(ax, setting.geobox, doubtful, setting.frame)
+    return explain_dots(meaning, doubtful, valid, share=not setting.for_print)
 
 
 def choose_opacity(values: NDArray[Any], norm: Normalize, setting: Setting) -> Any:

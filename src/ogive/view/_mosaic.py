@@ -27,6 +27,7 @@ GROUND = "#8f989f"
 """Ground without ice. On white, the pale colours of slow glaciers would vanish."""
 _HATCH_PIXELS = 8
 """Distance between the lines of a mark."""
+_SEASONAL_FACE: dict[str, Any] = {"fc": "white", "ec": SEASONAL, "hatch": "////"}
 _STRIDE = "thinned_by"
 
 
@@ -119,21 +120,41 @@ def draw_remarks(
 ) -> list[Patch]:
     """Draw gaps in the ice and the marks on a map; return their entries in the legend."""
     gaps = np.where((remarks.mapped & ~valid)[..., None], to_bytes(style.INVALID), np.uint8(0))
-    marks = paint_marks(remarks, valid, max(1, PAGE_CELLS // max(valid.shape)))
     ax.set_facecolor(GROUND)
-    limits = {"xlim": ax.get_xlim(), "ylim": ax.get_ylim()}
-    for picture in (gaps, marks):
-        ax.imshow(picture, extent=style.extent(geobox), origin="upper", interpolation="nearest", zorder=3)
-    ax.set(**limits)
-    faces: list[dict[str, Any]] = [
-        {"fc": style.INVALID},
-        {"fc": "white", "ec": SEASONAL, "hatch": "////"},
-        {"fc": INCOMPLETE},
-    ]
+    _lay_over(ax, geobox, gaps)
+    _lay_over(ax, geobox, _paint_for_page(remarks, valid))
+    faces: list[dict[str, Any]] = [{"fc": style.INVALID}, _SEASONAL_FACE, {"fc": INCOMPLETE}]
     labels = [label if shares else label.partition(" (")[0] for label in label_remarks(remarks, valid)]
     present = (remarks.mapped & ~valid, remarks.seasonal, remarks.incomplete)
     entries = zip(labels, faces, present, strict=True)
     return [Patch(lw=0, label=label, **face) for label, face, mask in entries if shares or mask.any()]
+
+
+def draw_seasonal(figure: Figure, mean: xr.Dataset) -> bool:
+    """Hatch the seasonal cells on the finished figure of a mean map, unless none or all are; return whether it did."""
+    if "quality" not in mean:
+        return False
+    valid = np.isfinite(mean["vx"].values)
+    seasonal = valid & (mean["quality"].values & Quality.SEASONAL != 0)
+    if not 0 < seasonal.sum() < valid.sum():
+        return False
+    remarks = Remarks(valid, seasonal, np.zeros_like(valid))
+    _lay_over(figure.axes[0], grid.geobox_of(mean), _paint_for_page(remarks, valid))
+    entry = Patch(lw=0, label="seasonal mean", **_SEASONAL_FACE)
+    legend = figure.legends.pop()
+    style.legend_below(figure, [*legend.legend_handles, entry], 3)
+    return True
+
+
+def _paint_for_page(remarks: Remarks, valid: NDArray[np.bool_]) -> NDArray[np.uint8]:
+    return paint_marks(remarks, valid, max(1, PAGE_CELLS // max(valid.shape)))
+
+
+def _lay_over(ax: Axes, geobox: GeoBox, picture: NDArray[np.uint8]) -> None:
+    """Draw a picture of the whole grid over the values, and keep the part that the map shows."""
+    limits = {"xlim": ax.get_xlim(), "ylim": ax.get_ylim()}
+    ax.imshow(picture, extent=style.extent(geobox), origin="upper", interpolation="nearest", zorder=3)
+    ax.set(**limits)
 
 
 def plot_years(cell: xr.Dataset) -> Figure:

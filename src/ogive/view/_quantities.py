@@ -46,8 +46,8 @@ _STRAIN, _STRESS = "structure.strain_rates", "structure.crevassing"
 class Quantity(NamedTuple):
     """The name, unit and colours with which a variable is shown.
 
-    A `signed` one has colours that are symmetric about 0. A `faded` one is smooth, so that its errors look like a
-    signal: it is faded where it is not significant. One without `colours` has classes, named by the attributes
+    A `signed` one has colours that are symmetric about 0. A `dotted` one is smooth, so that its errors look like a
+    signal: it is dotted where it is not significant. One without `colours` has classes, named by the attributes
     `flag_values` and `flag_meanings`. `limits` fix the ends of the colours. One with a `kind` has a name that other
     results use, too, and is known only in results of that kind.
     """
@@ -58,7 +58,7 @@ class Quantity(NamedTuple):
     colours: str
     signed: bool
     made_by: str
-    faded: bool = False
+    dotted: bool = False
     has_error: bool = True
     limits: tuple[float, float] | None = None
     kind: str = ""
@@ -73,15 +73,15 @@ QUANTITIES = {
     for quantity in (
         Quantity("dhdt", "Elevation change", "m/yr", "RdBu", True, "elevation.trend"),
         Quantity("thickness", "Ice thickness", "m", "BuPu", False, "elevation.read_thickness"),
-        Quantity("balance", "Surface mass balance", "m of ice/yr", "RdBu", True, "elevation.mass_balance", faded=True),
+        Quantity("balance", "Surface mass balance", "m of ice/yr", "RdBu", True, "elevation.mass_balance", dotted=True),
         Quantity(
-            "flux_divergence", "Flux divergence", "m of ice/yr", "PuOr_r", True, "elevation.mass_balance", faded=True
+            "flux_divergence", "Flux divergence", "m of ice/yr", "PuOr_r", True, "elevation.mass_balance", dotted=True
         ),
-        Quantity("e1", "First principal strain rate", "1/yr", "RdBu_r", True, _STRAIN, faded=True),
-        Quantity("e2", "Second principal strain rate", "1/yr", "RdBu_r", True, _STRAIN, faded=True),
-        Quantity("effective", "Effective strain rate", "1/yr", "YlOrRd", False, _STRAIN, faded=True),
-        Quantity("shear", "Shear strain rate", "1/yr", "YlOrRd", False, _STRAIN, faded=True),
-        Quantity("rotation", "Rotation, counter-clockwise", "1/yr", "PuOr_r", True, _STRAIN, faded=True),
+        Quantity("e1", "First principal strain rate", "1/yr", "RdBu_r", True, _STRAIN, dotted=True),
+        Quantity("e2", "Second principal strain rate", "1/yr", "RdBu_r", True, _STRAIN, dotted=True),
+        Quantity("effective", "Effective strain rate", "1/yr", "YlOrRd", False, _STRAIN, dotted=True),
+        Quantity("shear", "Shear strain rate", "1/yr", "YlOrRd", False, _STRAIN, dotted=True),
+        Quantity("rotation", "Rotation, counter-clockwise", "1/yr", "PuOr_r", True, _STRAIN, dotted=True),
         Quantity("crevassing", "Likelihood of crevasses", "", "YlOrRd", False, _STRESS, has_error=False, limits=(0, 1)),
         Quantity("stress", "Von Mises stress", "kPa", "YlOrRd", False, _STRESS),
         Quantity("stress_upstream", "Largest stress upstream", "kPa", "YlOrRd", False, _STRESS, has_error=False),
@@ -135,9 +135,9 @@ class Cells:
             raise ParameterError("dataset", rule=f"has no {self.quantity.variable}_error", fix='show the "value"')
         return self.errors
 
-    def find_faded(self, show: str) -> NDArray[np.bool_] | None:
-        """Return the values that do not differ from 0 at 95 %; None if nothing is faded."""
-        if show != "value" or not self.quantity.faded or self.errors is None:
+    def find_doubtful(self, show: str) -> NDArray[np.bool_] | None:
+        """Return the values that do not differ from 0 at 95 %; None if nothing is dotted."""
+        if show != "value" or not self.quantity.dotted or self.errors is None:
             return None
         return np.asarray(np.abs(self.values) <= 1.96 * self.errors)
 

@@ -18,9 +18,9 @@ from ..cube.masks import as_shapes
 from ..errors import ParameterError
 from ..products._layers import clip_mask
 from . import style
-from ._areas import draw_veil
 from ._background import MOST_PIXELS
-from ._draw import choose_opacity, colour_bar, draw, draw_grey, finish_map, percent
+from ._doubt import NOT_SIGNIFICANT
+from ._draw import choose_opacity, colour_bar, draw, draw_doubt, draw_grey, finish_map, percent
 from ._mosaic import GROUND, PAGE_CELLS
 from ._one_date import select_date
 from ._page import is_for_print
@@ -99,9 +99,8 @@ def draw_quantity(
     is_sheer = setting.background is not None and (is_bare or bool(cells.classes))
     states = cells if show == "flag" else cells.merge_classes()
     entries = _draw_states(ax, states, setting, painted, _OPACITY_OF_CLASSES if is_sheer else None)
-    if (faded := cells.find_faded(show)) is not None:
-        valid = np.isfinite(values)
-        entries.append(draw_veil(ax, cells.geobox, faded & valid, valid, share=not setting.for_print))
+    if (doubtful := cells.find_doubtful(show)) is not None:
+        entries.append(draw_doubt(ax, doubtful, np.isfinite(values), setting, NOT_SIGNIFICANT))
     entries += marks.draw(ax, cells, setting) if marks else []
     text = _describe(cells, describe_period(dataset), setting, is_zoomed=window is not None) if title is None else title
     text = "\n".join(filter(None, (text, find_caveat(dataset))))

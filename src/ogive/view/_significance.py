@@ -1,7 +1,7 @@
 """Which cells of a speed map show motion, and which show noise. One rule for figures and for the explorer.
 
-Significant cells set the colours and get arrows. Any other cell is either known to be slow, and keeps its colour, or
-has an error that spans much of the colour bar, and fades.
+Significant cells set the colours and get arrows. Any other cell is either known to be slow, or has an error that
+spans much of the colour bar, and is dotted.
 """
 
 from typing import TYPE_CHECKING, Any
@@ -21,8 +21,8 @@ from ..products._layers import bounds_of
 if TYPE_CHECKING:
     from matplotlib.colors import Normalize
 
-FADED = "too uncertain"
-"""The legend's words for faded speeds."""
+UNCERTAIN = "too uncertain"
+"""The legend's words for dotted speeds."""
 _SIGMAS, _SIGMAS_ALONE = 2.0, 5.0
 """Errors that a significant speed exceeds, with and without the support of the cells around it."""
 _AROUND, _MAJORITY = 5, 4
@@ -55,7 +55,7 @@ def find_significant(speed: NDArray[Any], errors: NDArray[Any] | None) -> NDArra
     return np.asarray((exceeds & (votes >= _MAJORITY)) | (speed > _SIGMAS_ALONE * errors))
 
 
-def find_faded(speed: NDArray[Any], errors: NDArray[Any] | None, norm: "Normalize") -> NDArray[np.bool_] | None:
+def find_uncertain(speed: NDArray[Any], errors: NDArray[Any] | None, norm: "Normalize") -> NDArray[np.bool_] | None:
     """Find the cells that are not significant, and not known to be slow beside the colours; None without errors."""
     if errors is None:
         return None

@@ -17,11 +17,11 @@ from ..core._storage.saving import saving
 from ..core._velocity.median_map import map_at, time_dimension
 from ..errors import ParameterError
 from . import maps, style
-from ._areas import draw_veil
-from ._draw import choose_opacity, draw_ground
+from ._doubt import explain_dots, find_dots
+from ._draw import choose_opacity, draw_doubt, draw_ground
 from ._mosaic import Remarks, draw_remarks, find_remarks, fit_to_page
 from ._setting import Setting, read_setting
-from ._significance import FADED, find_faded, read_errors
+from ._significance import UNCERTAIN, find_uncertain, read_errors
 
 
 @standard_input(directions="unused")
@@ -87,7 +87,7 @@ def speed_animation(
     ax = figure.axes[0]
     if errors.any():  # every frame has the entry, so that the map keeps its place
         nothing = np.zeros(speeds.shape[1:], bool)
-        entry = draw_veil(ax, setting.geobox, nothing, nothing, share=False, meaning=FADED)
+        entry = explain_dots(UNCERTAIN, nothing, nothing, share=False)
         legend = figure.legends.pop()
         style.legend_below(figure, [*legend.legend_handles, entry])
     image = next(picture for picture in ax.images if picture.colorbar is not None)
@@ -96,8 +96,8 @@ def speed_animation(
         with writer.saving(figure, str(part), dpi=90):
             for k in order:
                 speed = setting.clip_values(map_at(velocity, ["v"], when=int(k))["v"].values)
-                faded = find_faded(speed, read_errors(velocity, int(k)), norm)
-                _show_date(ax, image, speed, faded, find_remarks(velocity, int(k)), setting)
+                uncertain = find_uncertain(speed, read_errors(velocity, int(k)), norm)
+                _show_date(ax, image, speed, uncertain, find_remarks(velocity, int(k)), setting)
                 ax.set_title(maps.title_text(velocity, int(k)), fontsize=10)
                 writer.grab_frame()
     return figure
@@ -107,7 +107,7 @@ def _show_date(
     ax: Axes,
     image: AxesImage,
     speed: NDArray[Any],
-    faded: NDArray[np.bool_] | None,
+    uncertain: NDArray[np.bool_] | None,
     remarks: Remarks | None,
     setting: Setting,
 ) -> None:
@@ -116,15 +116,15 @@ def _show_date(
     norm = cast(Normalize, image.norm)
     image.set_data(np.ma.masked_invalid(maps.visible(speed, norm)))
     image.set_alpha(choose_opacity(speed, norm, setting))
-    for other in [*ax.images, *(patch for patch in ax.patches if patch.get_hatch())]:
+    for other in [*ax.images, *find_dots(ax), *(patch for patch in ax.patches if patch.get_hatch())]:
         if other is not image:
             other.remove()
     entries = [] if remarks and setting.background is None else draw_ground(ax, setting.geobox, valid, setting)
     if remarks:
         remarks = remarks if setting.inside is None else Remarks(*(mask & setting.inside for mask in remarks))
         entries = draw_remarks(ax, setting.geobox, remarks, valid)
-    if faded is not None:
-        draw_veil(ax, setting.geobox, faded, valid)
+    if uncertain is not None:
+        draw_doubt(ax, uncertain, valid, setting, UNCERTAIN)
     for text, entry in zip(ax.figure.legends[0].get_texts(), entries, strict=False):
         text.set_text(entry.get_label())
     ax.set(**limits)

@@ -92,7 +92,7 @@ def balance_map(
     width_mm: float | None = None,
     path: str | Path | None = None,
 ) -> Figure:
-    """Map surface mass balance: red for ablation, blue for accumulation, faded where it is not significant.
+    """Map surface mass balance: red for ablation, blue for accumulation, dotted where it is not significant.
 
     Parameters
     ----------

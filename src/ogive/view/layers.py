@@ -4,7 +4,6 @@ A `Layer` is one map with its colours; the explorer shows the picture of it, `la
 (YlGnBu, magma, cividis; blue-red for differences) keep their order for colour-blind readers and in grey print.
 """
 
-import io
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -18,7 +17,6 @@ from matplotlib.colors import LogNorm, Normalize, to_rgba
 from matplotlib.figure import Figure
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
-from PIL import Image
 
 from ..core import grid, provenance
 from ..core._affine import apply_affine
@@ -27,13 +25,14 @@ from ..core._velocity.median_map import map_at
 from ..core._velocity.speed import with_speed_error
 from ..errors import ParameterError
 from . import maps, style
-from ._areas import VEIL, VEIL_OPACITY, change_limit, change_maps, change_title
+from ._areas import change_limit, change_maps, change_title
+from ._doubt import DOT, encode_picture
 from ._mosaic import find_remarks, fit_to_page
 from ._page import is_for_print
 from ._quantities import QUANTITIES, SHOWN, find_quantity
 from ._quantity_map import draw_quantity
 from ._setting import read_setting
-from ._significance import FADED, find_faded, read_errors
+from ._significance import UNCERTAIN, find_uncertain, read_errors
 from .maps import reason_entries, visible
 
 LAYERS = {
@@ -69,9 +68,9 @@ class Layer:
     note : str
         To be shown with the map: "uncorrected", or how many pairs are; else empty.
     veiled : bool array (y, x), optional
-        The cells of a change that are not significant, and are shown faded.
+        The cells of a change that are not significant, and are dotted.
     errors : array (y, x), optional
-        The errors of a speed, 1 sigma: they decide on arrows and on what fades.
+        The errors of a speed, 1 sigma: they decide on arrows and on dots.
     """
 
     name: str
@@ -87,8 +86,8 @@ class Layer:
 
     @cached_property
     def faded(self) -> NDArray[np.bool_] | None:
-        """The cells whose colours are faded; for a speed, they depend on the limits of the colours."""
-        return find_faded(self.values, self.errors, self.norm) if self.veiled is None else self.veiled
+        """The cells in doubt, which are dotted; for a speed, they depend on the limits of the colours."""
+        return find_uncertain(self.values, self.errors, self.norm) if self.veiled is None else self.veiled
 
     @property
     def valid(self) -> NDArray[np.bool_]:
@@ -112,36 +111,31 @@ class Layer:
         return reason_entries(self.values)
 
     def gaps(self) -> list[tuple[str, str, float]]:
-        """Return the legend's colour, words and share for the cells without a value, and for faded speeds.
+        """Return the legend's colour, words and share for the cells without a value, and for dotted speeds.
 
         A flag layer has `reasons` instead.
         """
         return [(style.INVALID, "no value", 1 - float(self.valid.mean())), *self.noise()]
 
     def noise(self) -> list[tuple[str, str, float]]:
-        """Return the colour, words and share of the faded cells of a speed, if there are any."""
+        """Return the colour of the dots, words and share of the uncertain cells of a speed, if there are any."""
         if self.errors is None or self.faded is None or not self.faded.any():
             return []
-        return [(VEIL, FADED, float(self.faded.mean()))]
+        return [(DOT, UNCERTAIN, float(self.faded.mean()))]
 
     def rgb(self) -> NDArray[np.uint8]:
-        """Return the picture (y, x, 3); grey where there is nothing."""
+        """Return the colour of each cell (y, x, 3), without dots; grey where there is nothing."""
         if self.name == "flag":
             return np.asarray(maps.REASON_RGB[self.values])
         scaled = np.clip(np.nan_to_num(np.ma.filled(self.norm(visible(self.values, self.norm)), 0.0)), 0, 1)
         table = np.asarray(mpl.colormaps[self.colours](np.arange(256), bytes=True), np.uint8)[:, :3]
         colours: NDArray[np.uint8] = table[(scaled * 255.999).astype(np.uint8)]
-        if self.faded is not None:
-            veil = 255 * VEIL_OPACITY * np.array(to_rgba(VEIL)[:3])
-            colours[self.faded] = np.round(veil + (1 - VEIL_OPACITY) * colours[self.faded]).astype(np.uint8)
         colours[~self.valid] = np.round(255 * np.array(to_rgba(style.INVALID)[:3])).astype(np.uint8)
         return colours
 
     def png(self) -> bytes:
-        """Return the picture as a PNG, one pixel for each cell."""
-        out = io.BytesIO()
-        Image.fromarray(self.rgb()).save(out, "PNG", compress_level=1)
-        return out.getvalue()
+        """Return the picture as a PNG: one pixel for each cell, or a square of them if some cells are dotted."""
+        return encode_picture(self.rgb(), self.faded)
 
 
 def layer(

@@ -99,7 +99,7 @@ def speed_map(
     in map units; the north arrow points to true north. A large mosaic of a region is read from its pyramid.
 
     If the dataset has errors, colours and arrows follow the cells whose speed exceeds twice its error. Other cells
-    fade, unless their error is small beside the colours: those are known to be slow.
+    keep their colour and are dotted, unless their error is small beside the colours: those are known to be slow.
 
     Parameters
     ----------
@@ -270,13 +270,13 @@ def difference_map(
     ----------
     first, second : xr.Dataset
         velocity, series or single maps on the same grid. Or the result of `areas.change` alone: changes that are not
-        significant are then faded.
+        significant are then dotted.
     variable : {"v", "vx", "vy"}
         What to subtract; `v` is the difference of speeds.
     when : int or str, optional
         As in `speed_map`, in both; None: median over time.
     before, after : year, month or period, optional
-        Draw `areas.change` of `first` between them: after minus before, faded where it is not significant.
+        Draw `areas.change` of `first` between them: after minus before, dotted where it is not significant.
     outlines, clip, background, opacity, title, width_mm, path
         As in `speed_map`.
 

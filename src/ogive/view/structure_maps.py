@@ -63,7 +63,7 @@ def strain_map(
     width_mm: float | None = None,
     path: str | Path | None = None,
 ) -> Figure:
-    """Map a strain rate: red for stretching, blue for compression, faded where it is not significant.
+    """Map a strain rate: red for stretching, blue for compression, dotted where it is not significant.
 
     Parameters
     ----------

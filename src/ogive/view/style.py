@@ -112,8 +112,8 @@ def speed_limits(speed: NDArray[Any], errors: NDArray[Any] | None = None) -> tup
     scale would then show one bright outlet in a uniform field. Below 500 m/yr the lower decades would fill with noise.
     Two and a half decades are kept below the upper limit, never less than 1 m/yr, which no image pair resolves.
 
-    With errors, noise fades. The scale is then also logarithmic from 50 m/yr on, if a quarter of the significant cells
-    would lie in the palest tenth of a linear one, like a tongue below an icefall.
+    With errors, the scale is also logarithmic from 50 m/yr on, if a quarter of the significant cells would lie in the
+    palest tenth of a linear one, like a tongue below an icefall.
 
     Parameters
     ----------

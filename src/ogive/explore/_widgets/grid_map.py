@@ -7,7 +7,6 @@ one projection only, have no place on it.
 
 import html
 from collections.abc import Callable, Mapping, Sequence
-from io import BytesIO
 from typing import Any
 
 import ipyleaflet
@@ -17,10 +16,10 @@ import numpy as np
 import shapely
 from matplotlib.colors import to_hex
 from odc.geo.geobox import GeoBox
-from PIL import Image
 
 from ...core import grid, ground
 from ...view import maps, style
+from ...view._doubt import DOT, RIM, encode_picture
 from ...view.layers import Layer, ticks
 from .areas import data_url, grey_url, on_click
 from .forms import label
@@ -31,6 +30,7 @@ WIDTH, HEIGHT = 610, 410
 LARGEST = 200
 """A cell at the closest zoom [pixel]."""
 _POINT = '<span class="ogive-help">Point at the map to read a value.</span>'
+_DOTTED = f"radial-gradient({DOT} 1.2px, {RIM} 1.7px) 0 0 / 7px 7px"
 _CRISP = """<style>
 .ogive-map .leaflet-image-layer {image-rendering: pixelated}
 .ogive-map .leaflet-container, .ogive-map.leaflet-container {background: white; box-shadow: inset 0 0 0 1px #999}
@@ -145,14 +145,13 @@ class GridMap:
         """Return the picture of a layer; over an image, cells without a value are transparent."""
         if self.backdrop is None:
             return data_url(layer.png())
-        file = BytesIO()
-        Image.fromarray(np.dstack([layer.rgb(), 255 * layer.valid]).astype(np.uint8)).save(file, "PNG")
-        return data_url(file.getvalue())
+        colours = np.dstack([layer.rgb(), 255 * layer.valid]).astype(np.uint8)
+        return data_url(encode_picture(colours, layer.faded))
 
     def _explain(self, layer: Layer) -> str:
         gaps = f"uncoloured: no value ({100 * (1 - float(layer.valid.mean())):.1f} %)"
-        gaps = gaps if layer.veiled is None else "uncoloured: no value; pale: not significant"
-        gaps += "".join(f"; pale: {text}" for _, text, _ in layer.noise())
+        gaps = gaps if layer.veiled is None else "uncoloured: no value; dotted: not significant"
+        gaps += "".join(f"; dotted: {text}" for _, text, _ in layer.noise())
         return legend(layer, "" if self.backdrop is None else gaps)
 
     def show(self, layer: Layer, title: str, *, arrows: bool = True, keep_view: bool = False) -> None:
@@ -342,5 +341,6 @@ def _list_states(states: list[tuple[str, str, float]]) -> str:
 
 
 def swatch(colour: str) -> str:
-    """Return a square of a legend in a CSS background, as HTML."""
-    return f'<span class="ogive-swatch" style="background:{colour}"></span>'
+    """Return a square of a legend in a CSS background, as HTML; the colour of dots gives dots."""
+    background = _DOTTED if colour == DOT else colour
+    return f'<span class="ogive-swatch" style="background:{background}"></span>'

@@ -1,4 +1,4 @@
-"""A window of a mosaic on the map: slate without ice, light grey in gaps, hatched where a value needs care."""
+"""A window of a mosaic on the map: slate without ice, light grey in gaps, hatched or dotted where in doubt."""
 
 import html
 import io
@@ -14,6 +14,7 @@ from PIL import Image
 from ...core import grid
 from ...core._affine import apply_affine
 from ...view import style
+from ...view._doubt import paint_dots
 from ...view._mosaic import GROUND, INCOMPLETE, SEASONAL, Remarks, find_remarks, label_remarks, paint_marks, to_bytes
 from ...view.layers import LAYERS, Layer
 from .._widgets.areas import data_url
@@ -43,7 +44,7 @@ class MarkedLayer(Layer):
     def png(self) -> bytes:
         """Return the picture with its marks."""
         colours = np.where(self.remarks.mapped[..., None], self.rgb(), to_bytes(GROUND)[:3])
-        picture = Image.fromarray(colours.repeat(self.pixels, 0).repeat(self.pixels, 1)).convert("RGBA")
+        picture = Image.fromarray(paint_dots(colours, self.faded, self.pixels)).convert("RGBA")
         remarks = self.remarks._replace(seasonal=self.remarks.seasonal & self.hatched)
         picture.alpha_composite(Image.fromarray(paint_marks(remarks, self.valid, self.pixels)))
         out = io.BytesIO()

@@ -11,6 +11,8 @@ from ... import flags, view
 from ...core import grid
 from ...core._storage.paths import AnyPath, put_file
 from ...view import maps, style
+from ...view._doubt import find_dots
+from ...view._mosaic import draw_seasonal
 from ..config import RunConfig
 from ..report import Exhibit
 from .background import read_run_background
@@ -34,6 +36,10 @@ def speed_map(
     if "flag" in mean and (mean["flag"] == flags.NOT_ASKED).any():
         note = f"{note.strip()} Dark grey ground was not matched; the squares are the sample of rock."
     figure = view.speed_map(mean, outlines=outlines, background=under)
+    if find_dots(figure.axes[0]):
+        note = f"{note.strip()} Dotted cells are too uncertain to show motion, whatever their colour."
+    if draw_seasonal(figure, mean):
+        note = f"{note.strip()} Black hatching marks the mean of a season, not of the year."
     maps.draw_places(figure.axes[0], points, config.profile)
     return Exhibit("Surface speed", _save_figure(figure, output / "map.png"), note.strip())
 

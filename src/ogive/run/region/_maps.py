@@ -26,8 +26,8 @@ from ...core._crs import get_transformer
 from ...products.regional._store import MosaicStore
 from ...products.regional.layout import Quality
 from ...view import maps, style
-from ...view._areas import draw_veil
-from ...view._significance import FADED, find_faded, find_significant
+from ...view._doubt import draw_dots, explain_dots
+from ...view._significance import UNCERTAIN, find_significant, find_uncertain
 
 MAP_CELLS = 1000
 """Most cells along a side of a map. Each is then about two dots of the picture wide, and none is lost."""
@@ -96,7 +96,7 @@ def read_map(store: MosaicStore, year: int, outlines: gpd.GeoSeries) -> RangeMap
 
 
 def draw_speed(shown: RangeMap, title: str, subtitle: str) -> Figure:
-    """Draw the speed on a logarithmic scale, with the ice that has none in grey and noise faded."""
+    """Draw the speed on a logarithmic scale, with the ice that has none in grey and noise dotted."""
     figure, ax = _start_map(shown, title, subtitle)
     gaps = np.where((shown.state >= 0) & np.isnan(shown.speed), 0.0, np.nan)
     maps.draw(ax, gaps, shown.grid, norm=Normalize(0, 1), cmap=ListedColormap([style.INVALID]))
@@ -110,8 +110,9 @@ def draw_speed(shown: RangeMap, title: str, subtitle: str) -> Figure:
         norm = LogNorm(1, high)
         image = maps.draw(ax, shown.speed, shown.grid, norm=norm, cmap=colours)
         maps.colour_bar(figure, ax, image, style.SPEED_LABEL, shown.speed)
-        if (faded := find_faded(shown.speed, shown.error, norm)) is not None and faded.any():
-            entries.append(draw_veil(ax, shown.grid, faded, valid, meaning=FADED))
+        if (uncertain := find_uncertain(shown.speed, shown.error, norm)) is not None and uncertain.any():
+            draw_dots(ax, shown.grid, uncertain, shown.grid)
+            entries.append(explain_dots(UNCERTAIN, uncertain, valid))
     style.legend_below(figure, entries)
     return figure
 
