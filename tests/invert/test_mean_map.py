@@ -1,5 +1,7 @@
 """The mean map on pairs with known motion: each part of its model, its errors, and the block rule."""
 
+import json
+
 import numpy as np
 import pandas as pd
 import pytest
@@ -175,7 +177,8 @@ def test_random_matches_give_no_value():
         chance = rng.uniform(-150, 150, velocity[name].shape) * 365 / velocity["date_dt"].values[:, None, None]
         velocity[name].values[:, EAST] = chance[:, EAST]
     mean = og.mean_map(velocity)
-    assert (mean["flag"].values[EAST] == flags.RANDOM_MATCHES).mean() > 0.99
+    # In about one cell of a hundred, the vectors agree by chance: 3 to 7 of these 360, with other seeds.
+    assert (mean["flag"].values[EAST] == flags.RANDOM_MATCHES).mean() > 0.975
     assert rmse(mean.where(~EAST), 300) < 5
 
 
@@ -261,3 +264,126 @@ def test_thousands_of_stuck_pairs_do_not_add_up_to_a_precise_zero(data):
     mean = og.mean_map(velocity.assign(vx=velocity["vx"].copy(data=velocity["vx"] + 12 * has_moved[:, None, None])))
     assert int(mean["stuck_count"].min()) > 1000
     assert abs(mean["vx"] - still["vx"] - 12).max() < 2
+
+
+def make_changing(speed_on, pattern, *, offset, seed=0):
+    """Pairs of two years without rock; on each day, the ice flows east at `pattern` times `speed_on(day)`."""
+    rng = np.random.default_rng(seed)
+    days = np.sort(rng.choice(730, 36, replace=False))
+    position = np.cumsum([pattern * speed_on(day) for day in range(730)], axis=0)[days] / 365
+    images = position + offset * (rng.normal(size=(days.size, 2)) @ [1, 1j])[:, None, None]
+    first, second = np.nonzero((days - days[:, None] >= 10) & (days - days[:, None] <= 200))
+    years = (days[second] - days[first]) / 365
+    moved = images[second] - images[first] + rng.normal(size=(first.size, *pattern.shape, 2)) @ [1, 1j]
+    values = {}
+    for name, component in {"vx": moved.real, "vy": moved.imag}.items():
+        values[name] = component / years[:, None, None]
+        values[f"{name}_registration_error"] = 2**0.5 * offset / years
+        values[f"{name}_error"] = np.hypot(1, 2**0.5 * offset) / years
+    box = GeoBox(pattern.shape, Affine(80, 0, 500_000, 0, -80, 5_100_000), "EPSG:32632")
+    dates = np.datetime64("2019-01-01", "ns") + days.astype("m8[D]")
+    values = {name: array.astype(np.float32) for name, array in values.items()}
+    return velocity_of(box, dates[first], dates[second], values, {"date_dt": 365 * years})
+
+
+def read_months(velocity, **cells):
+    series = og.invert(velocity.isel(cells), mean=og.mean_map(velocity), every="MS", partial=False)
+    return series, (series["time"] - np.datetime64("2019-01-01")) / np.timedelta64(1, "D")
+
+
+def test_a_season_without_rock_is_not_taken_for_offsets():
+    def speed_on(day):
+        return 100 + 40 * np.cos(2 * np.pi * (day - 200) / 365)
+
+    series, days = read_months(make_changing(speed_on, np.tile(np.linspace(0.4, 1, 10), (10, 1)), offset=3.0), x=[9])
+    miss = series["vx"] - speed_on(days)
+    assert float(np.sqrt((miss**2).mean())) < 9
+    assert (abs(miss) < 1.96 * series["vx_error"]).sum() > 0.9 * miss.count() > 150
+
+
+def test_quiet_ice_beside_a_surge_gets_no_false_offsets():
+    is_surging = np.indices((10, 10))[1] >= 5
+    velocity = make_changing(lambda day: 30 + 370 * is_surging * (day > 330), np.ones((10, 10)), offset=3.0)
+    series = read_months(velocity, x=[0])[0]
+    assert rmse(series, 30) < 4
+    assert (abs(series["vx"] - 30) < 1.96 * series["vx_error"]).sum() > 0.9 * series["vx"].count() > 150
+
+
+def understate_offsets(velocity, factor):
+    """State registration errors that are too small by a factor."""
+    for name in ("vx", "vy"):
+        true = velocity[f"{name}_registration_error"]
+        totals = {total: velocity[total] ** 2 - true**2 for total in (f"{name}_error", f"{name}_error_px")}
+        velocity = velocity.assign({total: np.sqrt(rest + (true / factor) ** 2) for total, rest in totals.items()})
+        velocity[true.name] = true / factor
+    return velocity
+
+
+def test_offsets_larger_than_stated_are_found_in_full_and_widen_the_common_error():
+    """Short pairs of three summers, as on a glacier whose long pairs fail. Each draw of the offsets is one sample."""
+    scores = []
+    for seed in range(8):
+        velocity = make_pairs(np.where(EAST, 60.0, 5.0), offset=6.0, days=(1, 70), seed=seed, corrected=False)
+        velocity = velocity.isel(y=slice(6))
+        mean, honest = og.mean_map(understate_offsets(velocity, 4)), og.mean_map(velocity)
+        assert float(abs(mean["vx"] - honest["vx"]).median()) < 3
+        scores.append(float(((mean["vx"] - np.where(EAST, 60.0, 5.0)[:6]) / mean["vx_error"]).median()))
+    # Eight right scores exceed this bound once in 500 draws. With the stated offsets they would be four times as large.
+    assert np.sqrt(np.mean(np.square(scores))) < 1.75
+
+
+def test_a_shift_of_single_pairs_is_no_offset_of_an_image_and_stays_in_the_error():
+    velocity = make_pairs(30.0, noise=0.3, offset=1.0, days=(1, 70), corrected=False).isel(y=slice(6))
+    shifts = np.random.default_rng(0).normal(0, 3, velocity.sizes["mid_date"]) * 365 / velocity["date_dt"]
+    plain, shifted = (og.mean_map(pairs) for pairs in (velocity, velocity.assign(vx=velocity["vx"] + shifts)))
+    remaining = [np.median(json.loads(mean.attrs["image_offsets"])["images"], axis=0)[3] for mean in (plain, shifted)]
+    assert remaining[1] > 3 * remaining[0]
+
+
+def test_a_moving_shadow_in_noisy_short_pairs_does_not_make_still_long_ones_stuck():
+    """The short pairs of a patch all read 25 m/yr, which their errors explain."""
+    velocity = make_pairs(0.0, noise=0.5)
+    is_short = velocity["date_dt"].values < 100
+    velocity["vx"].values[is_short] += 25 * EAST
+    for name in ("vx_error_px", "vy_error_px"):
+        velocity[name].values[is_short] *= 30
+    mean = og.mean_map(velocity)
+    assert float(mean["v"].max()) < 2
+    assert not mean["stuck_count"].any()
+
+
+def test_fast_ice_keeps_its_speed_in_noisy_pairs():
+    speed = 600 * np.exp(-(((np.indices(SHAPE)[1] - 15) / 5) ** 2))
+    mean = og.mean_map(make_pairs(speed, noise=10.0, stuck=True))
+    assert float(mean["vx"][:, 15].mean()) == pytest.approx(600, rel=0.05)
+    # On the slow flanks the short pairs are too noisy to overrule the stuck ones.
+    is_marked = mean["quality"] & Remark.MAYBE_STUCK > 0
+    assert inside(mean.where(~is_marked), speed) > 0.9 * float((~is_marked).mean()) > 0.35
+
+
+def test_years_that_contradict_each_other_on_slow_ice_widen_the_errors_of_map_and_series():
+    """On the eastern half, the pairs of the second winter read a fifth of the motion. The stated errors hide it."""
+    velocity = make_pairs(18.0, noise=2.0).isel(y=slice(8))
+    velocity = velocity.assign({name: 3 * velocity[name] for name in ("vx_error_px", "vy_error_px")})
+    is_stuck = (velocity["date_dt"] > 200) & (velocity["acquisition_date_img1"].dt.year == 2017)
+    velocity["vx"].values[is_stuck.values] -= 14.4 * EAST[:8]
+    velocity = velocity.isel(mid_date=slice(None, None, 3))
+    mean = og.mean_map(velocity)
+    west, east = mean.isel(x=slice(10)), mean.isel(x=slice(20, None))
+    assert float(west["vx_stuck_error"].median()) < 2
+    assert float(east["vx_stuck_error"].median()) > 5 > 2 * float(east["vy_stuck_error"].median())
+    assert inside(east, 18) > 0.9
+    column = velocity.isel(x=[25])
+    series = og.invert(column, mean=mean).sel(time=slice("2017-10", "2018-06"))
+    unwarned = og.invert(column, mean=mean.drop_vars("vx_stuck_error")).sel(time=series["time"])
+    assert series["vx"].equals(unwarned["vx"])
+    assert (series["v_error"] > unwarned["v_error"]).sum() == series["v"].count() > 50
+    assert (abs(series["v"] - 18) < 1.96 * series["v_error"]).sum() > 0.9 * series["v"].count()
+
+
+def test_very_precise_pairs_of_a_changing_glacier_have_offsets():
+    """A thousand times smaller errors, as from a drone, in cells of which some have one pair alone."""
+    velocity = make_changing(lambda day: 50 + 100 * (day > 400), np.tile([0.2, 0.5, 1.0], (3, 1)), offset=3.0)
+    velocity = velocity.assign({name: velocity[name] / 1000 for name in velocity if name.startswith(("vx", "vy"))})
+    velocity["vx"].values[1:, 0] = np.nan
+    assert float(og.mean_map(velocity)["vx"][2, 2]) == pytest.approx(0.095, rel=0.1)

@@ -28,3 +28,15 @@ def test_the_map_of_rhone_holds_the_stakes_within_tight_errors(stakes, data):
     assert scores["RMSE"] < 11.5
     assert scores["inside [%]"] > 86
     assert scores["median 1σ"] < 5.5
+
+
+@pytest.mark.real("truth/glamos_stakes", "imagery/swiss_s2_rhone")
+def test_a_year_of_stuck_pairs_does_not_stop_the_tongue_with_confidence(data):
+    """A stake at 2,355 m moved 28 to 33 m/yr in each year. Two of the three long pairs of its cell read under 10."""
+    pairs = og.open_velocity(data / "truth/glamos_stakes/rhone_pairs.zarr")
+    mean = og.mean_map(pairs, ice=data / "imagery/swiss_s2_rhone/outline.geojson")
+    stake = {"x": [-1441], "y": [5_159_467]}
+    cell = mean.sel(stake, method="nearest")
+    assert abs(cell["v"] - 30.5) < 3 * cell["v_error"]
+    year = og.invert(pairs.sel(stake, method="nearest"), mean=mean).sel(time=slice("2016-10", "2017-09")).compute()
+    assert (abs(year["v"] - 30.2) < 2.5 * year["v_error"]).sum() >= 9

@@ -1,4 +1,4 @@
-"""Corrections that a series takes from the mean map of its pairs: offsets of whole images, and stuck pairs."""
+"""Corrections that a series takes from the mean map of its pairs: offsets of images, and stuck pairs."""
 
 import json
 import zlib
@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 from .. import flags
 from ..core import grid
 from ..core._advice import advise
-from ..core._velocity.error_parts import REGISTRATION, subtract_parts
+from ..core._velocity.error_parts import REGISTRATION, STUCK, subtract_parts
 from ..core._velocity.vector_errors import has_matcher_errors, registration_error, total_error
 from ..errors import GridError, ParameterError
 from ._coarse_pairs import COARSE_STUCK, find_coarse_long
@@ -123,11 +123,45 @@ def _drop_vectors(velocity: xr.Dataset, is_stuck: xr.Variable) -> xr.Dataset:
     )
 
 
+def read_stuck_errors(velocity: xr.Dataset, mean: xr.Dataset) -> dict[str, xr.DataArray]:
+    """Return the map's errors (y, x) from stuck pairs that count as good, by name; empty if there are none."""
+    if not all(name in mean for name in STUCK.variables):
+        return {}
+    maps = mean[list(STUCK.variables)].sel(y=velocity["y"].values, x=velocity["x"].values).transpose("y", "x")
+    errors = {name: np.nan_to_num(maps[name].values).astype(np.float32) for name in STUCK.variables}
+    if not any(error.any() for error in errors.values()):
+        return {}
+    return {name: xr.DataArray(error, dims=("y", "x")) for name, error in errors.items()}
+
+
+def add_stuck_errors(
+    series: dict[str, NDArray[Any]], errors: list[NDArray[np.float32]], edges: NDArray[np.float64]
+) -> dict[str, NDArray[Any]]:
+    """Widen the errors of an estimator's outputs, in windows with these edges, by `read_stuck_errors` of their cells.
+
+    The speed gets the whole length of that error, since a window that is stuck points in any direction.
+    """
+    x_error, y_error = errors
+    length = np.hypot(x_error, y_error)
+    years = (edges[:, 1:] - edges[0, 0]) / grid.YEAR_DAYS
+    added = {
+        "vx_error": x_error,
+        "vy_error": y_error,
+        "v_error": length,
+        "vx0_error": x_error,
+        "vy0_error": y_error,
+        "v0_error": length,
+        "d_error": years * np.maximum(x_error, y_error),
+    }
+    return series | {name: np.hypot(series[name], error) for name, error in added.items() if name in series}
+
+
 def hash_mean(velocity: xr.Dataset, mean: xr.Dataset) -> int | None:
     """Return a checksum of all that a series takes from a map; None if that is nothing."""
     flow = _read_flow(velocity, mean)
     taken = (b"" if flow is None else flow.tobytes()) + str(mean.attrs.get(OFFSETS, "")).encode()
     taken += b"" if (cells := _read_coarse_stuck(velocity, mean)) is None else cells.tobytes()
+    taken += b"".join(error.values.tobytes() for error in read_stuck_errors(velocity, mean).values())
     return zlib.crc32(taken) if taken else None
 
 

@@ -19,13 +19,14 @@ from ..core._attrs import TIME
 from ..core._chunks import split_spatial_chunks
 from ..core._datasets import standard_input
 from ..core._velocity.baselines import Baselines, baselines_of
+from ..core._velocity.error_parts import STUCK
 from ..core.blocks import BlockCost, BlockJob, JobContext, get_output
 from ..core.ground import LENGTHS
 from ..core.provenance import carry_over, correction_attributes, without_versions
 from ..errors import ParameterError, enough_memory
 from . import _smoothing
 from ._end_windows import WindowRequest, drop_extrapolated, log_end_windows, plan_windows
-from ._from_mean import drop_stuck, hash_mean, remove_offsets
+from ._from_mean import add_stuck_errors, drop_stuck, hash_mean, read_stuck_errors, remove_offsets
 from ._guide import read_guide
 from ._jumps import JUMP_VARIABLES, JumpEstimator
 from ._observations import Method, Observations, Screening
@@ -41,7 +42,7 @@ METHODS: dict[str, Method] = {"adaptive": ADAPTIVE, "annual": ANNUAL, "ticoi": T
 """The estimators by name."""
 _VECTORS, _GUIDE = ("vx", "vy", "ex", "ey"), ("kappa", "season")
 _SMOOTHING = ("vx_smoothing_error", "vy_smoothing_error", "vx_smoothing_estimate", "vy_smoothing_estimate")
-"""Names of the inputs of a block. `flag`, the guide and the smoothing are optional."""
+"""Names of the inputs of a block. `flag`, the guide, the smoothing and the variables of `STUCK` are optional."""
 
 
 @enough_memory("invert")
@@ -90,7 +91,8 @@ def invert(
         phase of the season that the first pass found in the cells around; only method "adaptive".
     mean : xr.Dataset, optional
         The `mean_map` of these pairs, as in a run. The offsets of whole images that it has found are removed, and
-        long pairs that it shows to be stuck on standing relief stay out.
+        long pairs that it shows to be stuck on standing relief stay out. Where it only suspects that, its
+        `vx_stuck_error` and `vy_stuck_error` widen the errors.
 
     Returns
     -------
@@ -159,6 +161,8 @@ def invert(
         arrays["flag"] = velocity["flag"].transpose(*arrays["vx"].dims)
     if guide is not None:
         arrays |= zip(_GUIDE, read_guide(guide, velocity), strict=True)
+    if mean is not None:
+        arrays |= read_stuck_errors(velocity, mean)
     if smoothing := _smoothing.read_smoothing(velocity):
         arrays |= zip(_SMOOTHING, smoothing, strict=True)
         estimator = replace(estimator, variables={**estimator.variables, **_smoothing.VARIABLES})
@@ -308,7 +312,7 @@ def _block(
 def _invert_block(
     inputs: dict[str, NDArray[Any]], setup: InversionSetup, baselines: Baselines | None, cut: tuple[int, ...]
 ) -> dict[str, NDArray[Any]]:
-    """Compute all variables of one block from its inputs by name: (N, y, x), but (y, x) for those of the guide."""
+    """Compute all variables of one block from its inputs by name: (N, y, x), or (y, x) for those from a map."""
     method, pairs, edges, options, screening = setup
     (n_pairs, height, width), has_flags = inputs["vx"].shape, "flag" in inputs
     velocities: dict[str, Any] = {name: flatten_pixels(inputs[name]) for name in _VECTORS}
@@ -325,6 +329,8 @@ def _invert_block(
         drop_extrapolated(out, observations, edges, cut)
     if smoothing:
         out = _smoothing.with_smoothing(out, observations, smoothing, edges)
+    if stuck := [inputs[name].ravel() for name in STUCK.variables if name in inputs]:
+        out = add_stuck_errors(out, stuck, edges)
     if baselines is not None and dropped.any():
         out |= _count_as_screened(out, dropped, np.isfinite(velocities["vx"]), baselines.days)
     for reason in (flags.TOO_NARROW, flags.NOT_ASKED) if has_flags else ():

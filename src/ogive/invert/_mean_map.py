@@ -24,7 +24,7 @@ from ..core._attrs import RATE, map_attributes
 from ..core._chunks import merge_time_chunks, reduce_in_batches
 from ..core._datasets import standard_input
 from ..core._velocity.baselines import baselines_of
-from ..core._velocity.error_parts import COMMON, REGISTRATION
+from ..core._velocity.error_parts import COMMON, REGISTRATION, STUCK
 from ..core._velocity.vector_errors import total_error
 from ..core.ground import LENGTHS
 from ..core.provenance import correction_attributes, record
@@ -53,6 +53,7 @@ _PARTS = {
     "error": "error of {}, 1 sigma",
     "common_error": COMMON.long_name,
     "smoothing_error": "part of {}_error from the smoothing by chips and among neighbours",
+    "stuck_error": STUCK.long_name,
 }
 VARIABLES: dict[str, dict[str, Any]] = {
     **{name: map_attributes(name) for name in ("vx", "vy", "v")},
@@ -93,10 +94,11 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
     -------
     xr.Dataset
         dims (y, x), in memory: `vx`, `vy`, `v` and their errors [meter/year]; the parts `vx_common_error`,
-        `vx_smoothing_error` and those of `vy`; `count` of good pairs, their `months`, and `stuck_count`. `flag` is
-        INTERPOLATED where a value rests on neighbours alone, and tells why a cell has none. `quality` marks means of
-        one season (`seasonal`), and ice that reads zero although it may move (`maybe_stuck`). With several sizes of
-        pixels, `coarse_stuck` marks where the coarser long pairs read too slow beside the finest, and were left out.
+        `vx_smoothing_error`, `vx_stuck_error` and those of `vy`; `count` of good pairs, their `months`, and
+        `stuck_count`. `flag` is INTERPOLATED where a value rests on neighbours alone, and tells why a cell has none.
+        `quality` marks means of one season (`seasonal`), and ice that reads zero although it may move (`maybe_stuck`).
+        With several sizes of pixels, `coarse_stuck` marks where the coarser long pairs read too slow beside the finest,
+        and were left out.
 
     Raises
     ------

@@ -156,7 +156,16 @@ COMMON = ErrorPart(
     "{}_common_error",
     "part of {}_error that cells share: offsets of images, shading, seasons, standing relief",
 )
-PARTS = [MATCHING, REGISTRATION, SMOOTHING, GEOMETRY, PARALLAX, SUNLIGHT, DRIFT, COMMON]
+STUCK = ErrorPart(
+    "Stuck",
+    "Long pairs of slow ice may have [matched standing relief](mean-map.md#errors) unnoticed",
+    Sharing.IMAGE,
+    {"map": MAP},
+    "{}_stuck_error",
+    "part of {}_error from long pairs that may be stuck, and yet count as good; series take it over",
+    inside=COMMON,
+)
+PARTS = [MATCHING, REGISTRATION, SMOOTHING, GEOMETRY, PARALLAX, SUNLIGHT, DRIFT, COMMON, STUCK]
 """All rows."""
 
 

@@ -11,11 +11,10 @@ from .._numerics.median import square
 from .._numerics.structs import JIT
 from .classes import classify, count_classes, find_median, is_random, measure_unsteadiness
 from .model import (
-    AROUND_VARIANCE,
-    AROUND_X,
-    AROUND_Y,
     BIAS_FRACTION,
     BIAS_PX,
+    CONTRADICTION,
+    EXPOSURE,
     IMAGE_SHARE,
     IS_RANDOM,
     MEMORY_YEARS,
@@ -32,6 +31,7 @@ from .model import (
     Model,
 )
 from .pairs import Pairs
+from .relief import measure_contradiction
 from .weights import solve_weights, split_errors
 
 _ITERATIONS = 3
@@ -86,28 +86,30 @@ def _fit_cells(
             continue
         typical = math.exp(log_noise / total)  # by precision: noisy pairs must not spoil the images of precise ones
         matching = typical * local_share / total  # without the offsets of whole images
-        flow, doubt = complex(prior[c, START_X], prior[c, START_Y]), prior[c, START_VARIANCE]
-        if not math.isfinite(doubt):
-            flow, doubt = find_median(cell, n, pairs)
-        # 2. Classes and mean in turn. The neighbours have a say in the classes, but not in the cell's own mean.
-        around, own, variance, stuck_ratio = complex(prior[c, AROUND_X], prior[c, AROUND_Y]), flow, doubt, 1.0
-        image, sun = IMAGE_SHARE * typical / 2, min(matching, (SUN_PX * pixel) ** 2)
+        image = IMAGE_SHARE * typical / 2
+        sun = min(matching, (SUN_PX * pixel) ** 2)
         bias = min(BIAS_PX * pixel, BIAS_FRACTION * math.sqrt(matching))
         model = Model(image, sun, bias, 0.0, 0.0, 0.0, 0.0)
+        # 2. Classes and mean in turn. The prior has a say in the classes, but not in the cell's own mean.
+        start = complex(prior[c, START_X], prior[c, START_Y])
+        start_variance = prior[c, START_VARIANCE]
+        flow, flow_variance = (start, start_variance) if math.isfinite(start_variance) else find_median(cell, n, pairs)
+        own, variance = flow, flow_variance
+        stuck_ratio = 1.0
         for _ in range(_ITERATIONS):
-            unsteady = measure_unsteadiness(cell, n, pairs, flow, doubt)
-            season, walk = SEASON_YEARS**2 * square(flow), unsteady**2 * square(flow) * MEMORY_YEARS
+            unsteady = measure_unsteadiness(cell, n, pairs, flow, flow_variance)
+            season = SEASON_YEARS**2 * square(flow)
+            walk = unsteady**2 * square(flow) * MEMORY_YEARS
             model = Model(image, sun, bias, season, unsteady, walk, square(flow))
-            stuck_ratio = classify(cell, n, pairs, model, flow, doubt, stuck_ratio, pixel)
+            stuck_ratio = classify(cell, n, pairs, model, flow, flow_variance, stuck_ratio, pixel)
             own, variance = solve_weights(cell, n, pairs, model)
-            flow, doubt = own, variance
-            if math.isfinite(prior[c, AROUND_VARIANCE]):
-                # The prior has heavy tails, so precise pairs can contradict the neighbours.
-                spread = prior[c, AROUND_VARIANCE] + square(own - around) / 8
-                doubt = 1 / (1 / variance + 1 / spread)
-                flow = doubt * (own * (1 / variance) + around * (1 / spread))
+            start_share = variance / (variance + start_variance) if math.isfinite(start_variance) else 0.0
+            flow = own + start_share * (start - own) if start_share else own
+            # Both rest on the cell's short pairs, so together they are no more precise than the better one.
+            flow_variance = min(variance, start_variance) if start_share else variance
         # 3. The results.
         result[c, VX], result[c, VY] = own.real, own.imag
         split_errors(cell, n, pairs, model, own, variance, variances, c, result)
         count_classes(cell, n, pairs, c, result, classes)
+        result[c, CONTRADICTION] = measure_contradiction(cell, n, pairs, own, result[c, EXPOSURE], pixel)
         result[c, IS_RANDOM] = is_random(cell, n, pairs, own, pixel)

@@ -8,6 +8,7 @@ from .._numerics.median import median_of_copy, square
 from .._numerics.structs import JIT
 from .model import (
     ACROSS_FRACTION,
+    DEGREES_OF_FREEDOM,
     EXPOSURE,
     GOOD,
     HIDDEN_PX_PER_YEAR,
@@ -15,19 +16,19 @@ from .model import (
     MONTHS,
     OWN_CHANGE_SHARE,
     STUCK,
+    STUCK_FRACTION,
+    STUCK_SEPARATION,
     UNSTEADY_FRACTION,
     WILD_PRIOR,
     WILD_PX,
     WILD_PX_PER_YEAR,
+    WILD_SIGMAS,
     Cell,
     Model,
 )
 from .pairs import SHORT_YEARS, Pairs
 
-_STUCK_FRACTION = 0.05
-"""Stuck matches scatter by this fraction of the motion: on fast ice they lie anywhere in a search that is too small."""
-_STUCK_SEPARATION = 2.0
-"""A stuck match counts as good where the ice moves less than about twice the noise."""
+_MAX_STUCK_PRIOR = 0.98
 _MAX_STUCK_VOTES = 20.0
 """However many pairs are stuck, they weigh no more than so many."""
 _PRIOR_PAIRS = 2.0
@@ -48,7 +49,7 @@ def find_median(cell: Cell, n: int, pairs: Pairs) -> tuple[complex, float]:
 
 
 @njit(**JIT)
-def measure_unsteadiness(cell: Cell, n: int, pairs: Pairs, flow: complex, doubt: float) -> float:
+def measure_unsteadiness(cell: Cell, n: int, pairs: Pairs, flow: complex, flow_variance: float) -> float:
     """Return the fraction of the speed by which the pairs vary, so that a surge does not count as wild.
 
     A change of speed lies along the flow, and shows in two pairs that follow each other.
@@ -62,7 +63,7 @@ def measure_unsteadiness(cell: Cell, n: int, pairs: Pairs, flow: complex, doubt:
         change = turned.real - speed
         # A long pair that is too slow may be stuck.
         if abs(turned.imag) < 2 * sigma + ACROSS_FRACTION * turned.real and (years < SHORT_YEARS or change > 0):
-            change = math.copysign(max(abs(change) - 2 * math.sqrt(sigma**2 + doubt), 0.0), change)
+            change = math.copysign(max(abs(change) - 2 * math.sqrt(sigma**2 + flow_variance), 0.0), change)
             total += min(change**2, before**2) if change * before > 0 else 0.0
             before, count = change, count + 1
     return max(UNSTEADY_FRACTION, math.sqrt(total / (count + _PRIOR_PAIRS)) / speed)
@@ -70,40 +71,63 @@ def measure_unsteadiness(cell: Cell, n: int, pairs: Pairs, flow: complex, doubt:
 
 @njit(**JIT)
 def classify(
-    cell: Cell, n: int, pairs: Pairs, model: Model, flow: complex, doubt: float, stuck_ratio: float, pixel: float
+    cell: Cell, n: int, pairs: Pairs, model: Model, flow: complex, flow_variance: float, ratio: float, pixel: float
 ) -> float:
-    """Set the classes and precisions of the pairs; return how many are stuck, over the number that the prior expects.
+    """Set the cell's `good`, `stuck` and `precision`, given the flow so far and its variance.
 
-    Good and stuck matches follow Student's t with 4 degrees of freedom.
+    `ratio` is the number of stuck pairs over the number that the prior expects. Its new value is returned.
     """
-    speed, n_stuck, n_expected = math.sqrt(square(flow)), _PRIOR_PAIRS, _PRIOR_PAIRS
+    speed = math.sqrt(square(flow))
     heading = flow.conjugate() * (1 / speed) if speed > 0 else complex(1.0, 0.0)
     # Short pairs that are too noisy to show hidden flow never overrule precise long ones.
-    blur = max(doubt - (HIDDEN_PX_PER_YEAR * pixel) ** 2, 0.0)
+    unresolved_variance = max(flow_variance - (HIDDEN_PX_PER_YEAR * pixel) ** 2, 0.0)
+    n_stuck = n_expected = _PRIOR_PAIRS
     for k in range(n):
         p = cell.pair[k]
-        years, motion = pairs.years[p], speed * pairs.years[p]
+        years = pairs.years[p]
+        motion = speed * years
+        # The variances of the displacement [m2].
         own = max(cell.noise[k] - 2 * model.image, MIN_PAIR_SHARE * cell.noise[k])
-        noise, unsteady = own + 2 * model.image + model.sun * pairs.sun[p] ** 2, (model.unsteady * motion) ** 2
+        noise = own + 2 * model.image + model.sun * pairs.sun[p] ** 2
+        unsteady = (model.unsteady * motion) ** 2
         varying = unsteady + model.season * (pairs.season[0, p] ** 2 + pairs.season[1, p] ** 2)
-        along, across = noise + doubt * years**2 + varying, noise + doubt * years**2 + ACROSS_FRACTION**2 * varying
-        miss = cell.shift[k] * heading - motion
-        misfit = 1 + (miss.real**2 / along + miss.imag**2 / across) / 4
-        share = min(cell.stuck_prior[k] * stuck_ratio, 0.98)
-        share *= 1 - math.exp(-(motion**2) / (2 * _STUCK_SEPARATION * noise + blur * years**2))
-        good = (1 - share) / (misfit**3 * 2 * math.sqrt(along * across))
-        near_zero = noise + (_STUCK_FRACTION * motion) ** 2
-        stuck = share / ((1 + square(cell.shift[k]) / (4 * near_zero)) ** 3 * 2 * near_zero)
-        wild = WILD_PRIOR / (((WILD_PX + WILD_PX_PER_YEAR * years) * pixel + motion) ** 2 + 25 * along)
-        cell.good[k], cell.stuck[k] = good / (good + stuck + wild), stuck / (good + stuck + wild)
+        along = noise + flow_variance * years**2 + varying
+        across = noise + flow_variance * years**2 + ACROSS_FRACTION**2 * varying
+        near_zero = noise + (STUCK_FRACTION * motion) ** 2
+        # The prior of each class, times the density of the displacement in it.
+        residual = cell.shift[k] * heading - motion
+        misfit = residual.real**2 / along + residual.imag**2 / across
+        separation = motion**2 / (2 * STUCK_SEPARATION * noise + unresolved_variance * years**2)
+        stuck_prior = min(cell.stuck_prior[k] * ratio, _MAX_STUCK_PRIOR) * (1 - math.exp(-separation))
+        good = (1 - stuck_prior) * _compute_density(misfit, math.sqrt(along * across))
+        stuck = stuck_prior * _compute_density(square(cell.shift[k]) / near_zero, near_zero)
+        wild_radius = (WILD_PX + WILD_PX_PER_YEAR * years) * pixel + motion
+        wild = WILD_PRIOR / (wild_radius**2 + WILD_SIGMAS**2 * along)
+        cell.good[k] = good / (good + stuck + wild)
+        cell.stuck[k] = stuck / (good + stuck + wild)
         own += OWN_CHANGE_SHARE * unsteady * pairs.unsteady[p]
-        cell.precision[k] = max(cell.good[k] * min(1.5 / misfit, 1.0), 1e-12) / own
+        cell.precision[k] = max(cell.good[k] * weigh_misfit(misfit), 1e-12) / own
         n_stuck += cell.stuck[k]
         n_expected += cell.stuck_prior[k] * (cell.good[k] + cell.stuck[k])
     # Each stuck pair keeps a little weight. Hundreds of them must not add up to a precise zero.
-    for k in range(n if n_stuck > _MAX_STUCK_VOTES else 0):
-        cell.precision[k] *= _MAX_STUCK_VOTES / n_stuck if cell.stuck[k] > 0.5 else 1.0
+    if n_stuck > _MAX_STUCK_VOTES:
+        for k in range(n):
+            if cell.stuck[k] > 0.5:
+                cell.precision[k] *= _MAX_STUCK_VOTES / n_stuck
     return n_stuck / n_expected
+
+
+@njit(**JIT)
+def weigh_misfit(misfit: float) -> float:
+    """Return the robust weight of Student's t, at most 1, for a squared residual of `misfit` variances."""
+    return min((DEGREES_OF_FREEDOM + 2) / (DEGREES_OF_FREEDOM + misfit), 1.0)
+
+
+@njit(**JIT)
+def _compute_density(misfit: float, variance: float) -> float:
+    """Return pi times the density of Student's t in a plane, at a squared distance of `misfit` variances."""
+    base = 1 + misfit / DEGREES_OF_FREEDOM
+    return 1 / (base ** int(DEGREES_OF_FREEDOM / 2 + 1) * 2 * variance)
 
 
 @njit(**JIT)

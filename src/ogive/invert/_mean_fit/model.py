@@ -22,17 +22,25 @@ OWN_CHANGE_SHARE = 0.25
 It shapes the weights, and is no part of the error."""
 ACROSS_FRACTION = 0.25
 """Ice keeps its direction: across the flow it varies by this fraction of what it does along."""
-WILD_PRIOR, WILD_PX, WILD_PX_PER_YEAR = 0.05, 2.0, 10.0
-"""Share of wild matches, and how far they scatter beyond the displacement of the ice."""
+WILD_PRIOR, WILD_PX, WILD_PX_PER_YEAR, WILD_SIGMAS = 0.05, 2.0, 10.0, 5.0
+"""Share of wild matches, and how far they scatter beyond the displacement of the ice and beyond their errors."""
+STUCK_FRACTION = 0.05
+"""Stuck matches scatter by this fraction of the motion: on fast ice they lie anywhere in a search that is too small."""
+STUCK_SEPARATION = 2.0
+"""A stuck match counts as good where the ice moves less than about twice the noise."""
 HIDDEN_PX_PER_YEAR = 3.0
-"""Typical motion of ice that hides behind standing relief."""
+"""Prior 1 sigma of the true flow in a cell whose long pairs are stuck at zero."""
+DEGREES_OF_FREEDOM = 4.0
+"""Residuals follow Student's t with so many."""
 
-START_X, START_Y, START_VARIANCE, AROUND_X, AROUND_Y, AROUND_VARIANCE, STUCK_FACTOR, N_PRIOR = range(8)
-"""Columns of a prior: the velocity by which pairs are classed at first, that of the neighbours alone (NaN where
-unknown), and a factor on the prior of stuck matches."""
-VX, VY, LOCAL_X, LOCAL_Y, COMMON_X, COMMON_Y, GOOD, STUCK, EXPOSURE, MONTHS, IS_RANDOM, N_RESULT = range(12)
-"""Columns of a result: the velocity, its errors that neighbours can reduce and that they share, the numbers of good
-and stuck pairs, the mean prior that the good ones are stuck, their months, and 1 where the vectors are chance."""
+START_X, START_Y, START_VARIANCE, STUCK_FACTOR, N_PRIOR = range(5)
+"""Columns of a prior: the velocity that short pairs have shown (NaN where unknown), and a factor on the prior of stuck
+matches."""
+VX, VY, LOCAL_X, LOCAL_Y, COMMON_X, COMMON_Y, CONTRADICTION, GOOD, STUCK, EXPOSURE, MONTHS, IS_RANDOM = range(12)
+"""Columns of a result: the velocity, its errors that neighbours can reduce and that they share, the error from long
+pairs that contradict each other, the numbers of good and stuck pairs, the mean prior that the good ones are stuck,
+their months, and 1 where the vectors are chance."""
+N_RESULT = IS_RANDOM + 1
 
 
 class Cell(NamedTuple):

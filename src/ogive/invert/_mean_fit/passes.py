@@ -11,8 +11,9 @@ from ... import flags
 from ...clean._correlation import Correlation
 from ...core._velocity.speed import speed
 from . import cells, model
-from .neighbours import RADIUS_CELLS, Estimates, Pooled, pool_neighbours
+from .neighbours import RADIUS_CELLS, SPEED_FRACTION, STRAIN_PER_YEAR, Estimates, Pooled, Ties, pool_neighbours
 from .pairs import SHORT_YEARS, Pairs
+from .relief import Hidden, weigh_hidden_flow
 
 Float = NDArray[np.float64]
 Real = NDArray[np.float32]
@@ -25,13 +26,9 @@ MIN_ANNUAL_MONTHS = 10
 """Good pairs that cover fewer months of the year give the mean of a season."""
 _OFF_ICE_FACTOR = 0.01
 """Outside the outlines, a long pair that shows no motion is nearly always right."""
-_HIDDEN_ODDS = 4.0
-"""The odds that ice hides behind standing relief, where pairs of a year show no motion."""
-_BLEND_PX_PER_YEAR = 0.5
-_MAX_LOG_EVIDENCE = 4.0
-"""Short pairs may also differ because the speed has changed, so they never make ice that clearly moves a suspect."""
+_POOLED_ERRORS = [*range(model.LOCAL_X, model.COMMON_Y + 1), SMOOTHING_X, SMOOTHING_Y, model.CONTRADICTION]
+"""The columns that are averaged with the flow."""
 _AMBIGUOUS_PROBABILITY = 0.5
-_UNKNOWN_VARIANCE = 1e20
 _PULL_VARIANCES = 4.0
 """Noise alone exceeds this squared distance in one cell of seven."""
 
@@ -65,11 +62,24 @@ class Ground(NamedTuple):
     correlation: Correlation
     """The spatial correlation of the errors of the vectors."""
     sharing: float = 1.0
-    """A factor on the weight that the flow's variation leaves to neighbours; less keeps the map sharper."""
+    """A factor on the ties between neighbours; less keeps the map sharper."""
 
 
 Fit = Callable[[Float, bool], Float]
 """Takes the prior (y, x, `model.N_PRIOR`) and whether to use short pairs only. Returns (y, x, `N_FIELDS`)."""
+
+
+class _Variances(NamedTuple):
+    """The parts of the variance of a map, each (2, y, x) [(meter/year)^2]."""
+
+    local: Float
+    common: Float
+    smoothing: Float
+
+    @property
+    def total(self) -> Float:
+        """Their sum."""
+        return self.local + self.common + self.smoothing
 
 
 def is_short(pairs: Pairs) -> NDArray[np.bool_]:
@@ -92,26 +102,31 @@ def estimate_map(fit: Fit, ground: Ground) -> dict[str, NDArray[Any]]:
     prior = np.full((*ground.is_ice.shape, model.N_PRIOR), np.nan)
     prior[..., model.STUCK_FACTOR] = np.where(ground.is_ice, 1.0, _OFF_ICE_FACTOR)
     # 1. Short pairs, in every cell that they reach through its neighbours.
-    own = _read_estimates(first := fit(prior, True))
-    has_own = np.isfinite(own.local)
-    expected = np.where(has_own, own.flow, 0), np.where(has_own, own.local**2, _UNKNOWN_VARIANCE)
-    short = _pool(first, own, expected, ground)
-    short_variance = sum(_compute_variances(short, ground)).mean(0)
-    prior[..., model.START_X], prior[..., model.START_Y] = short.flow.real, short.flow.imag
-    prior[..., model.AROUND_X], prior[..., model.AROUND_Y] = short.around.real, short.around.imag
+    first = fit(prior, True)
+    short = _pool(first, np.ones_like(ground.is_ice), ground)
+    short_variance = _compute_variances(short, ground).total.mean(0)
+    start = _shrink_noise(short.flow, short_variance)
+    prior[..., model.START_X] = start.real
+    prior[..., model.START_Y] = start.imag
     prior[..., model.START_VARIANCE] = short_variance
-    prior[..., model.AROUND_VARIANCE] = short.around_variance + (short.errors[..., 2:4] ** 2).mean(-1)
     # 2. All pairs, in the cells that have a vector.
-    alone, own = own, _read_estimates(second := fit(prior, False))
-    is_better = own.local**2 < np.where(np.isnan(short_variance), np.inf, short_variance)
-    variance = np.where(is_better, own.local**2, short_variance)
-    is_seen = second[..., model.IS_RANDOM] == 0
-    pooled = _pool(
-        second, own, (np.where(is_better, own.flow, short.flow), np.where(is_seen, variance, np.nan)), ground
-    )
-    pull = np.where(_is_seasonal(second), _measure_pull(alone, pooled), 0)
+    second = fit(prior, False)
+    pooled = _pool(second, second[..., model.IS_RANDOM] == 0, ground)
+    pull = np.where(_is_seasonal(second), _measure_pull(_read_estimates(first), pooled), 0)
     pooled = pooled._replace(bias=np.hypot(pooled.bias, pull))
-    return _collect(second, pooled, _weigh_standing_relief(second, pooled, short, short_variance, ground), ground)
+    hidden = weigh_hidden_flow(pooled.flow, second[..., model.EXPOSURE], short.flow, short_variance, ground.pixel)
+    return _collect(second, pooled, hidden, ground)
+
+
+def _shrink_noise(flow: NDArray[np.complex128], variance: Float) -> NDArray[np.complex128]:
+    """Shrink a flow towards zero as far as it is noise, so that a moving shadow does not make long pairs look stuck.
+
+    Examples
+    --------
+    >>> _shrink_noise(np.array([20.0, 60.0, 900.0]), np.full(3, 30.0**2)).tolist()
+    [0.0, 45.0, 899.0]
+    """
+    return np.asarray(flow * (1 - variance / np.maximum(np.abs(flow) ** 2, variance)))
 
 
 def _read_estimates(fitted: Float) -> Estimates:
@@ -123,16 +138,25 @@ def _read_estimates(fitted: Float) -> Estimates:
     return Estimates(fitted[..., model.VX] + 1j * fitted[..., model.VY], np.maximum(local, 1e-6), common)
 
 
-def _pool(fitted: Float, own: Estimates, expected: tuple[Any, Float], ground: Ground) -> Pooled:
-    errors = np.ascontiguousarray(fitted[..., [*range(model.LOCAL_X, model.COMMON_Y + 1), SMOOTHING_X, SMOOTHING_Y]])
-    return pool_neighbours(own, errors, expected, ground.is_ice.astype(np.int8), ground.cell, ground.sharing)
+def _pool(fitted: Float, is_wanted: NDArray[np.bool_], ground: Ground) -> Pooled:
+    errors = np.ascontiguousarray(fitted[..., _POOLED_ERRORS])
+    ties = Ties(STRAIN_PER_YEAR * ground.cell, SPEED_FRACTION, float(ground.sharing))
+    return pool_neighbours(_read_estimates(fitted), errors, is_wanted, ground.is_ice, ties)
 
 
-def _compute_variances(pooled: Pooled, ground: Ground) -> tuple[Any, ...]:
-    """Return the local and the common variance and that of smoothing, each (2, y, x)."""
-    local, common, smoothing = np.moveaxis(pooled.errors**2, -1, 0).reshape(3, 2, *pooled.bias.shape)
+def _read_error(pooled: Pooled, *columns: int) -> Float:
+    """Return the means of some of `_POOLED_ERRORS`, (columns, y, x)."""
+    return np.stack([pooled.errors[..., _POOLED_ERRORS.index(column)] for column in columns])
+
+
+def _compute_variances(pooled: Pooled, ground: Ground) -> _Variances:
+    """Return the variances of a pooled flow. Neighbours reduce the local one as far as their errors are independent."""
     remaining = ground.correlation.covariance.average_patch(np.maximum(pooled.cells, 1.0), ground.cell)
-    return local * remaining, common, smoothing + pooled.bias**2
+    return _Variances(
+        local=_read_error(pooled, model.LOCAL_X, model.LOCAL_Y) ** 2 * remaining,
+        common=_read_error(pooled, model.COMMON_X, model.COMMON_Y) ** 2,
+        smoothing=_read_error(pooled, SMOOTHING_X, SMOOTHING_Y) ** 2 + pooled.bias**2,
+    )
 
 
 def _is_seasonal(fitted: Float) -> NDArray[np.bool_]:
@@ -146,38 +170,28 @@ def _measure_pull(own: Estimates, pooled: Pooled) -> Float:
     return np.asarray((1 - pooled.own_share) * np.sqrt(np.fmax(excess, 0) / 2))
 
 
-def _weigh_standing_relief(
-    fitted: Float, pooled: Pooled, short: Pooled, short_variance: Float, ground: Ground
-) -> tuple[Float, Float]:
-    """Return the probability that a cell reads zero only because its pairs are stuck, and the variance from that."""
-    odds = _HIDDEN_ODDS * fitted[..., model.EXPOSURE] * np.exp(-((np.abs(pooled.flow) / ground.pixel) ** 2) / 2)
-    # The short pairs either scatter around the result, or show a hidden flow.
-    dissent, hidden = (
-        np.nan_to_num(np.abs(short.flow - pooled.flow) ** 2),
-        (model.HIDDEN_PX_PER_YEAR * ground.pixel) ** 2,
-    )
-    variance = np.nan_to_num(short_variance, nan=_UNKNOWN_VARIANCE)
-    resolved = hidden / (hidden + variance)
-    evidence = np.log1p(-resolved.clip(max=1 - 1e-12)) + dissent * resolved / (2 * variance)
-    odds = odds * np.exp(np.minimum(evidence, _MAX_LOG_EVIDENCE))
-    probability = odds / (1 + odds)
-    # On ice that moves about as far as matches scatter, stuck pairs pass for good ones, and slow the mean.
-    blend = (_BLEND_PX_PER_YEAR * ground.pixel) ** 2
-    blended = fitted[..., model.EXPOSURE] * dissent * (blend / (blend + variance)) ** 2
-    return probability, np.maximum(probability * dissent / 2, blended)
+def _compute_stuck_variance(pooled: Pooled, hidden: Hidden) -> Float:
+    """Return the variance (2, y, x) from stuck pairs that may have passed as good: the larger of the two doubts."""
+    heading = np.angle(pooled.flow)
+    along = _read_error(pooled, model.CONTRADICTION) * np.stack([np.cos(heading), np.sin(heading)])
+    return np.asarray(np.maximum(along**2, hidden.variance))
 
 
-def _collect(fitted: Float, pooled: Pooled, relief: tuple[Float, Float], ground: Ground) -> dict[str, NDArray[Any]]:
+def _collect(fitted: Float, pooled: Pooled, hidden: Hidden, ground: Ground) -> dict[str, NDArray[Any]]:
     """Return the variables of the map."""
-    local, common, smoothing = _compute_variances(pooled, ground)
-    common = common + relief[1]
-    errors = np.sqrt(local + common + smoothing)
+    stuck = _compute_stuck_variance(pooled, hidden)
+    variances = _compute_variances(pooled, ground)
+    variances = variances._replace(common=variances.common + stuck)
+    errors = np.sqrt(variances.total)
     # Without a good pair, a cell needs its neighbours.
     has_value = np.isfinite(pooled.bias) & ((fitted[..., model.GOOD] > 0) | (pooled.own_share < 0.5))
     maps = dict(zip(("v", "v_error"), speed(pooled.flow.real, pooled.flow.imag, *errors), strict=True))
     for k, (name, values) in enumerate({"vx": pooled.flow.real, "vy": pooled.flow.imag}.items()):
-        maps |= {name: values, f"{name}_error": errors[k]}
-        maps |= {f"{name}_common_error": np.sqrt(common[k]), f"{name}_smoothing_error": np.sqrt(smoothing[k])}
+        maps[name] = values
+        maps[f"{name}_error"] = errors[k]
+        maps[f"{name}_common_error"] = np.sqrt(variances.common[k])
+        maps[f"{name}_smoothing_error"] = np.sqrt(variances.smoothing[k])
+        maps[f"{name}_stuck_error"] = np.sqrt(stuck[k])
     count, n_stuck, months = (
         np.where(has_value, fitted[..., k], 0).astype(np.uint32) for k in (model.GOOD, model.STUCK, model.MONTHS)
     )
@@ -187,7 +201,8 @@ def _collect(fitted: Float, pooled: Pooled, relief: tuple[Float, Float], ground:
         flags.TOO_FEW_PAIRS,
     )
     is_seasonal = has_value & _is_seasonal(fitted)
-    quality = Remark.SEASONAL * is_seasonal + Remark.MAYBE_STUCK * (has_value & (relief[0] > _AMBIGUOUS_PROBABILITY))
+    is_maybe_stuck = has_value & (hidden.probability > _AMBIGUOUS_PROBABILITY)
+    quality = Remark.SEASONAL * is_seasonal + Remark.MAYBE_STUCK * is_maybe_stuck
     return {name: np.where(has_value, values, np.nan).astype(np.float32) for name, values in maps.items()} | {
         "count": count,
         "stuck_count": n_stuck,

@@ -35,7 +35,7 @@ from .layout import BLOCK_CELLS, MOSAIC, RIM_M, Tile
 from .outlines import Outlines, enclose
 from .ownership import UnitArea, find_owners
 
-_METHOD = 4
+_METHOD = 5
 """Raised with every change of the estimates between releases, so that an update computes all blocks again."""
 _LARGE_RADIUS_M = 20_000.0
 _PROBES = 9

@@ -1,0 +1,112 @@
+"""The fast parts of the mean map against their slow twin, for given classes and variances."""
+
+import numpy as np
+import pytest
+
+from ogive.invert._mean_fit import reference, sample
+from ogive.invert._mean_fit.classes import classify
+from ogive.invert._mean_fit.model import Cell, Model
+from ogive.invert._mean_fit.neighbours import Estimates, Ties, pool_neighbours
+from ogive.invert._mean_fit.offsets import build_network
+from ogive.invert._mean_fit.pairs import describe_pairs
+from ogive.invert._mean_fit.weights import solve_weights
+
+SIZES = Model(image=0.8, sun=2.0, bias=0.1, season=1.5, unsteady=0.15, walk=6.0, beyond=2500.0)
+PERIODS = {"all pairs": None, "one year of them": (17_300.0, 17_665.0)}
+
+
+def make_pairs(rng, period=None):
+    """Half of the pairs of 14 images in three years, with one error that all of them share."""
+    days = 17_000 + np.sort(rng.choice(1000, 14, replace=False)).astype(float)
+    first, second = np.triu_indices(days.size, 1)
+    chosen = rng.random(first.size) < 0.5
+    first, second = first[chosen], second[chosen]
+    fields = {"t1": days[first], "t2": days[second], "image1": first, "image2": second}
+    return describe_pairs(fields, np.ones((2, first.size)), rng.normal(size=(1, first.size)), period=period)
+
+
+def make_vectors(rng, *shape):
+    return rng.normal(size=shape) + 1j * rng.normal(size=shape)
+
+
+def make_cell(rng, pairs):
+    """A cell of 50 m/yr that lacks a third of the pairs; a quarter of the others is stuck, and some are wild."""
+    valid = np.flatnonzero(rng.random(pairs.years.size) < 0.67)
+    n = valid.size
+    shift = (30 + 40j) * pairs.years[valid] * (rng.random(n) < 0.75) + make_vectors(rng, n) * rng.choice([2, 2, 40], n)
+    images = np.zeros((2, pairs.intervals.shape[1]))
+    return Cell(valid, shift, rng.uniform(1, 9, n), pairs.stuck[valid], *np.zeros((7, n)), *images)
+
+
+@pytest.mark.parametrize("known", [reference.Estimate(28 + 37j, 9.0), reference.Estimate(-5 + 60j, 2000.0)])
+def test_the_classes_of_pairs(known):
+    rng = np.random.default_rng(0)
+    pairs = make_pairs(rng)
+    cell = make_cell(rng, pairs)
+    classify(cell, cell.pair.size, pairs, SIZES, known.flow, known.variance, 1.0, 10.0)
+    good, stuck = reference.classify(
+        cell.shift, cell.noise, cell.stuck_prior, pairs.select(cell.pair), SIZES, known, 10
+    )
+    assert min(good.max(), stuck.max()) > 0.9
+    np.testing.assert_allclose([cell.good, cell.stuck], [good, stuck], rtol=1e-10)
+
+
+@pytest.mark.parametrize("period", PERIODS)
+@pytest.mark.parametrize("seed", range(3))
+def test_the_mean_of_a_cell(period, seed):
+    """Conjugate gradients stop a little short, at a small part of the mean's own error."""
+    rng = np.random.default_rng(seed)
+    pairs = make_pairs(rng, PERIODS[period])
+    cell = make_cell(rng, pairs)
+    cell.shift[:] = (30 + 40j) * pairs.years[cell.pair] + 2 * make_vectors(rng, cell.pair.size)
+    cell.precision[:] = rng.choice([1e-12, 0.02, 0.1, 0.3], cell.pair.size)
+    flow, variance = solve_weights(cell, cell.pair.size, pairs, SIZES)
+    expected = reference.fit_cell(cell.shift, cell.precision, pairs.select(cell.pair), SIZES)
+    assert abs(flow - expected.flow) < 0.03 * np.sqrt(variance)
+    assert variance == pytest.approx(expected.variance, rel=1e-3)
+
+
+def test_the_offsets_of_images_and_their_covariance():
+    rng = np.random.default_rng(0)
+    pairs = make_pairs(rng)
+    n_pairs = pairs.years.size
+    network = build_network(pairs, rng.random(n_pairs) < 0.8)
+    weights = rng.uniform(0.1, 1, (7, n_pairs)) * (rng.random((7, n_pairs)) < 0.6)
+    weights[0] = 0
+    displacements = 10 * make_vectors(rng, 7, n_pairs)
+    moving = sample.Group(displacements[:6], weights[:6], np.stack([pairs.years, pairs.sun]), np.array([1e-6, 0.25]))
+    standing = sample.Group(displacements[6:], weights[6:], pairs.years[None], np.ones(1))
+    variance = rng.uniform(2, 20, network.shape[1])
+    expected = reference.solve_offsets([moving, standing], network.toarray(), variance)[0]
+    np.testing.assert_allclose(sample.solve_offsets([moving, standing], network, variance), expected, atol=1e-8)
+    covariance = reference.solve_offsets([moving], network.toarray(), variance)[1]
+    np.testing.assert_allclose(sample.estimate_covariance(moving, network, variance), covariance, atol=1e-8)
+
+
+def test_the_flow_among_neighbours():
+    """Noisy and precise cells, gaps, a shear margin, an outline, and an island that no estimate reaches."""
+    rng = np.random.default_rng(0)
+    rows, columns = np.indices((12, 13))
+    is_ice = (columns + rows // 3 > 4) | ((rows == 1) & (columns == 1))
+    local = np.where(rng.random(rows.shape) < 0.2, np.nan, rng.choice([1.0, 8.0, 40.0], rows.shape))
+    local[1, 1] = np.nan
+    flow = np.where(rows > 6, 200, 20j) + local * make_vectors(rng, *rows.shape)
+    own, ties = Estimates(flow, local, rng.uniform(1, 5, rows.shape)), Ties(6.0, 0.15, 0.7)
+    pooled = pool_neighbours(own, np.stack([flow.real], -1), np.ones_like(is_ice), is_ice, ties)
+    assert np.argwhere(np.isnan(pooled.flow)).tolist() == [[1, 1]]
+    np.testing.assert_allclose(pooled.errors[..., 0], pooled.flow.real)
+    for y, x in np.argwhere(np.isfinite(pooled.flow)):
+        expected = reference.pool_neighbours(own, is_ice, ties, y, x)
+        assert pooled.flow[y, x] == pytest.approx(expected.flow, abs=1e-4)
+        assert pooled.bias[y, x] ** 2 < expected.variance
+    assert (pooled.own_share[np.isnan(local) & np.isfinite(pooled.flow)] == 0).all()
+
+
+def test_a_gap_between_exact_cells_has_the_variance_of_its_ties():
+    local = np.array([[1e-4, np.nan, 1e-4]])
+    own = Estimates(np.array([[10, 0, 14 + 0j]]), local, 0 * local)
+    is_ice, ties = np.ones((1, 3), bool), Ties(6.0, 0.0, 1.0)
+    pooled = pool_neighbours(own, local[..., None], is_ice, is_ice, ties)
+    expected = reference.pool_neighbours(own, is_ice, ties, 0, 1)
+    assert (pooled.flow[0, 1], pooled.bias[0, 1] ** 2) == pytest.approx((12, 6**2 / 2), rel=1e-4)
+    assert expected == pytest.approx((12, 6**2 / 2), rel=1e-4)
