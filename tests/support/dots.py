@@ -1,11 +1,14 @@
 """Read the dots of doubt back from a figure."""
 
+from typing import Any
+
 import numpy as np
+from numpy.typing import NDArray
 
 from ogive.view._doubt import find_dots
 
 
-def read_dotted(figure):
+def read_dotted(figure: Any) -> NDArray[np.bool_]:
     """The cells (y, x) of a map in which a dot has its centre."""
     ax = figure.axes[0]
     image = next(image for image in ax.images if image.colorbar)
