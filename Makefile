@@ -197,7 +197,7 @@ bench-narrow: $(VENV)/.installed  ## glaciers of 100 to 800 m, icefalls and tong
 	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/narrow.py
 
 bench-maps: $(VENV)/.installed  ## mean maps of real mountain glaciers beside a published map, autoRIFT and stakes; KEEP names a folder for the runs
-	for part in mean_maps stakes; do \
+	for part in mean_maps stakes mean_maps_constants; do \
 	  NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/$$part.py $(if $(KEEP),--keep $(KEEP)) || exit; \
 	done
 
