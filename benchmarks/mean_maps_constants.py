@@ -5,7 +5,8 @@
 The images of a glacier are split in two. The map of each half predicts what the cells of the other half show without
 their neighbours. That loss rises with noise and with blur alike, and needs no reference. But it rewards errors that
 both halves share, such as shadows and standing relief. So the best candidate is the one with the least product of three
-figures: the loss, and the differences from the map of Millan and others (2022) on slow and on fast ice.
+figures: the loss, and the differences from the map of Millan and others (2022) on slow and on fast ice. Blur lowers
+both differences too, so a candidate must also keep 95 % of the published speed of the fast ice.
 
 The first table gives the scores of each candidate. The second gives, for each glacier, the constants that the other
 eight choose, and its own scores with them. The stakes of `stakes.py` have no part in any choice.
@@ -38,6 +39,7 @@ CANDIDATES = {
 WITHOUT_NEIGHBOURS = {"passes.STRAIN_PER_YEAR": 100.0}
 MIN_ORBIT_PAIRS = 10
 """With fewer pairs from a second orbit, the halves are the even and the odd dates."""
+MIN_RATIO = 0.95
 FLOOR = 5.0
 """Differences under about this count as their square, so that a few precise cells do not decide [m/yr]."""
 
@@ -109,13 +111,19 @@ def tabulate_candidates(glaciers: dict[str, Glacier]) -> pd.DataFrame:
     return pd.DataFrame(rows)
 
 
+def choose_value(candidates: pd.DataFrame) -> float:
+    """Return the best value of one constant; if none keeps the speed of fast ice, the one that comes nearest."""
+    means = candidates.groupby("value")[["loss", "slow", "fast", "ratio"]].mean()
+    allowed = means[means["ratio"] >= min(MIN_RATIO, means["ratio"].max())]
+    return float(allowed[["loss", "slow", "fast"]].prod(axis=1).idxmin())
+
+
 def tabulate_left_out(glaciers: dict[str, Glacier], candidates: pd.DataFrame) -> pd.DataFrame:
     """Return for each glacier the constants that do best on the others, and its own scores with them."""
     rows = []
     for name, glacier in glaciers.items():
         others = candidates[candidates["glacier"] != name]
-        products = others.groupby(["constant", "value"])[["loss", "slow", "fast"]].mean().prod(axis=1)
-        chosen = {constant: float(products[constant].idxmin()) for constant in CANDIDATES}
+        chosen = {constant: choose_value(others[others["constant"] == constant]) for constant in CANDIDATES}
         default = candidates[(candidates["glacier"] == name) & candidates["default"]].iloc[0]
         labels = {constant.partition(".")[2]: f"{value:g}" for constant, value in chosen.items()}
         rows.append({"left out": name} | labels | score(glacier, chosen) | {"loss of the defaults": default["loss"]})
