@@ -356,9 +356,11 @@ def test_fast_ice_keeps_its_speed_in_noisy_pairs():
     speed = 600 * np.exp(-(((np.indices(SHAPE)[1] - 15) / 5) ** 2))
     mean = og.mean_map(make_pairs(speed, noise=10.0, stuck=True))
     assert float(mean["vx"][:, 15].mean()) == pytest.approx(600, rel=0.05)
+    is_fast = speed[0] > 200
+    assert inside(mean.isel(x=is_fast), speed[:, is_fast]) > 0.9
     # On the slow flanks the short pairs are too noisy to overrule the stuck ones.
-    is_marked = mean["quality"] & Remark.MAYBE_STUCK > 0
-    assert inside(mean.where(~is_marked), speed) > 0.9 * float((~is_marked).mean()) > 0.35
+    is_flank = (speed[0] > 10) & (speed[0] < 50)
+    assert float((mean["quality"][:, is_flank] & Remark.MAYBE_STUCK > 0).mean()) > 0.9
 
 
 def test_years_that_contradict_each_other_on_slow_ice_widen_the_errors_of_map_and_series():
