@@ -40,6 +40,7 @@ from traitlets.config import Config
 from yamllint import linter
 from yamllint.config import YamlLintConfig
 
+import ogive as og
 from support import DATA, ROOT
 
 DEPLOY = ROOT / "deploy"
@@ -341,7 +342,7 @@ def test_the_gateway_makes_right_pods(name: str, options: dict[str, Any]) -> Non
         kubernetes_validate.validate(pod, KUBERNETES, strict=True)
         assert pod["spec"]["serviceAccountName"] == "ogive"
         (container,) = pod["spec"]["containers"]
-        assert container["image"].endswith("ogive:0.2.0-gpu" if options else "ogive:0.2.0")
+        assert container["image"].endswith(f"ogive:{og.__version__}-gpu" if options else f"ogive:{og.__version__}")
     assert scheduler["spec"]["containers"][0]["args"][:2] == ["dask", "scheduler"]
     args, resources = (worker["spec"]["containers"][0][key] for key in ("args", "resources"))
     cores, memory = options.get("worker_cores", 2), options.get("worker_memory", 8)
@@ -426,7 +427,7 @@ def test_every_profile_makes_a_right_pod(name: str, monkeypatch: pytest.MonkeyPa
             body = serialised(asyncio.run(spawner.get_pod_manifest()))
             kubernetes_validate.validate(body, KUBERNETES, strict=True)
             (container,) = body["spec"]["containers"]
-            usual = "REGISTRY/ogive:0.2.0-gpu" if "GPU" in profile["display_name"] else spawned["image"]
+            usual = f"REGISTRY/ogive:{og.__version__}-gpu" if "GPU" in profile["display_name"] else spawned["image"]
             assert container["image"] == (chosen or usual)
             assert body["spec"]["serviceAccountName"] == "ogive"
             assert {"cpu", "memory"} <= set(container["resources"]["limits"])
