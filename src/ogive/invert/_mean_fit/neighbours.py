@@ -87,7 +87,7 @@ class _Window(NamedTuple):
     flow: Complex
     """The solution so far."""
     precision: Float
-    """Of the own estimate, with its robust weight."""
+    """The precision of the own estimate, with its robust weight."""
     matrix: Float
     sides: Float
     """The normal equations, as `banded` stores them."""

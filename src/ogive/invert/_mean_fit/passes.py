@@ -78,7 +78,7 @@ class _Variances(NamedTuple):
 
     @property
     def total(self) -> Float:
-        """Their sum."""
+        """The sum of the parts."""
         return self.local + self.common + self.smoothing
 
 

@@ -37,7 +37,7 @@ class Hidden(NamedTuple):
 
     probability: Float
     variance: Float
-    """What it adds to each component [(meter/year)^2]."""
+    """The variance that it adds to each component [(meter/year)^2]."""
 
 
 @njit(**JIT)
