@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from ogive.invert._mean_fit import reference, sample
+from ogive.invert._mean_fit import gains, reference, sample
 from ogive.invert._mean_fit.classes import classify
 from ogive.invert._mean_fit.model import Cell, Model
 from ogive.invert._mean_fit.neighbours import Estimates, Ties, pool_neighbours
@@ -11,7 +11,8 @@ from ogive.invert._mean_fit.offsets import build_network
 from ogive.invert._mean_fit.pairs import describe_pairs
 from ogive.invert._mean_fit.weights import solve_weights
 
-SIZES = Model(image=0.8, sun=2.0, bias=0.1, season=1.5, unsteady=0.15, walk=6.0, beyond=2500.0)
+SIZES = Model(image=0.8, sun=2.0, bias=0.1, season=1.5, unsteady=0.15, walk=6.0, beyond=2500.0, gain=30.0)
+GAIN = 0.8
 PERIODS = {"all pairs": None, "one year of them": (17_300.0, 17_665.0)}
 
 
@@ -30,12 +31,20 @@ def make_vectors(rng, *shape):
 
 
 def make_cell(rng, pairs):
-    """A cell of 50 m/yr that lacks a third of the pairs; a quarter of the others is stuck, and some are wild."""
+    """A changing cell of 50 m/yr that lacks a third of the pairs; a quarter of the others is stuck, and some wild."""
     valid = np.flatnonzero(rng.random(pairs.years.size) < 0.67)
     n = valid.size
-    shift = (30 + 40j) * pairs.years[valid] * (rng.random(n) < 0.75) + make_vectors(rng, n) * rng.choice([2, 2, 40], n)
+    gained = pairs.years[valid] * rng.uniform(-1.4, 1, n)
+    travel = reference.compute_travel(reference.Track(0, gained, GAIN), pairs.select(valid))
+    shift = (30 + 40j) * travel * (rng.random(n) < 0.75) + make_vectors(rng, n) * rng.choice([2, 2, 40], n)
     images = np.zeros((2, pairs.intervals.shape[1]))
-    return Cell(valid, shift, rng.uniform(1, 9, n), pairs.stuck[valid], *np.zeros((7, n)), *images)
+    cell = Cell(valid, shift, rng.uniform(1, 9, n), pairs.stuck[valid], gained, *np.zeros((8, n)), *images)
+    gains.set_travel_times(cell, n, pairs, GAIN)
+    return cell
+
+
+def read_track(cell):
+    return reference.Track(cell.shift, cell.gained, GAIN)
 
 
 @pytest.mark.parametrize("known", [reference.Estimate(28 + 37j, 9.0), reference.Estimate(-5 + 60j, 2000.0)])
@@ -45,7 +54,7 @@ def test_the_classes_of_pairs(known):
     cell = make_cell(rng, pairs)
     classify(cell, cell.pair.size, pairs, SIZES, known.flow, known.variance, 1.0, 10.0)
     good, stuck = reference.classify(
-        cell.shift, cell.noise, cell.stuck_prior, pairs.select(cell.pair), SIZES, known, 10
+        read_track(cell), cell.noise, cell.stuck_prior, pairs.select(cell.pair), SIZES, known, 10
     )
     assert min(good.max(), stuck.max()) > 0.9
     np.testing.assert_allclose([cell.good, cell.stuck], [good, stuck], rtol=1e-10)
@@ -58,12 +67,37 @@ def test_the_mean_of_a_cell(period, seed):
     rng = np.random.default_rng(seed)
     pairs = make_pairs(rng, PERIODS[period])
     cell = make_cell(rng, pairs)
-    cell.shift[:] = (30 + 40j) * pairs.years[cell.pair] + 2 * make_vectors(rng, cell.pair.size)
+    cell.shift[:] = (30 + 40j) * cell.travel + 2 * make_vectors(rng, cell.pair.size)
     cell.precision[:] = rng.choice([1e-12, 0.02, 0.1, 0.3], cell.pair.size)
     flow, variance = solve_weights(cell, cell.pair.size, pairs, SIZES)
-    expected = reference.fit_cell(cell.shift, cell.precision, pairs.select(cell.pair), SIZES)
+    expected = reference.fit_cell(read_track(cell), cell.precision, pairs.select(cell.pair), SIZES)
     assert abs(flow - expected.flow) < 0.03 * np.sqrt(variance)
     assert variance == pytest.approx(expected.variance, rel=1e-3)
+
+
+def test_the_gain_of_a_cell():
+    rng = np.random.default_rng(0)
+    pairs = make_pairs(rng)
+    cell = make_cell(rng, pairs)
+    cell.shift[:] = (30 + 40j) * (pairs.years[cell.pair] + 0.3 * cell.gained) + make_vectors(rng, cell.pair.size)
+    cell.precision[:] = rng.uniform(0.1, 1, cell.pair.size)
+    found = gains.fit_gain(cell, cell.pair.size, pairs, 31 + 39j, GAIN, 0.25)
+    expected = reference.fit_gain(read_track(cell), cell.precision, pairs.select(cell.pair), 31 + 39j, 0.25)
+    assert found == pytest.approx(expected, rel=1e-9)
+    assert found[0] == pytest.approx(0.3, abs=0.03)
+
+
+def test_the_time_that_the_cells_of_a_pair_have_gained():
+    rng = np.random.default_rng(0)
+    years, variance, weight = rng.uniform(0.1, 1, 5), rng.uniform(0.1, 20, 5), rng.uniform(0, 1, (30, 5))
+    flow = sample.Flow(50 * make_vectors(rng, 30), 50 * make_vectors(rng, 30))
+    displacement, is_stuck = 10 * make_vectors(rng, 30, 5), rng.random((30, 5)) < 0.3
+    found = sample.pool_pairs(displacement, weight, is_stuck, flow, years, variance)
+    expected = [
+        reference.pool_pair(displacement[:, p], weight[:, p], is_stuck[:, p], flow, years[p], variance[p])
+        for p in range(5)
+    ]
+    np.testing.assert_allclose(found, np.transpose(expected), rtol=1e-9)
 
 
 def test_the_offsets_of_images_and_their_covariance():
@@ -80,7 +114,7 @@ def test_the_offsets_of_images_and_their_covariance():
     expected = reference.solve_offsets([moving, standing], network.toarray(), variance)[0]
     np.testing.assert_allclose(sample.solve_offsets([moving, standing], network, variance), expected, atol=1e-8)
     covariance = reference.solve_offsets([moving], network.toarray(), variance)[1]
-    np.testing.assert_allclose(sample.estimate_covariance(moving, network, variance), covariance, atol=1e-8)
+    np.testing.assert_allclose(sample.estimate_covariance([moving], network, variance), covariance, atol=1e-8)
 
 
 def test_the_flow_among_neighbours():

@@ -21,6 +21,8 @@ from ..core._velocity.error_parts import REGISTRATION, Sharing, drift_fraction, 
 from ..core._velocity.median_map import time_dimension
 from ..core._velocity.vector_errors import registration_error, total_error
 from ..errors import ParameterError
+from ..invert._outlines import OUTLINE
+from ..invert._pace.outputs import SHARE
 from ..invert._pairs import to_epoch_days
 from ..invert._series_fit.model import MONTH_DAYS
 from ..invert._series_fit.results import PERIODS
@@ -120,7 +122,7 @@ class Times:
         parts, days, since = find_parts(layer, self.kind), np.diff(self.spans[times]), self.since[times, None]
         # The parts of the stated error average out differently, so they are taken apart.
         both = [read_parts(layer, parts, name, layer.get(f"{name}_error", zero), days) for name in _COMPONENTS]
-        all_pairs, image, neighbours, season, noise = (
+        all_pairs, image, neighbours, season, noise, _ = (
             np.sqrt([np.where(valid, variance, 0.0) for variance in pair]) for pair in zip(*both, strict=True)
         )
         displacement = np.where(valid & np.isfinite(layer.get("d_error", zero)), layer.get("d_error", zero), 0.0)
@@ -237,6 +239,7 @@ def source_of(dataset: xr.Dataset, *, by_cell: bool = False) -> AreaInput:
     errors, note = _errors(dataset, kind)
     layers = {name: dataset[name] for name in _COMPONENTS} | errors
     optional = ["flag", *(PERIODS if PERIODS[0] in dataset else ("d_error", "kappa")) * (kind == "series")]
+    optional += [OUTLINE, SHARE] if SHARE in dataset and OUTLINE in dataset else []
     layers |= {name: dataset[name] for name in optional if name in dataset and {"y", "x"} <= set(dataset[name].dims)}
     # The registration may be assumed rather than stated, so it travels in `Times`.
     parts = [part for part in find_parts(dataset, kind) if errors and part is not REGISTRATION]

@@ -4,6 +4,7 @@ Vector data are reprojected to the grid and rasterised by cell centres, so a mas
 `correct.stable_ground` can insist on it.
 """
 
+import itertools
 import logging
 from os import PathLike
 from typing import Any
@@ -145,6 +146,16 @@ def as_mask(source: Any, grid: xr.Dataset | xr.DataArray, name: str = "mask") ->
     if isinstance(source, np.ndarray) and source.shape == grids.geobox_of(grid).shape.yx:
         return _georeference(source.astype(bool), grids.geobox_of(grid), name)
     return _mask_inside(source, grid, crs=None)
+
+
+def number_polygons(source: Any, grid: xr.Dataset | GeoBox, *, crs: Any = None) -> NDArray[np.int32]:
+    """Return for each cell (y, x) the number of the polygon that holds it, from 1 on; 0 outside all."""
+    geobox = grids.geobox_of(grid)
+    polygons = read_polygons(as_shapes(source, grid), "outlines", geobox, margin=0.0, crs=crs)
+    numbers = np.zeros(tuple(geobox.shape), np.int32)
+    if len(polygons):
+        rasterio.features.rasterize(zip(polygons, itertools.count(1)), out=numbers, transform=geobox.affine)
+    return numbers
 
 
 def rasterize(source: Any, grid: GeoBox, *, crs: Any = None, buffer: float = 0.0) -> NDArray[np.bool_]:

@@ -8,6 +8,7 @@ One estimator call per block fills all variables.
 from ._invert import METHODS, invert, memory
 from ._mean_map import mean_map
 from ._observations import Estimator, Method, Observations, Screening, Variable
+from ._pace.table import read_pace
 from ._screen import screen
 from ._windows import season, windows
 from .adaptive import AdaptiveOptions
@@ -27,6 +28,7 @@ __all__ = [
     "invert",
     "mean_map",
     "memory",
+    "read_pace",
     "screen",
     "season",
     "windows",

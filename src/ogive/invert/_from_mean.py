@@ -1,7 +1,8 @@
-"""Corrections that a series takes from the mean map of its pairs: offsets of images, and stuck pairs."""
+"""Corrections that a series takes from the mean map of its pairs: offsets of images, stuck pairs, and paces."""
 
 import json
 import zlib
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -17,6 +18,8 @@ from ..errors import GridError, ParameterError
 from ._coarse_pairs import COARSE_STUCK, find_coarse_long
 from ._mean_fit.offsets import Offsets
 from ._mean_fit.pairs import SHORT_YEARS
+from ._outlines import OUTLINE
+from ._pace.curve import PACES, Pace, read_paces
 from ._pairs import read_pair_fields, to_epoch_days
 
 _MIN_MOTION_SIGMAS = 2.0
@@ -24,6 +27,10 @@ _MIN_MOTION_SIGMAS = 2.0
 OFFSETS = "image_offsets"
 """Attribute of a mean map, in JSON. `images`: for each the time [day since 1970], the offset along x and y, and 1 sigma
 of what remains [m]. `velocity_error`: 1 sigma of the part that looks like a uniform flow [meter/year]."""
+PACE_MAPS = (OUTLINE, "flow_x", "flow_y", "gain", "pace_share")
+"""The layers that a series takes from a map to follow its paces."""
+_STRAY_STUCK_SHARE = 0.25
+"""A cell with so many stuck pairs for each good one has no `pace_share`."""
 _SAME_IMAGE_DAYS = 0.002
 _ASSUMED_COMMON_FRACTION = 0.5**0.5
 """Other products state no registration error, and the sensor's would take up their whole error: half of its variance
@@ -84,7 +91,7 @@ def remove_offsets(velocity: xr.Dataset, mean: xr.Dataset) -> tuple[xr.Dataset, 
 
 
 def drop_stuck(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
-    """Remove the long pairs that lie nearer to zero than to the mean, in cells where `mean_map` has found stuck ones.
+    """Remove the long pairs that lie nearer to zero than to the flow of their time, where `mean_map` found such.
 
     So are those of coarser pixels that it has left out. They get the flag AMBIGUOUS.
     A lazy velocity stays lazy, and one without such cells is returned as it is.
@@ -100,9 +107,14 @@ def drop_stuck(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
     if flow is None:
         return velocity
     is_long = grid.pair_days(velocity).variable >= SHORT_YEARS * grid.YEAR_DAYS
-    inputs = [velocity.variables["vx"], velocity.variables["vy"], xr.Variable(("y", "x"), flow), is_long]
+    paces, maps = read_pace_maps(velocity, mean)
+    times = [read_pair_fields(velocity)[0][name] for name in ("t1", "t2")]
+    changes = np.array([0 * times[0], *(pace.measure_change(*times) for pace in paces)], np.float32)
+    inputs = [velocity.variables["vx"], velocity.variables["vy"], xr.Variable(("y", "x"), flow)]
+    inputs += [maps["gain"].variable, maps[OUTLINE].variable, xr.Variable("mid_date", np.arange(is_long.size)), is_long]
     inputs += [total_error(velocity, name).variable for name in ("vx", "vy")]
-    is_stuck = xr.apply_ufunc(_find_stuck, *inputs, dask="parallelized", output_dtypes=[np.bool_])
+    find = partial(_find_stuck, changes=changes)
+    is_stuck = xr.apply_ufunc(find, *inputs, dask="parallelized", output_dtypes=[np.bool_])
     return _drop_vectors(velocity, is_stuck)
 
 
@@ -121,6 +133,31 @@ def _drop_vectors(velocity: xr.Dataset, is_stuck: xr.Variable) -> xr.Dataset:
     return velocity.assign(
         {name: old[name].copy(data=values.transpose(*old[name].dims).data) for name, values in new.items()}
     )
+
+
+def read_pace_maps(velocity: xr.Dataset, mean: xr.Dataset) -> tuple[tuple[Pace, ...], dict[str, xr.DataArray]]:
+    """Return the paces of a map, and the `PACE_MAPS` (y, x) of the velocity's cells.
+
+    There is no pace if the pairs reach beyond the period of the map.
+    """
+    paces = read_paces(mean.attrs) if {OUTLINE, "pace_gain", "count"} <= set(mean) else ()
+    fields = read_pair_fields(velocity)[0]
+    if paces and (fields["t1"].min() < paces[0].start - 1 or fields["t2"].max() > paces[0].end + 1):
+        paces = ()
+    maps = mean.sel(y=velocity["y"].values, x=velocity["x"].values)
+    vx, vy, n_stuck = (np.nan_to_num(maps[name].transpose("y", "x").values) for name in ("vx", "vy", "stuck_count"))
+    outline = np.zeros(vx.shape, np.uint16)
+    gain = np.zeros(vx.shape, np.float32)
+    if paces:
+        outline[:] = np.nan_to_num(maps[OUTLINE].transpose("y", "x").values)
+        gain[:] = np.nan_to_num(maps["pace_gain"].transpose("y", "x").values)
+    totals = np.array([np.inf, *(max(pace.cells * pace.speed, 1e-9) for pace in paces)])
+    # Long pairs that partly stick leave errors of which the pace knows nothing.
+    n_good = maps["count"].transpose("y", "x").values if paces else 1
+    soundness = np.clip(1 - n_stuck / (_STRAY_STUCK_SHARE * np.fmax(n_good, 1)), 0, 1)
+    share = (soundness * np.hypot(vx, vy) / totals[outline]).astype(np.float32)
+    arrays = zip(PACE_MAPS, (outline, vx, vy, gain, share), strict=True)
+    return paces, {name: xr.DataArray(values, dims=("y", "x")) for name, values in arrays}
 
 
 def read_stuck_errors(velocity: xr.Dataset, mean: xr.Dataset) -> dict[str, xr.DataArray]:
@@ -162,6 +199,8 @@ def hash_mean(velocity: xr.Dataset, mean: xr.Dataset) -> int | None:
     taken = (b"" if flow is None else flow.tobytes()) + str(mean.attrs.get(OFFSETS, "")).encode()
     taken += b"" if (cells := _read_coarse_stuck(velocity, mean)) is None else cells.tobytes()
     taken += b"".join(error.values.tobytes() for error in read_stuck_errors(velocity, mean).values())
+    paces, maps = read_pace_maps(velocity, mean)
+    taken += mean.attrs[PACES].encode() + b"".join(layer.values.tobytes() for layer in maps.values()) if paces else b""
     return zlib.crc32(taken) if taken else None
 
 
@@ -185,7 +224,11 @@ def _read_coarse_stuck(velocity: xr.Dataset, mean: xr.Dataset) -> NDArray[np.boo
     return cells if cells.any() else None
 
 
-def _find_stuck(vx: Any, vy: Any, flow: Any, is_long: Any, vx_error: Any, vy_error: Any) -> Any:
-    squared_speed = flow.real**2 + flow.imag**2
-    is_resolved = squared_speed > _MIN_MOTION_SIGMAS**2 * (vx_error**2 + vy_error**2) / 2
-    return is_long & is_resolved & (2 * (vx * flow.real + vy * flow.imag) < squared_speed)
+def _find_stuck(
+    vx: Any, vy: Any, flow: Any, gain: Any, outline: Any, pair: Any, is_long: Any, *errors: Any, changes: NDArray[Any]
+) -> Any:
+    """Judge vectors by the flow of their own time. `changes` (1 + paces, pairs) are those of the paces."""
+    pace = np.maximum(1 + gain * changes[outline, pair], 0)
+    squared_speed = pace**2 * (flow.real**2 + flow.imag**2)
+    is_resolved = squared_speed > _MIN_MOTION_SIGMAS**2 * (errors[0] ** 2 + errors[1] ** 2) / 2
+    return is_long & is_resolved & (2 * pace * (vx * flow.real + vy * flow.imag) < squared_speed)

@@ -26,10 +26,12 @@ from ..core.provenance import carry_over, correction_attributes, without_version
 from ..errors import ParameterError, enough_memory
 from . import _smoothing
 from ._end_windows import WindowRequest, drop_extrapolated, log_end_windows, plan_windows
-from ._from_mean import add_stuck_errors, drop_stuck, hash_mean, read_stuck_errors, remove_offsets
+from ._from_mean import add_stuck_errors, drop_stuck, hash_mean, read_pace_maps, read_stuck_errors, remove_offsets
 from ._guide import read_guide
 from ._jumps import JUMP_VARIABLES, JumpEstimator
 from ._observations import Method, Observations, Screening
+from ._pace import outputs as pace_outputs
+from ._pace.curve import Pace
 from ._pairs import flatten_pixels, make_operands, read_pair_fields, read_total_error, to_epoch_days
 from ._screen import drop_decorrelated
 from ._series_fit.model import ENOUGH
@@ -42,7 +44,7 @@ METHODS: dict[str, Method] = {"adaptive": ADAPTIVE, "annual": ANNUAL, "ticoi": T
 """The estimators by name."""
 _VECTORS, _GUIDE = ("vx", "vy", "ex", "ey"), ("kappa", "season")
 _SMOOTHING = ("vx_smoothing_error", "vy_smoothing_error", "vx_smoothing_estimate", "vy_smoothing_estimate")
-"""Names of the inputs of a block. `flag`, the guide, the smoothing and the variables of `STUCK` are optional."""
+"""Names of the inputs of a block. `flag`, the guide, the smoothing and all from a mean map are optional."""
 
 
 @enough_memory("invert")
@@ -88,11 +90,13 @@ def invert(
         By default, pairs whose baseline mostly fails at a pixel stay out unless other pairs confirm them.
     guide : xr.Dataset, optional
         Series of a first pass on the same grid, for a second one in which each cell expects the smoothness and the
-        phase of the season that the first pass found in the cells around; only method "adaptive".
+        phase of the season that the first pass found in the cells around; only method "adaptive". `mean` does more in
+        one pass, so this is only for older programs.
     mean : xr.Dataset, optional
         The `mean_map` of these pairs, as in a run. The offsets of whole images that it has found are removed, and
         long pairs that it shows to be stuck on standing relief stay out. Where it only suspects that, its
-        `vx_stuck_error` and `vy_stuck_error` widen the errors.
+        `vx_stuck_error` and `vy_stuck_error` widen the errors. The methods "adaptive" and "annual" start from its
+        pace, and fit what each cell adds to that; `v_pace_error` is then the part of the errors that a glacier shares.
 
     Returns
     -------
@@ -163,13 +167,19 @@ def invert(
         arrays |= zip(_GUIDE, read_guide(guide, velocity), strict=True)
     if mean is not None:
         arrays |= read_stuck_errors(velocity, mean)
+    paces: tuple[Pace, ...] = ()
+    if mean is not None and estimator.paced is not None and estimator.paced(options):
+        paces, pace_maps = read_pace_maps(velocity, mean)
+    if paces:
+        arrays |= pace_maps
+        estimator = replace(estimator, variables={**estimator.variables, **pace_outputs.VARIABLES})
     if smoothing := _smoothing.read_smoothing(velocity):
         arrays |= zip(_SMOOTHING, smoothing, strict=True)
         estimator = replace(estimator, variables={**estimator.variables, **_smoothing.VARIABLES})
     if (jumps := list_jumps(read_geometries(velocity), pairs["t2"] - pairs["t1"])).size:
         variables = {**estimator.variables, **JUMP_VARIABLES}
         estimator = replace(estimator, estimate=JumpEstimator(estimator.estimate, jumps), variables=variables)
-    setup = InversionSetup(estimator, pairs, to_epoch_days(bounds), options, screening)
+    setup = InversionSetup(estimator, pairs, to_epoch_days(bounds), options, screening, paces)
     job, inputs = InversionJob(setup, baselines, cut=cut, names=tuple(arrays)), list(arrays.values())
     data: dict[str, Any] = _map_blocks(job, inputs) if lazy else job(*(array.values for array in inputs))
     spatial = ("y", "x")
@@ -246,6 +256,7 @@ class InversionSetup(NamedTuple):
     window_edges: NDArray[np.float64]
     options: Any
     screening: Screening | None
+    paces: tuple[Pace, ...] = ()
 
     @property
     def n_pairs(self) -> int:
@@ -313,7 +324,7 @@ def _invert_block(
     inputs: dict[str, NDArray[Any]], setup: InversionSetup, baselines: Baselines | None, cut: tuple[int, ...]
 ) -> dict[str, NDArray[Any]]:
     """Compute all variables of one block from its inputs by name: (N, y, x), or (y, x) for those from a map."""
-    method, pairs, edges, options, screening = setup
+    method, pairs, edges, options, screening, paces = setup
     (n_pairs, height, width), has_flags = inputs["vx"].shape, "flag" in inputs
     velocities: dict[str, Any] = {name: flatten_pixels(inputs[name]) for name in _VECTORS}
     guide: dict[str, Any] = {name: inputs[name].ravel() for name in _GUIDE if name in inputs}
@@ -323,7 +334,8 @@ def _invert_block(
     for name, part in zip(("ex", "ey"), smoothing, strict=False):
         velocities[name] = _smoothing.without_smoothing(velocities[name], part)
     dropped = np.zeros(0, np.bool_) if baselines is None else drop_decorrelated(velocities, inputs["flag"], baselines)
-    observations = Observations(**velocities, **pairs, **guide)
+    shared = pace_outputs.read_shared(paces, inputs)
+    observations = Observations(**velocities, **pairs, **guide, shared=shared)
     out = method.estimate(observations, edges, options, screening)
     if cut:
         drop_extrapolated(out, observations, edges, cut)
@@ -331,6 +343,8 @@ def _invert_block(
         out = _smoothing.with_smoothing(out, observations, smoothing, edges)
     if stuck := [inputs[name].ravel() for name in STUCK.variables if name in inputs]:
         out = add_stuck_errors(out, stuck, edges)
+    if shared is not None:
+        out |= pace_outputs.collect(out, shared, inputs, edges, observations.common)
     if baselines is not None and dropped.any():
         out |= _count_as_screened(out, dropped, np.isfinite(velocities["vx"]), baselines.days)
     for reason in (flags.TOO_NARROW, flags.NOT_ASKED) if has_flags else ():
@@ -339,7 +353,7 @@ def _invert_block(
     return {
         name: out[name].astype(dtype, copy=False).reshape(*out[name].shape[:-1], height, width)
         for name, (_, dtype, _) in method.variables.items()
-        if smoothing or name not in _smoothing.VARIABLES
+        if name in out
     }
 
 

@@ -1,6 +1,8 @@
 """`mean_map`: labels, samples and blocks around the estimator of `_mean_fit`."""
 
+import itertools
 import zlib
+from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -14,12 +16,10 @@ from .. import flags
 from ..clean._correlation import assume_correlation, read_correlation
 from ..clean._error_parts import add_error_parts
 from ..clean._geometry import list_jumps, read_geometries
-from ..clean._masks import read_mask
 from ..clean._pixel_sizes import split_by_pixel
 from ..clean._scales import scales_of
 from ..clean._sunlight import is_sunlit
 from ..core import grid
-from ..core._advice import advise
 from ..core._attrs import RATE, map_attributes
 from ..core._chunks import merge_time_chunks, reduce_in_batches
 from ..core._datasets import standard_input
@@ -33,9 +33,11 @@ from ._coarse_pairs import COARSE_STUCK, STUCK_ATTRIBUTES, find_coarse_long, fin
 from ._from_mean import describe_offsets, drop_coarse_long, find_uncorrected, read_common_error
 from ._mean_fit.blocks import CellFitter
 from ._mean_fit.neighbours import RADIUS_CELLS
-from ._mean_fit.offsets import Offsets, estimate_offsets
 from ._mean_fit.pairs import describe_pairs
 from ._mean_fit.passes import N_FIELDS, REACH_CELLS, Ground, Remark, estimate_map, is_short
+from ._mean_fit.shared import Sample, estimate_shared, renumber
+from ._outlines import OUTLINE, draw_sample, number_outlines
+from ._pace.curve import Pace, describe_paces
 from ._pairs import read_pair_fields, split_pair_errors
 from ._smoothing import read_smoothing
 
@@ -46,8 +48,6 @@ _MAX_LOADED_VECTORS = 2**22
 """A cube of up to so many vectors is read once, and stays in memory: 150 MB."""
 _MAX_STRIP_CELLS = 2**19
 """Cells that are estimated at once; each takes some 600 bytes."""
-_SAMPLE_VECTORS, _MIN_SAMPLE_CELLS, _MAX_SAMPLE_CELLS = 2**18, 100, 2000
-"""Size of the sample that gives the offsets."""
 _MONTHS = "january february march april may june july august september october november december"
 _PARTS = {
     "error": "error of {}, 1 sigma",
@@ -72,6 +72,8 @@ VARIABLES: dict[str, dict[str, Any]] = {
         "flag_masks": np.array(list(Remark), np.uint8),
         "flag_meanings": " ".join(str(bit.name).lower() for bit in Remark),
     },
+    OUTLINE: {"long_name": "number of the cell's pace in the attribute paces, from 1; 0 = none"},
+    "pace_gain": {"units": "1", "long_name": "how far the cell follows the pace: 1 = wholly, 0 = it is steady"},
 }
 
 
@@ -82,6 +84,7 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
 
     Long pairs that have matched relief which stays in place are recognised by the short ones, and left out. The offsets
     of images that no stable ground has corrected are removed. Cells with noisy pairs draw on their neighbours.
+    Where the cells of a glacier clearly speed up and slow down together, each pair is judged by that *pace*.
 
     Parameters
     ----------
@@ -89,6 +92,7 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
         Filtered pairs with errors, as for `invert`. They are read now, block by block.
     ice : mask or outlines, optional
         Neighbours share nothing across its edge, and outside it a long pair that shows no motion is believed.
+        Each polygon, or each connected piece of a mask, gets a pace of its own. Without it, the whole map has one.
 
     Returns
     -------
@@ -96,7 +100,9 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
         dims (y, x), in memory: `vx`, `vy`, `v` and their errors [meter/year]; the parts `vx_common_error`,
         `vx_smoothing_error`, `vx_stuck_error` and those of `vy`; `count` of good pairs, their `months`, and
         `stuck_count`. `flag` is INTERPOLATED where a value rests on neighbours alone, and tells why a cell has none.
-        `quality` marks means of one season (`seasonal`), and ice that reads zero although it may move (`maybe_stuck`).
+        `quality` marks means of one season (`seasonal`) or of some years (`some_years`), and ice that reads zero
+        although it may move (`maybe_stuck`). `outline` numbers the paces, which `read_pace` lists, and `pace_gain`
+        tells how far a cell follows its pace.
         With several sizes of pixels, `coarse_stuck` marks where the coarser long pairs read too slow beside the finest,
         and were left out.
 
@@ -109,8 +115,8 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
 
     Notes
     -----
-    A value depends on the pairs within 8 cells, and on a fixed sample of cells that gives the offsets; never on chunks.
-    Where only pairs of one season saw the ice, the error includes 15 % of the speed for the other seasons.
+    A value depends on the pairs within 8 cells, and on a fixed sample of cells that gives offsets and paces; never on
+    chunks. Where only pairs of one season saw the ice, the error includes 15 % of the speed for other seasons.
 
     Examples
     --------
@@ -128,8 +134,9 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
 
 
 def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
-    _, t1, t2 = read_pair_fields(velocity)
-    is_ice = np.ones((velocity.sizes["y"], velocity.sizes["x"]), np.bool_) if ice is None else _read_ice(ice, velocity)
+    fields, t1, t2 = read_pair_fields(velocity)
+    outline = number_outlines(ice, velocity)
+    is_ice = outline > 0
     # In the order of the dates, so that no sum depends on the order of the store.
     pairs, order = add_error_parts(velocity), np.lexsort([t2, t1])
     layers, scales = _collect_layers(pairs), scales_of(velocity)
@@ -137,10 +144,17 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
         layers = layers.compute()
     reasons, n_vectors = _survey_cells(layers)
     fitter = _make_fitter(pairs, order, scales.pixel)
-    fitter, offsets = _remove_offsets(fitter, layers, order, n_vectors, find_uncorrected(pairs)[order])
+    is_free = find_uncorrected(pairs)[order] & n_vectors.any()
+    cells, numbers = draw_sample(outline, n_vectors > 0, len(order), for_offsets=bool(is_free.any()))
+    sample = Sample(fitter.read_vectors(_read_sample(layers, order, cells)), numbers)
+    offsets, paces = estimate_shared(sample, fitter.pairs, _select_fields(fields, order), is_free, scales.pixel)
+    fitter = replace(fitter, pairs=offsets.pairs, offsets=offsets.velocity)
+    outline = renumber(outline, list(paces))
 
     correlation = read_correlation(velocity.attrs) or assume_correlation(scales, scales.cell)
-    maps = _estimate_in_strips(layers, order, fitter, Ground(is_ice, scales.cell, scales.pixel, correlation))
+    ground = Ground(is_ice, scales.cell, scales.pixel, correlation, outline=outline, paces=tuple(paces.values()))
+    maps = _estimate_in_strips(layers, order, fitter, ground)
+    maps[OUTLINE] = (outline * np.isfinite(maps["v"])).astype(np.uint16)
     # Cells that were not asked for borrow nothing from their neighbours.
     is_other = reasons == flags.NOT_ASKED
     for name, values in maps.items():
@@ -161,17 +175,12 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
             **correction_attributes(velocity),
             # Cells that share neighbours are correlated as if their chips were larger.
             **correlation._replace(chip=correlation.chip + RADIUS_CELLS * scales.cell).attributes(),
-            **({} if offsets is None else describe_offsets(offsets, t1[order], t2[order])),
+            **(describe_offsets(offsets, t1[order], t2[order]) if is_free.any() else {}),
+            **describe_paces(_add_sizes(paces.values(), maps)),
             "provenance": velocity.attrs.get("provenance", "{}"),
         },
     )
     return record(mean, "mean_map", ice_crc=None if ice is None else zlib.crc32(is_ice.tobytes()))
-
-
-def _read_ice(ice: Any, velocity: xr.Dataset) -> NDArray[np.bool_]:
-    mask = read_mask(ice, velocity, "ice")
-    grid.assert_mask(mask, velocity, "ice", true_on="ice", made_by=advise("{ogive.masks.ice}"))
-    return np.asarray(mask.transpose("y", "x"), np.bool_)
 
 
 def _collect_layers(velocity: xr.Dataset) -> xr.Dataset:
@@ -207,24 +216,27 @@ def _make_fitter(velocity: xr.Dataset, order: NDArray[np.intp], pixel: float) ->
     return CellFitter(pairs, common, np.zeros(len(order), np.complex64), pixel).select(order)
 
 
-def _remove_offsets(
-    fitter: CellFitter, layers: xr.Dataset, order: NDArray[np.intp], n_vectors: NDArray[Any], is_free: NDArray[np.bool_]
-) -> tuple[CellFitter, Offsets | None]:
-    """Give a fitter the offsets from a seeded sample of the cells that have a vector, and return these too."""
-    candidates = np.flatnonzero(n_vectors)
-    if not (is_free.any() and candidates.size):
-        return fitter, None
-    size = min(candidates.size, int(np.clip(_SAMPLE_VECTORS // len(order), _MIN_SAMPLE_CELLS, _MAX_SAMPLE_CELLS)))
-    cells = np.unravel_index(np.sort(np.random.default_rng(0).choice(candidates, size, replace=False)), n_vectors.shape)
+def _read_sample(layers: xr.Dataset, order: NDArray[np.intp], cells: tuple[Any, ...]) -> dict[str, NDArray[Any]]:
+    """Return the `blocks.Layers` of some cells, given by their rows and columns."""
     sample = layers.isel(y=xr.Variable("cell", cells[0]), x=xr.Variable("cell", cells[1])).compute()
-    values = {
-        str(name): np.broadcast_to(
-            layer.transpose("mid_date", ...).values.reshape(len(order), -1)[order], (len(order), size)
-        )
+    shape = len(order), len(cells[0])
+    return {
+        str(name): np.broadcast_to(layer.transpose("mid_date", ...).values.reshape(len(order), -1)[order], shape)
         for name, layer in sample.items()
     }
-    offsets = estimate_offsets(fitter.read_vectors(values), fitter.pairs, is_free, fitter.pixel)
-    return replace(fitter, pairs=offsets.pairs, offsets=offsets.velocity), offsets
+
+
+def _select_fields(fields: dict[str, Any], order: NDArray[np.intp]) -> dict[str, Any]:
+    return {name: values[order] if isinstance(values, np.ndarray) else values for name, values in fields.items()}
+
+
+def _add_sizes(paces: Iterable[Pace], maps: dict[str, NDArray[Any]]) -> list[Pace]:
+    """Give the paces the number and the mean speed of their cells."""
+    speeds = (maps["v"][maps[OUTLINE] == number] for number in itertools.count(1))
+    return [
+        replace(pace, cells=speed.size, speed=round(float(speed.sum(dtype=np.float64)) / max(speed.size, 1), 3))
+        for pace, speed in zip(paces, speeds, strict=False)
+    ]
 
 
 def _estimate_in_strips(
@@ -232,11 +244,12 @@ def _estimate_in_strips(
 ) -> dict[str, NDArray[Any]]:
     """Return the variables of the map, from strips of rows with their halo."""
     height, width = ground.is_ice.shape
+    outline = np.broadcast_to(ground.outline, (height, width))
     n_rows, strips = max(_MAX_STRIP_CELLS // width, REACH_CELLS), []
     for start in range(0, height, n_rows):
         rows = slice(max(start - REACH_CELLS, 0), start + n_rows + REACH_CELLS)
         fit = partial(_fit_blocks, layers.isel(y=rows), order, fitter)
-        maps = estimate_map(fit, ground._replace(is_ice=ground.is_ice[rows]))
+        maps = estimate_map(fit, ground._replace(is_ice=ground.is_ice[rows], outline=outline[rows]))
         strips.append({name: values[start - rows.start :][:n_rows] for name, values in maps.items()})
     return {name: np.concatenate([strip[name] for strip in strips]) for name in strips[0]}
 

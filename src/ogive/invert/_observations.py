@@ -44,6 +44,22 @@ class Arrays(NamedTuple):
     group: NDArray[np.int64]
 
 
+class SharedChange(Protocol):
+    """A change of speed that P pixels share with others. A fit takes it out of their pairs, and adds it back."""
+
+    def subtract(self, vx: Real, vy: Real, start: NDArray[np.float64], end: NDArray[np.float64]) -> tuple[Real, Real]:
+        """Return the velocities (N, P) of pairs less the shared change."""
+        ...
+
+    def scale_kappa(self) -> NDArray[np.float64]:
+        """Return the factor (P,) on the change of speed that a pixel then expects."""
+        ...
+
+    def restore(self, fits: Any, spans: NDArray[np.float64]) -> None:
+        """Add the shared change and its error to the fits of the rest, which were read in these spans."""
+        ...
+
+
 @dataclass(frozen=True)
 class Observations:
     """N image pairs at P pixels.
@@ -74,6 +90,8 @@ class Observations:
         Seasonal drift that a correction is known to leave, 1 sigma of a component [meter/year].
     common : float
         A steady error that all pairs are known to share, 1 sigma of a component [meter/year].
+    shared : SharedChange, optional
+        The paces that the pixels follow, from a mean map.
 
     Examples
     --------
@@ -100,6 +118,7 @@ class Observations:
     pixel: float = 10.0
     drift: float = 0.0
     common: float = 0.0
+    shared: SharedChange | None = None
 
     def __post_init__(self) -> None:
         # Always one type: any other would trigger a new compilation of all methods.
@@ -305,6 +324,8 @@ class Method:
         Makes its default screening from its options.
     guided : bool
         True if the estimator uses `Observations.kappa` and `season`.
+    paced : callable
+        Tells from its options whether the estimator uses `Observations.shared`.
     """
 
     estimate: Estimator
@@ -313,3 +334,4 @@ class Method:
     every: str = "30D"
     screening: Callable[[Any], Screening] = default_screening
     guided: bool = False
+    paced: Callable[[Any], bool] | None = None

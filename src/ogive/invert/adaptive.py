@@ -203,5 +203,9 @@ def fit_series(
     return out, screened
 
 
-ADAPTIVE = Method(adaptive, AdaptiveOptions, VARIABLES, guided=True)
+def _is_paced(options: AdaptiveOptions) -> bool:
+    return True
+
+
+ADAPTIVE = Method(adaptive, AdaptiveOptions, VARIABLES, guided=True, paced=_is_paced)
 """Adaptive smoothness; the default."""

@@ -6,6 +6,7 @@ ITS_LIVE fits one constant per calendar year and one sinusoid by least squares. 
 """
 
 from dataclasses import dataclass, replace
+from operator import attrgetter
 from typing import Any
 
 import numpy as np
@@ -373,5 +374,5 @@ def default_screening(options: AnnualOptions) -> Screening:
     return Screening() if options.robust else replace(ITS_LIVE, compare_groups=not options.inland)
 
 
-ANNUAL = Method(annual, AnnualOptions, VARIABLES, "YS", default_screening)
+ANNUAL = Method(annual, AnnualOptions, VARIABLES, "YS", default_screening, paced=attrgetter("robust"))
 """The method for calendar years."""

@@ -240,6 +240,8 @@ def _about_mean(cell: xr.Dataset) -> str:
     text += f"; {format_count(stuck, 'pair')} matched relief that stays in place." if stuck else "."
     if quality & Remark.SEASONAL:
         text += f" The good pairs cover only {describe_months(int(cell['months']))}, so this is no annual mean."
+    if quality & Remark.SOME_YEARS:
+        text += " The good pairs miss more than a year, so this is no mean of the whole period."
     if quality & Remark.MAYBE_STUCK:
         text += " The long pairs may show standing relief instead of still ice: add pairs of a few weeks."
     return text

@@ -34,6 +34,7 @@ class Sharing(Enum):
     NEIGHBOURS = "Neighbours", "All"
     SEASON = "All", "Those of the same season"
     NONE = "Neighbours", "None"
+    OUTLINE = "Those of an outline", "As the matching"
 
 
 @dataclass(frozen=True, eq=False)
@@ -165,7 +166,15 @@ STUCK = ErrorPart(
     "part of {}_error from long pairs that may be stuck, and yet count as good; series take it over",
     inside=COMMON,
 )
-PARTS = [MATCHING, REGISTRATION, SMOOTHING, GEOMETRY, PARALLAX, SUNLIGHT, DRIFT, COMMON, STUCK]
+PACE = ErrorPart(
+    "Pace",
+    "The [change of speed that a glacier's cells share](mean-map.md#the-pace) is uncertain",
+    Sharing.OUTLINE,
+    {"series": _MAPS["series"]},
+    "v_pace_error",
+    "part of the errors of vx and vy that the cells of an outline share: the pace, and the level of the mean map",
+)
+PARTS = [MATCHING, REGISTRATION, SMOOTHING, GEOMETRY, PARALLAX, SUNLIGHT, DRIFT, COMMON, STUCK, PACE]
 """All rows."""
 
 
@@ -179,6 +188,8 @@ class Variances(NamedTuple):
     """The variance of the drift itself, of which a pair or window has `drift_fraction` squared."""
     noise: Any
     """The rest of the total."""
+    outline: Any
+    """This is a part of `noise`, because it averages over time as that does."""
 
 
 def find_parts(names: Container[Any], kind: str) -> list[ErrorPart]:
@@ -210,7 +221,7 @@ def read_parts(layers: Any, parts: Iterable[ErrorPart], component: str, total: A
     --------
     >>> layers = {"vx_registration_error": 5.0, "v_geometry_error": 4.0}
     >>> [float(variance) for variance in read_parts(layers, [REGISTRATION, GEOMETRY], "vx", 13.0)]
-    [16.0, 9.0, 0.0, 0.0, 144.0]
+    [16.0, 9.0, 0.0, 0.0, 144.0, 0.0]
     """
     sigmas = {part: np.asarray(layers[part.variable.format(component)]) for part in parts}
     variances = {part: np.where(np.isfinite(sigma), sigma, 0) ** 2 for part, sigma in sigmas.items()}
@@ -221,7 +232,7 @@ def read_parts(layers: Any, parts: Iterable[ErrorPart], component: str, total: A
     rest: Any = 0.0 if total is None else total**2
     for part in sorted(variances, key=lambda part: list(Sharing).index(part.sharing)):
         variance = variances[part]
-        if part.in_totals and total is not None:
+        if part.in_totals and total is not None and part.sharing is not Sharing.OUTLINE:
             # An assumed registration error may exceed the error that a vector states.
             variance = np.minimum(variance, rest) if part.sharing is Sharing.IMAGE else variance
             fraction = drift_fraction(days) ** 2 if part.sharing is Sharing.SEASON else 1

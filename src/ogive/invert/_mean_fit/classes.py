@@ -38,10 +38,10 @@ _MIN_GOOD_SHARE = 1 / 3
 
 
 @njit(**JIT)
-def find_median(cell: Cell, n: int, pairs: Pairs) -> tuple[complex, float]:
+def find_median(cell: Cell, n: int) -> tuple[complex, float]:
     """Return the median velocity, and roughly its variance."""
     for k in range(n):
-        years = pairs.years[cell.pair[k]]
+        years = cell.travel[k]
         cell.residual[k], cell.direction[k] = cell.shift[k].real / years, cell.shift[k].imag / years
         cell.product[k] = cell.noise[k] / years**2
     median = complex(median_of_copy(cell.residual, n), median_of_copy(cell.direction, n))
@@ -58,11 +58,12 @@ def measure_unsteadiness(cell: Cell, n: int, pairs: Pairs, flow: complex, flow_v
     if speed == 0:
         return UNSTEADY_FRACTION
     for k in range(n):
-        years = pairs.years[cell.pair[k]]
+        years = cell.travel[k]
+        is_short = pairs.years[cell.pair[k]] < SHORT_YEARS
         turned, sigma = cell.shift[k] * flow.conjugate() * (1 / (speed * years)), math.sqrt(cell.noise[k]) / years
         change = turned.real - speed
         # A long pair that is too slow may be stuck.
-        if abs(turned.imag) < 2 * sigma + ACROSS_FRACTION * turned.real and (years < SHORT_YEARS or change > 0):
+        if abs(turned.imag) < 2 * sigma + ACROSS_FRACTION * turned.real and (is_short or change > 0):
             change = math.copysign(max(abs(change) - 2 * math.sqrt(sigma**2 + flow_variance), 0.0), change)
             total += min(change**2, before**2) if change * before > 0 else 0.0
             before, count = change, count + 1
@@ -84,13 +85,14 @@ def classify(
     n_stuck = n_expected = _PRIOR_PAIRS
     for k in range(n):
         p = cell.pair[k]
-        years = pairs.years[p]
+        years = cell.travel[k]
         motion = speed * years
         # The variances of the displacement [m2].
         own = max(cell.noise[k] - 2 * model.image, MIN_PAIR_SHARE * cell.noise[k])
         noise = own + 2 * model.image + model.sun * pairs.sun[p] ** 2
         unsteady = (model.unsteady * motion) ** 2
         varying = unsteady + model.season * (pairs.season[0, p] ** 2 + pairs.season[1, p] ** 2)
+        varying += model.gain * cell.gained[k] ** 2
         along = noise + flow_variance * years**2 + varying
         across = noise + flow_variance * years**2 + ACROSS_FRACTION**2 * varying
         near_zero = noise + (STUCK_FRACTION * motion) ** 2
@@ -101,7 +103,7 @@ def classify(
         stuck_prior = min(cell.stuck_prior[k] * ratio, _MAX_STUCK_PRIOR) * (1 - math.exp(-separation))
         good = (1 - stuck_prior) * _compute_density(misfit, math.sqrt(along * across))
         stuck = stuck_prior * _compute_density(square(cell.shift[k]) / near_zero, near_zero)
-        wild_radius = (WILD_PX + WILD_PX_PER_YEAR * years) * pixel + motion
+        wild_radius = (WILD_PX + WILD_PX_PER_YEAR * pairs.years[p]) * pixel + motion
         wild = WILD_PRIOR / (wild_radius**2 + WILD_SIGMAS**2 * along)
         cell.good[k] = good / (good + stuck + wild)
         cell.stuck[k] = stuck / (good + stuck + wild)
@@ -140,7 +142,7 @@ def count_classes(cell: Cell, n: int, pairs: Pairs, c: int, result: Any, classes
         classes[0, c, p], classes[1, c, p] = cell.good[k], cell.stuck[k]
         n_good, n_stuck = n_good + is_good, n_stuck + (cell.stuck[k] > 0.5)
         months |= pairs.months[p] if is_good else 0
-        exposure += cell.weight[k] * pairs.years[p] * cell.stuck_prior[k]
+        exposure += cell.weight[k] * cell.travel[k] * cell.stuck_prior[k]
     result[c, GOOD], result[c, STUCK], result[c, MONTHS] = n_good, n_stuck, months
     result[c, EXPOSURE] = min(max(exposure, 0.0), 1.0)
 

@@ -33,14 +33,25 @@ HIDDEN_PX_PER_YEAR = 3.0
 DEGREES_OF_FREEDOM = 4.0
 """Residuals follow Student's t with so many."""
 
-START_X, START_Y, START_VARIANCE, STUCK_FACTOR, N_PRIOR = range(5)
-"""Columns of a prior: the velocity that short pairs have shown (NaN where unknown), and a factor on the prior of stuck
-matches."""
+GAIN_SPREAD = 0.5
+"""Prior 1 sigma of a cell's gain around 1."""
+MIN_GAIN_SIGMA = 0.02
+"""No pair follows the pace more closely than this, so the quiet years of a surge are classed leniently."""
+MIN_PACE = 0.01
+"""No pair is expected to move less than this fraction of the mean flow."""
+LONG_GAP_YEARS = 1.0
+"""A longer time without a good pair is no unseen season, but unseen years."""
+
+START_X, START_Y, START_VARIANCE, STUCK_FACTOR, PACE, START_GAIN, START_GAIN_VARIANCE, N_PRIOR = range(8)
+"""Columns of a prior: the velocity that short pairs have shown (NaN where unknown), a factor on the prior of stuck
+matches, the cell's row in `Pairs.gained`, and its gain."""
 VX, VY, LOCAL_X, LOCAL_Y, COMMON_X, COMMON_Y, CONTRADICTION, GOOD, STUCK, EXPOSURE, MONTHS, IS_RANDOM = range(12)
 """Columns of a result: the velocity, its errors that neighbours can reduce and that they share, the error from long
 pairs that contradict each other, the numbers of good and stuck pairs, the mean prior that the good ones are stuck,
 their months, and 1 where the vectors are chance."""
-N_RESULT = IS_RANDOM + 1
+GAIN, GAIN_VARIANCE, LEVERAGE, UNSEEN, N_RESULT = range(IS_RANDOM + 1, IS_RANDOM + 6)
+"""Further columns: the posterior of the gain, the pace less 1 at the times of the good pairs, and the share of the
+period that lies in long gaps between them."""
 
 
 class Cell(NamedTuple):
@@ -52,6 +63,10 @@ class Cell(NamedTuple):
     noise: Any
     """Variance of the displacement that is stated, registration included [m2]."""
     stuck_prior: Any
+    gained: Any
+    """The pair's value in `Pairs.gained`."""
+    travel: Any
+    """The time in which the mean flow moves as far as the ice does in the pair [years]; on steady ice the baseline."""
     good: Any
     stuck: Any
     """Probabilities of the classes."""
@@ -85,3 +100,5 @@ class Model(NamedTuple):
     """The growth of the position's variance through changes of speed [m2/year]."""
     beyond: float
     """The square of the speed, which scales `Pairs.beyond`."""
+    gain: float
+    """The variance of the gain, times the square of the speed."""

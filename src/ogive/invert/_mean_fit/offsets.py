@@ -3,7 +3,7 @@
 Ice keeps its pattern of flow, so the cells of a sample show how the images lie relative to each other. A stuck match
 measures the offsets alone: standing relief serves as stable ground. Offsets that grow steadily with time look like a
 uniform flow. Only the prior bounds that part, and it becomes an error that all cells share. Where the cells clearly
-speed up and slow down together, the same holds for offsets that follow this *pace*.
+speed up and slow down together, the same holds for offsets that follow their pace.
 """
 
 from typing import NamedTuple
@@ -14,15 +14,13 @@ from scipy import sparse
 
 from . import model
 from .pairs import Pairs
-from .passes import Vectors, fit_alone
-from .sample import Group, estimate_covariance, find_pace, measure_misclosure, solve_offsets
+from .sample import Classed, Group, estimate_covariance, measure_misclosure, solve_offsets, weigh
 
 Float = NDArray[np.float64]
 Complex = NDArray[np.complex128]
 
 CREEP_PX_PER_YEAR = 0.1
 """Stuck matches keep a little of the motion. They may all share this velocity, so that they do not slow the map."""
-_ITERATIONS = 6
 _UNSEEN_OFFSETS = 2
 """No pair shows a shift of all images, or tells their steady drift from flow."""
 _CELLS_PER_CHIP, _MAX_INDEPENDENT_CELLS = 16, 32
@@ -31,6 +29,9 @@ _REMAINING_FRACTION = 0.1
 """Fraction of a stated registration error that always remains: no image is off by exactly the same everywhere."""
 _FREE_PRECISION = 1e-9
 """The prior of an unknown that is free; it only keeps cells without a good pair solvable."""
+_GAIN_PRIORS = (0.1, 0.0), (100.0, 12.0)
+"""1 sigma of the gains of cells that follow their pace, and of cells that do as they like, as quiet ice beside a surge
+does. The second must lower the sum of the squared offsets, in their variances, by so much: three sigmas."""
 _DECIMALS = 4
 """Results are rounded [m], so that they do not depend on the threads of the linear algebra."""
 
@@ -45,55 +46,95 @@ class Offsets(NamedTuple):
     """The offset of each image of `pairs` [m]; NaN if it has no free pair."""
 
 
-class _Sorted(NamedTuple):
-    """The vectors of a sample by their classes."""
-
-    moving: Group
-    """The good ones. Each cell has a velocity, and a drift with the sun."""
-    standing: Group
-    """The stuck ones, averaged into one cell that may creep."""
-    flow: Complex
-    """The velocity of each cell [meter/year]."""
-
-
-def estimate_offsets(sample: Vectors, pairs: Pairs, is_free: NDArray[np.bool_], pixel: float) -> Offsets:
-    """Estimate the offsets of the pairs that are free; the others keep their values and errors.
+class OffsetSolver:
+    """Improves the offsets of the pairs that are free, step by step; the others keep their values and errors.
 
     Parameters
     ----------
-    sample : Vectors
-        Of cells anywhere on the map.
     pairs : Pairs
     is_free : (P,) bool
     pixel : float
         Of the images [m].
+
+    Attributes
+    ----------
+    shifts : (P,) complex
+        The offsets so far [m].
+    pairs : Pairs
+        With the registration errors that they leave.
     """
-    shifts: Complex = np.zeros(len(is_free), complex)
-    of_images = np.full(pairs.intervals.shape[1] - 1, complex(np.nan))
-    if not (is_free.any() and len(sample.flow)):
-        return Offsets(shifts.astype(np.complex64), pairs, of_images)
-    network = build_network(pairs, is_free)
-    overlap = _measure_overlap(pairs)
-    share = min(1 / _CELLS_PER_CHIP, _MAX_INDEPENDENT_CELLS / len(sample.flow))
-    stated = np.sqrt((pairs.registration**2).mean(0))
-    stated_variance = _share_among_images(network, stated**2)
-    remaining = stated
-    variance = stated_variance
-    for _ in range(_ITERATIONS):
-        moving, standing, flow = _sort_vectors(sample, shifts, _set_registration(pairs, is_free, remaining), pixel)
-        pace = find_pace(moving._replace(weight=share * moving.weight), flow, overlap, network, variance)
-        # Pairs are classed by a steady flow, so the quiet years of a changing glacier look stuck.
-        groups = [_allow_pace(moving, overlap @ pace)] if pace.any() else [moving, standing]
-        solution = solve_offsets(groups, network, variance)
-        shifts = np.asarray(network @ solution).round(_DECIMALS)
-        variance = _scale_variance(stated_variance, solution)
-        remaining = np.hypot(_REMAINING_FRACTION * stated, measure_misclosure(groups, shifts))
-    of_images[np.union1d(pairs.image1[is_free], pairs.image2[is_free])] = solution
-    # Slow ice may pass for standing relief, so stuck matches do not lower the errors.
-    moving = groups[0]
-    covariance = estimate_covariance(moving._replace(weight=share * moving.weight), network, variance)
-    corrected = _add_uncertainty(_set_registration(pairs, is_free, remaining), network, covariance)
-    return Offsets((shifts / pairs.years).astype(np.complex64), corrected, of_images)
+
+    def __init__(self, pairs: Pairs, is_free: NDArray[np.bool_], pixel: float) -> None:
+        self.shifts: Complex = np.zeros(len(is_free), complex)
+        self.pairs = pairs
+        self._is_free = is_free
+        self._pixel = pixel
+        self._of_images = np.full(pairs.intervals.shape[1] - 1, complex(np.nan))
+        self._moving: list[Group] = []
+        if is_free.any():
+            self._network = build_network(pairs, is_free)
+            self._stated = np.sqrt((pairs.registration**2).mean(0))
+            self._stated_variance = _share_among_images(self._network, self._stated**2)
+            self._variance = self._stated_variance
+            self._set_registration(self._stated)
+
+    def improve(self, sample: Classed, gained: Float, rows: NDArray[np.intp], *, use_stuck: bool) -> None:
+        """Solve for the offsets, given the classes of a sample whose cells have these rows in `gained`."""
+        displacement = np.nan_to_num(sample.displacement)
+        noise = sample.matching + (self.pairs.registration**2).mean(0)
+        unsteady = np.abs(model.UNSTEADY_FRACTION * sample.motion) ** 2
+        weight = weigh(sample.good, displacement - self.shifts - sample.motion, noise + unsteady)
+        # All or nothing: a little weight from each of many moving matches would add up, and pull the ice towards rest.
+        stuck_weight = weigh(sample.stuck * (sample.stuck > 0.5) * use_stuck, displacement - self.shifts, noise)
+        standing = self._group_standing(displacement, stuck_weight)
+        flow = np.nan_to_num(sample.result[:, model.VX] + 1j * sample.result[:, model.VY])
+        rows = np.where(gained[rows].any(1), rows, 0)
+        unpaced = displacement - flow[:, None] * gained[rows]
+        members = {row: rows == row for row in np.unique(rows)}
+        # The cells follow their pace, unless that takes offsets which chance does not explain.
+        best_cost = np.inf
+        for spread, penalty in _GAIN_PRIORS[: 1 + rows.any()]:
+            moving = [
+                self._group_moving(unpaced[at], weight[at], gained[row], spread * np.abs(flow[at]).mean())
+                for row, at in members.items()
+            ]
+            candidate = solve_offsets([*moving, standing], self._network, self._variance)
+            if (cost := penalty + np.sum(np.abs(candidate) ** 2 / self._variance)) < best_cost:
+                best_cost, solution, self._moving = cost, candidate, moving
+        groups = [*self._moving, standing]
+        self._of_images[np.union1d(self.pairs.image1[self._is_free], self.pairs.image2[self._is_free])] = solution
+        self.shifts = np.asarray(self._network @ solution).round(_DECIMALS)
+        self._variance = _scale_variance(self._stated_variance, solution)
+        self._set_registration(np.hypot(_REMAINING_FRACTION * self._stated, measure_misclosure(groups, self.shifts)))
+
+    def finish(self) -> Offsets:
+        """Return the offsets, and the pairs with all errors that remain."""
+        pairs = self.pairs
+        if self._moving:
+            # Slow ice may pass for standing relief, so stuck matches do not lower the errors.
+            n_cells = sum(len(group.weight) for group in self._moving)
+            share = min(1 / _CELLS_PER_CHIP, _MAX_INDEPENDENT_CELLS / n_cells)
+            groups = [group._replace(weight=share * group.weight) for group in self._moving]
+            pairs = _add_uncertainty(pairs, self._network, estimate_covariance(groups, self._network, self._variance))
+        return Offsets((self.shifts / pairs.years).astype(np.complex64), pairs, self._of_images)
+
+    def _group_moving(self, displacement: Complex, weight: Float, gained: Float, spread: float) -> Group:
+        """Give each cell a velocity, a drift with the sun, and a departure from the pace of this 1 sigma [m/year]."""
+        basis = [self.pairs.years, self.pairs.sun]
+        prior = [_FREE_PRECISION, (model.SUN_PX * self._pixel) ** -2]
+        if gained.any():
+            basis.append(gained)
+            prior.append(1 / (spread**2 + 1))
+        return Group(displacement, weight, np.stack(basis), np.array(prior))
+
+    def _group_standing(self, displacement: Complex, weight: Float) -> Group:
+        """Average the stuck vectors into one cell that may creep."""
+        total = weight.sum(0, keepdims=True)
+        mean = (weight * displacement).sum(0) / np.where(total > 0, total, 1)
+        return Group(mean, total, self.pairs.years[None], np.array([(CREEP_PX_PER_YEAR * self._pixel) ** -2]))
+
+    def _set_registration(self, error: Float) -> None:
+        self.pairs = self.pairs._replace(registration=np.where(self._is_free, error, self.pairs.registration))
 
 
 def build_network(pairs: Pairs, is_free: NDArray[np.bool_]) -> sparse.csr_array:
@@ -102,24 +143,6 @@ def build_network(pairs: Pairs, is_free: NDArray[np.bool_]) -> sparse.csr_array:
     images = np.unique(np.concatenate([pairs.image1[rows], pairs.image2[rows]]), return_inverse=True)[1]
     signs = np.repeat([-1.0, 1.0], rows.size)
     return sparse.csr_array((signs, (np.tile(rows, 2), images)), (is_free.size, images.max() + 1))
-
-
-def _measure_overlap(pairs: Pairs) -> Float:
-    """Return the time (pairs, steps) that each pair spends in steps of `MEMORY_YEARS` from the first image on."""
-    times = np.cumsum(pairs.intervals[0, :-1])
-    starts = np.arange(times[0], times[-1], model.MEMORY_YEARS)
-    elapsed = np.clip(times[:, None] - starts, 0, model.MEMORY_YEARS)
-    return np.asarray(elapsed[pairs.image2] - elapsed[pairs.image1])
-
-
-def _set_registration(pairs: Pairs, is_free: NDArray[np.bool_], error: Float) -> Pairs:
-    return pairs._replace(registration=np.where(is_free, error, pairs.registration))
-
-
-def _allow_pace(moving: Group, gained_years: Float) -> Group:
-    """Let each cell follow a pace as far as it likes: quiet ice may lie beside a surge."""
-    basis = np.vstack([moving.basis, gained_years.round(_DECIMALS + 2)])
-    return moving._replace(basis=basis, prior=np.append(moving.prior, _FREE_PRECISION))
 
 
 def _share_among_images(network: sparse.csr_array, of_pairs: Float) -> Float:
@@ -132,47 +155,6 @@ def _scale_variance(stated: Float, offsets: Complex) -> Float:
     degrees_of_freedom = max(len(offsets) - _UNSEEN_OFFSETS, 0)
     ratio = (np.sum(np.abs(offsets) ** 2 / (2 * stated)) + 1) / (degrees_of_freedom + 1)
     return np.asarray(stated * max(round(float(ratio), 2), 1.0))
-
-
-def _sort_vectors(sample: Vectors, shifts: Complex, pairs: Pairs, pixel: float) -> _Sorted:
-    """Class the vectors with the offsets so far, and give them robust weights."""
-    displacement = np.nan_to_num(sample.flow * pairs.years)
-    corrected = sample._replace(flow=(sample.flow - shifts / pairs.years).astype(np.complex64))
-    result, (good, stuck) = fit_alone(corrected, pairs, pixel)
-    flow = np.nan_to_num(result[:, model.VX] + 1j * result[:, model.VY])
-    motion = flow[:, None] * pairs.years
-    noise = sample.variances.mean(0) * pairs.years**2 + (pairs.registration**2).mean(0)
-    unsteady = np.abs(model.UNSTEADY_FRACTION * motion) ** 2
-    good_weight = _weigh(good, displacement - shifts - motion, noise + unsteady)
-    # All or nothing: a little weight from each of many moving matches would add up, and pull the ice towards rest.
-    stuck_weight = _weigh(stuck * (stuck > 0.5), displacement - shifts, noise)
-
-    priors = np.array([_FREE_PRECISION, (model.SUN_PX * pixel) ** -2])
-    moving = Group(displacement, good_weight, np.stack([pairs.years, pairs.sun]), priors)
-    total = stuck_weight.sum(0, keepdims=True)
-    mean = (stuck_weight * displacement).sum(0) / np.where(total > 0, total, 1)
-    standing = Group(mean, total, pairs.years[None], np.array([(CREEP_PX_PER_YEAR * pixel) ** -2]))
-    flow_variance = np.nan_to_num((result[:, [model.LOCAL_X, model.LOCAL_Y]] ** 2).sum(1), nan=np.inf, posinf=np.inf)
-    return _Sorted(moving, standing, _remove_scatter(flow, flow_variance))
-
-
-def _remove_scatter(flow: Complex, variance: Float) -> Complex:
-    """Shrink the flows towards their mean as far as they differ by noise, given the variance of each vector.
-
-    A pattern of noise never follows the pace, and would prove that there is none.
-    """
-    is_known = np.isfinite(variance)
-    if not is_known.any():
-        return flow
-    weights = 1 / (variance[is_known] + np.median(variance[is_known]))
-    mean = np.average(flow[is_known], weights=weights)
-    true_variance = max(np.average(np.abs(flow[is_known] - mean) ** 2 - variance[is_known], weights=weights), 0.0)
-    return np.asarray(mean + (flow - mean) * true_variance / (true_variance + variance))
-
-
-def _weigh(probability: NDArray[np.float32], residual: Complex, variance: Float) -> Float:
-    """Return the weights of Student's t for a class of vectors; 0 where there is none."""
-    return np.asarray(np.nan_to_num(probability / (variance + np.abs(residual) ** 2 / model.DEGREES_OF_FREEDOM)))
 
 
 def _add_uncertainty(pairs: Pairs, network: sparse.csr_array, covariance: Float) -> Pairs:

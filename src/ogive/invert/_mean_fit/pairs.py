@@ -45,6 +45,8 @@ class Pairs(NamedTuple):
     """Prior probability of a stuck match."""
     months: NDArray[np.int64]
     """The months of the year that the pair overlaps, as bits."""
+    gained: Float
+    """(1 + paces, P): the time that each pace gains in the pair on steady flow [years]. The first row is 0."""
     intervals: Float
     """(2, images + 1): the years before each image and after the last, and the share of the period that they hold."""
 
@@ -100,6 +102,7 @@ def describe_pairs(
         OTHER_PERIOD_FRACTION * np.clip([start - t1, t2 - end], 0, days) / YEAR_DAYS,
         STUCK_PRIOR * np.minimum(years, 1.0) ** 2,
         _list_months(t1, t2),
+        np.zeros((1, len(t1))),
         np.stack([np.diff(edges) / YEAR_DAYS, np.diff(edges.clip(start, end)) / (end - start)]),
     )
 

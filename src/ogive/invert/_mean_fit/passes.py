@@ -10,7 +10,9 @@ from numpy.typing import NDArray
 from ... import flags
 from ...clean._correlation import Correlation
 from ...core._velocity.speed import speed
+from .._pace.curve import Pace
 from . import cells, model
+from .gains import add_unseen_errors, find_unknown_times, pool_gains
 from .neighbours import RADIUS_CELLS, SPEED_FRACTION, STRAIN_PER_YEAR, Estimates, Pooled, Ties, pool_neighbours
 from .pairs import SHORT_YEARS, Pairs
 from .relief import Hidden, weigh_hidden_flow
@@ -40,6 +42,8 @@ class Remark(IntEnum):
     """The good pairs cover only the `months` of a season."""
     MAYBE_STUCK = 32
     """Long pairs show no motion, and the short ones do not confirm that: it may be relief that stays in place."""
+    SOME_YEARS = 64
+    """The good pairs miss more than a year, and the pace does not tell how fast the ice was then."""
 
 
 class Vectors(NamedTuple):
@@ -63,6 +67,9 @@ class Ground(NamedTuple):
     """The spatial correlation of the errors of the vectors."""
     sharing: float = 1.0
     """A factor on the ties between neighbours; less keeps the map sharper."""
+    outline: NDArray[Any] | int = 0
+    paces: tuple[Pace, ...] = ()
+    """A cell (y, x) with the `outline` k has the pace k - 1, and the row k of `Pairs.gained`; 0 is none."""
 
 
 Fit = Callable[[Float, bool], Float]
@@ -87,10 +94,9 @@ def is_short(pairs: Pairs) -> NDArray[np.bool_]:
     return pairs.years < SHORT_YEARS
 
 
-def fit_alone(vectors: Vectors, pairs: Pairs, pixel: float) -> tuple[Float, Real]:
-    """Make both passes without neighbours; see `cells.fit_cells`."""
-    prior = np.full((len(vectors.flow), model.N_PRIOR), np.nan)
-    prior[:, model.STUCK_FACTOR] = 1.0
+def fit_alone(vectors: Vectors, pairs: Pairs, rows: NDArray[Any], pixel: float) -> tuple[Float, Real]:
+    """Make both passes without neighbours, for cells with these rows in `Pairs.gained`; see `cells.fit_cells`."""
+    prior = cells.make_prior(rows)
     short = cells.fit_cells(np.where(is_short(pairs), vectors.flow, np.nan), vectors.variances, pairs, prior, pixel)[0]
     prior[:, [model.START_X, model.START_Y]] = short[:, [model.VX, model.VY]]
     prior[:, model.START_VARIANCE] = (short[:, model.LOCAL_X : model.COMMON_Y + 1] ** 2).sum(1) / 2
@@ -99,11 +105,14 @@ def fit_alone(vectors: Vectors, pairs: Pairs, pixel: float) -> tuple[Float, Real
 
 def estimate_map(fit: Fit, ground: Ground) -> dict[str, NDArray[Any]]:
     """Return the variables of a mean map, each (y, x). `fit` is called twice."""
-    prior = np.full((*ground.is_ice.shape, model.N_PRIOR), np.nan)
+    outline = np.broadcast_to(ground.outline, ground.is_ice.shape)
+    prior = cells.make_prior(outline)
     prior[..., model.STUCK_FACTOR] = np.where(ground.is_ice, 1.0, _OFF_ICE_FACTOR)
     # 1. Short pairs, in every cell that they reach through its neighbours.
     first = fit(prior, True)
-    short = _pool(first, np.ones_like(ground.is_ice), ground)
+    if any(pace.trust for pace in ground.paces):
+        prior[..., model.START_GAIN], prior[..., model.START_GAIN_VARIANCE] = pool_gains(first, outline)
+    short = _pool(_read_estimates(first), first, np.ones_like(ground.is_ice), ground)
     short_variance = _compute_variances(short, ground).total.mean(0)
     start = _shrink_noise(short.flow, short_variance)
     prior[..., model.START_X] = start.real
@@ -111,11 +120,16 @@ def estimate_map(fit: Fit, ground: Ground) -> dict[str, NDArray[Any]]:
     prior[..., model.START_VARIANCE] = short_variance
     # 2. All pairs, in the cells that have a vector.
     second = fit(prior, False)
-    pooled = _pool(second, second[..., model.IS_RANDOM] == 0, ground)
+    # The errors of unseen times grow with the speed. As weights they would let slow neighbours pull fast ice down.
+    widened = add_unseen_errors(second, outline, ground.paces)
+    pooled = _pool(_read_estimates(second), widened, second[..., model.IS_RANDOM] == 0, ground)
     pull = np.where(_is_seasonal(second), _measure_pull(_read_estimates(first), pooled), 0)
     pooled = pooled._replace(bias=np.hypot(pooled.bias, pull))
     hidden = weigh_hidden_flow(pooled.flow, second[..., model.EXPOSURE], short.flow, short_variance, ground.pixel)
-    return _collect(second, pooled, hidden, ground)
+    gain = np.where(np.isfinite(second[..., model.GAIN]), second[..., model.GAIN], prior[..., model.START_GAIN])
+    maps = _collect(second, pooled, hidden, ground)
+    has_pace = np.isfinite(maps["v"]) & (outline > 0)
+    return maps | {"pace_gain": np.where(has_pace, gain, np.nan).astype(np.float32)}
 
 
 def _shrink_noise(flow: NDArray[np.complex128], variance: Float) -> NDArray[np.complex128]:
@@ -138,10 +152,10 @@ def _read_estimates(fitted: Float) -> Estimates:
     return Estimates(fitted[..., model.VX] + 1j * fitted[..., model.VY], np.maximum(local, 1e-6), common)
 
 
-def _pool(fitted: Float, is_wanted: NDArray[np.bool_], ground: Ground) -> Pooled:
+def _pool(own: Estimates, fitted: Float, is_wanted: NDArray[np.bool_], ground: Ground) -> Pooled:
     errors = np.ascontiguousarray(fitted[..., _POOLED_ERRORS])
     ties = Ties(STRAIN_PER_YEAR * ground.cell, SPEED_FRACTION, float(ground.sharing))
-    return pool_neighbours(_read_estimates(fitted), errors, is_wanted, ground.is_ice, ties)
+    return pool_neighbours(own, errors, is_wanted, ground.is_ice, ties)
 
 
 def _read_error(pooled: Pooled, *columns: int) -> Float:
@@ -200,9 +214,12 @@ def _collect(fitted: Float, pooled: Pooled, hidden: Hidden, ground: Ground) -> d
         [0, flags.INTERPOLATED, flags.RANDOM_MATCHES],
         flags.TOO_FEW_PAIRS,
     )
-    is_seasonal = has_value & _is_seasonal(fitted)
-    is_maybe_stuck = has_value & (hidden.probability > _AMBIGUOUS_PROBABILITY)
-    quality = Remark.SEASONAL * is_seasonal + Remark.MAYBE_STUCK * is_maybe_stuck
+    lacks_seasons, lacks_years = find_unknown_times(ground.outline, ground.paces)
+    quality = has_value * (
+        Remark.SEASONAL * (lacks_seasons & _is_seasonal(fitted))
+        + Remark.MAYBE_STUCK * (hidden.probability > _AMBIGUOUS_PROBABILITY)
+        + Remark.SOME_YEARS * (lacks_years & (fitted[..., model.UNSEEN] > 0))
+    )
     return {name: np.where(has_value, values, np.nan).astype(np.float32) for name, values in maps.items()} | {
         "count": count,
         "stuck_count": n_stuck,

@@ -14,7 +14,7 @@ from . import model
 from .model import DEGREES_OF_FREEDOM, Model
 from .neighbours import JUMP_VARIANCES, RADIUS_CELLS, ROUNDS, Estimates, Ties
 from .pairs import Pairs
-from .sample import Group
+from .sample import Flow, Group
 
 Float = NDArray[np.float64]
 Complex = NDArray[np.complex128]
@@ -27,21 +27,38 @@ class Estimate(NamedTuple):
     variance: float
 
 
+class Track(NamedTuple):
+    """The valid pairs of one cell."""
+
+    shift: Complex
+    """The displacement [m]."""
+    gained: Float
+    """The time that the pace gains on steady flow [years]."""
+    gain: float
+    """How far the cell follows the pace."""
+
+
+def compute_travel(track: Track, pairs: Pairs) -> Float:
+    """Return the time in which the mean flow moves as far as the ice does in each pair [years]."""
+    return np.maximum(pairs.years + track.gain * track.gained, model.MIN_PACE * pairs.years)
+
+
 def classify(
-    shift: Complex, noise: Float, stuck_prior: Float, pairs: Pairs, sizes: Model, known: Estimate, pixel: float
+    track: Track, noise: Float, stuck_prior: Float, pairs: Pairs, sizes: Model, known: Estimate, pixel: float
 ) -> tuple[Float, Float]:
-    """Return the probabilities that the displacements of a cell [m] are good, and that they are stuck."""
-    motion = abs(known.flow) * pairs.years
+    """Return the probabilities that the displacements of a cell are good, and that they are stuck."""
+    travel = compute_travel(track, pairs)
+    motion = abs(known.flow) * travel
     own = np.maximum(noise - 2 * sizes.image, model.MIN_PAIR_SHARE * noise)
     noise = own + 2 * sizes.image + sizes.sun * pairs.sun**2
-    varying = (sizes.unsteady * motion) ** 2 + sizes.season * (pairs.season**2).sum(0)
-    along = noise + known.variance * pairs.years**2 + varying
-    across = noise + known.variance * pairs.years**2 + model.ACROSS_FRACTION**2 * varying
+    varying = (sizes.unsteady * motion) ** 2 + sizes.season * (pairs.season**2).sum(0) + sizes.gain * track.gained**2
+    along = noise + known.variance * travel**2 + varying
+    across = noise + known.variance * travel**2 + model.ACROSS_FRACTION**2 * varying
     near_zero = noise + (model.STUCK_FRACTION * motion) ** 2
     # A pair can be called stuck only as far as the ice is known to move farther than the noise.
-    unresolved = max(known.variance - (model.HIDDEN_PX_PER_YEAR * pixel) ** 2, 0) * pairs.years**2
+    unresolved = max(known.variance - (model.HIDDEN_PX_PER_YEAR * pixel) ** 2, 0) * travel**2
     stuck_prior = stuck_prior * (1 - np.exp(-(motion**2) / (2 * model.STUCK_SEPARATION * noise + unresolved)))
-    turned = shift * np.exp(-1j * np.angle(known.flow))
+    turned = track.shift * np.exp(-1j * np.angle(known.flow))
     good = (1 - stuck_prior) * _student_density(turned - motion, along, across)
     stuck = stuck_prior * _student_density(turned, near_zero, near_zero)
     wild_radius = (model.WILD_PX + model.WILD_PX_PER_YEAR * pairs.years) * pixel + motion
@@ -55,14 +72,26 @@ def _student_density(residual: Complex, along: Float, across: Float) -> Float:
     return np.asarray(kernel / (2 * np.pi * np.sqrt(along * across)))
 
 
-def fit_cell(shift: Complex, precision: Float, pairs: Pairs, sizes: Model) -> Estimate:
+def fit_gain(track: Track, precision: Float, pairs: Pairs, flow: complex, prior_variance: float) -> tuple[float, float]:
+    """Return the posterior mean and variance of a cell's gain, whose prior mean is that of the track."""
+    along = (track.shift * np.exp(-1j * np.angle(flow))).real
+    # The unknowns are the speed and the step of the gain. Pairs with a common image are not independent.
+    design = np.stack([pairs.years + track.gain * track.gained, abs(flow) * track.gained], 1)
+    weight = precision / (1 + len(precision) / (2 * pairs.intervals.shape[1]))
+    covariance = np.linalg.inv(design.T @ (weight[:, None] * design) + np.diag([0, 1 / prior_variance]))
+    step = (covariance @ design.T @ (weight * along))[1]
+    return track.gain + step, covariance[1, 1]
+
+
+def fit_cell(track: Track, precision: Float, pairs: Pairs, sizes: Model) -> Estimate:
     """Return the mean of a cell by generalised least squares; `precision` is that of each pair's own error."""
+    travel = compute_travel(track, pairs)
     lengths, shares = pairs.intervals
     images = np.arange(len(lengths))
     network = (images == pairs.image2[:, None]) * 1.0 - (images == pairs.image1[:, None])
     # The years of each interval between images that a pair covers, beyond its part in the mean of the period.
     is_covered = (images > pairs.image1[:, None]) & (images <= pairs.image2[:, None])
-    excess = is_covered * lengths - np.outer(pairs.years, shares)
+    excess = is_covered * lengths - np.outer(travel, shares)
     is_open = lengths > 0
     covariance = (
         np.diag(1 / precision)
@@ -73,9 +102,20 @@ def fit_cell(shift: Complex, precision: Float, pairs: Pairs, sizes: Model) -> Es
         + sizes.beyond * pairs.beyond.T @ pairs.beyond
         + pairs.shared.T @ pairs.shared
     )
-    weights = np.linalg.solve(covariance, pairs.years)
-    variance = 1 / (weights @ pairs.years)
-    return Estimate(complex(variance * weights @ shift), float(variance))
+    weights = np.linalg.solve(covariance, travel)
+    variance = 1 / (weights @ travel)
+    return Estimate(complex(variance * weights @ track.shift), float(variance))
+
+
+def pool_pair(
+    displacement: Complex, weight: Float, is_stuck: NDArray[np.bool_], flow: Flow, years: float, offset_variance: float
+) -> tuple[complex, float, complex]:
+    """Return the time that the cells of one pair have gained [years], its precision, and the pair's offset [m]."""
+    design = np.stack([flow.change * ~is_stuck, np.ones(len(weight))], 1)
+    rest = displacement - flow.mean * ~is_stuck * years
+    covariance = np.linalg.inv(design.conj().T @ (weight[:, None] * design) + np.diag([0, 1 / offset_variance]))
+    gained, offset = covariance @ design.conj().T @ (weight * rest)
+    return gained, 1 / covariance[0, 0].real, offset
 
 
 def solve_offsets(groups: list[Group], network: Float, variance: Float) -> tuple[Complex, Float]:

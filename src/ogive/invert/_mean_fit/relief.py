@@ -51,19 +51,17 @@ def measure_contradiction(cell: Cell, n: int, pairs: Pairs, flow: complex, expos
     total = 0.0
     mean = 0j
     for k in range(n):
-        years = pairs.years[cell.pair[k]]
-        if years >= SHORT_YEARS:
-            total += cell.precision[k] * years**2
-            mean += cell.precision[k] * years * cell.shift[k]
+        if pairs.years[cell.pair[k]] >= SHORT_YEARS:
+            total += cell.precision[k] * cell.travel[k] ** 2
+            mean += cell.precision[k] * cell.travel[k] * cell.shift[k]
     if not (total > 0 and speed > 0):
         return 0.0
     mean *= 1 / total
     heading = flow.conjugate() * (1 / speed)
     excess = 0.0
     for k in range(n):
-        years = pairs.years[cell.pair[k]]
-        if years >= SHORT_YEARS:
-            residual = (cell.shift[k] - mean * years) * heading
+        if pairs.years[cell.pair[k]] >= SHORT_YEARS:
+            residual = (cell.shift[k] - mean * cell.travel[k]) * heading
             excess += cell.precision[k] * (residual.real**2 - _CHANCE_RATIO * residual.imag**2)
     scatter = math.sqrt(max(excess / total - (UNSTEADY_FRACTION * speed) ** 2, 0.0))
     # Stuck pairs do not move backwards.

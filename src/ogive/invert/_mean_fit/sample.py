@@ -4,23 +4,43 @@ In a pair, a cell shows the displacement `network @ offsets + its own unknowns @
 cell by cell; `reference.solve_offsets` solves for all at once.
 """
 
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 from scipy import linalg, sparse
 
-from .model import UNSTEADY_FRACTION
+from .model import DEGREES_OF_FREEDOM
 
 Float = NDArray[np.float64]
 Complex = NDArray[np.complex128]
 
-_PACE_VARIANCES = UNSTEADY_FRACTION**2 * 2.0 ** np.arange(12)
-"""Candidates for the prior of the pace, from that of steady ice to that of a surge."""
-_MIN_PACE_EVIDENCE = 9.0
-"""Twice the logarithm of the likelihood ratio by which a pace must beat steady ice: three sigmas."""
 _RIDGE = 1e-13
 """This fraction is added to a diagonal, so that very precise pairs do not make a cell's unknowns singular."""
+
+
+class Classed(NamedTuple):
+    """C cells in P pairs, each fitted alone. Arrays are (C, P), and NaN where there is no vector."""
+
+    displacement: Complex
+    """With the offsets still in it [m]."""
+    matching: Float
+    """The variance of that without the offsets [m2]."""
+    good: NDArray[np.float32]
+    stuck: NDArray[np.float32]
+    """The probabilities of the classes."""
+    motion: Complex
+    """The displacement that the fit expects [m]."""
+    result: Float
+    """(C, `model.N_RESULT`)"""
+
+
+class Flow(NamedTuple):
+    """The velocities of C cells [meter/year]."""
+
+    mean: Complex
+    change: Complex
+    """The mean times the gain: a pace of 2 adds this."""
 
 
 class Group(NamedTuple):
@@ -45,34 +65,32 @@ def solve_offsets(groups: list[Group], network: sparse.csr_array, variance: Floa
     return np.asarray(linalg.cho_solve(_factorise(groups, network, variance), right))
 
 
-def estimate_covariance(group: Group, network: sparse.csr_array, variance: Float) -> Float:
+def estimate_covariance(groups: list[Group], network: sparse.csr_array, variance: Float) -> Float:
     """Return the posterior covariance (M, M) of one component of the offsets [m2]."""
-    return np.asarray(linalg.cho_solve(_factorise([group], network, variance), np.eye(len(variance))))
+    return np.asarray(linalg.cho_solve(_factorise(groups, network, variance), np.eye(len(variance))))
 
 
-def find_pace(group: Group, flow: Complex, overlap: Float, network: sparse.csr_array, variance: Float) -> Float:
-    """Return the fraction by which all cells are faster than their `flow` in N steps of time; zeros unless it is clear.
+def pool_pairs(
+    displacement: Complex, weight: Float, is_stuck: NDArray[np.bool_], flow: Flow, years: Float, offset_variance: Float
+) -> tuple[Complex, Float, Complex]:
+    """Return for each pair the time that the ice has gained on its mean flow [years], its precision, and the offset.
 
-    `overlap` (P, N) is the time that a pair spends in each step [years]. The offsets are unknown, too. A pace differs
-    from them in that it moves fast cells more than slow ones, only along the flow, and for good.
+    A moving vector (C, P) shows `flow.mean * years + flow.change * gained + offset`, and a stuck one the offset alone.
+    The gained time is NaN where nothing moves. Across the flow, in its imaginary part, it shows the errors.
     """
-    rows = _whiten_basis(group)
-    by_step = flow.repeat(len(group.basis))[:, None] * (rows @ overlap)
-    coupling = network.T @ (overlap * (flow @ group.weight)[:, None]) - (rows @ network).T @ by_step
-    matrix = overlap.T @ (overlap * (np.abs(flow) ** 2 @ group.weight)[:, None]) - (by_step.conj().T @ by_step).real
-    weighted = _weigh_residuals(group)
-    right = overlap.T @ (flow.conj() @ weighted).real
-    # Eliminate the offsets.
-    response = linalg.cho_solve(_factorise([group], network, variance), np.asarray(coupling, complex)).conj().T
-    eigenvalues, modes = np.linalg.eigh(matrix - (response @ coupling).real)
-    right = modes.T @ (right - (response @ (network.T @ weighted.sum(0))).real)
-    # Twice the logarithm of the marginal likelihood, for each candidate.
-    precisions = np.maximum(eigenvalues, 0) + 1 / _PACE_VARIANCES[:, None]
-    likelihood = (right**2 / precisions - np.log(precisions * _PACE_VARIANCES[:, None])).sum(1)
-    best = likelihood.argmax()
-    if likelihood[best] < _MIN_PACE_EVIDENCE:
-        return np.zeros(overlap.shape[1])
-    return np.asarray(modes @ (right / precisions[best]))
+    rest = weight * (displacement - ~is_stuck * flow.mean[:, None] * years)
+    design = ~is_stuck * flow.change[:, None]
+    total = weight.sum(0) + 1 / offset_variance
+    coupling = (weight * design.conj()).sum(0)
+    precision = (weight * np.abs(design) ** 2).sum(0) - np.abs(coupling) ** 2 / total
+    precision = np.where(precision > 1e-9, precision, np.nan)
+    gained = ((design.conj() * rest).sum(0) - coupling * rest.sum(0) / total) * (1 / precision)
+    return gained, precision, (rest.sum(0) - coupling.conj() * np.nan_to_num(gained)) / total
+
+
+def weigh(probability: Any, residual: Complex, variance: Float) -> Float:
+    """Return the weights of Student's t for a class of vectors; 0 where there is none."""
+    return np.asarray(np.nan_to_num(probability / (variance + np.abs(residual) ** 2 / DEGREES_OF_FREEDOM)))
 
 
 def measure_misclosure(groups: list[Group], shifts: Complex) -> Float:

@@ -35,11 +35,11 @@ _MAX_CG_STEPS, _CG_TOLERANCE = 30, 1e-6
 def solve_weights(cell: Cell, n: int, pairs: Pairs, model: Model) -> tuple[complex, float]:
     """Set the weights of the pairs, and return their mean and its variance.
 
-    The weights solve covariance @ weights = baselines. The mean is unbiased even if that has not converged.
+    The weights solve covariance @ weights = travel times. The mean is unbiased even if that has not converged.
     """
     size = 0.0
     for k in range(n):
-        cell.weight[k], cell.residual[k] = 0.0, pairs.years[cell.pair[k]]
+        cell.weight[k], cell.residual[k] = 0.0, cell.travel[k]
         cell.direction[k] = cell.precision[k] * cell.residual[k]
         size += cell.direction[k] * cell.residual[k]
     limit = _CG_TOLERANCE * size
@@ -56,7 +56,7 @@ def solve_weights(cell: Cell, n: int, pairs: Pairs, model: Model) -> tuple[compl
         size = new_size
     precision, mean = 0.0, complex(0.0, 0.0)
     for k in range(n):
-        precision += cell.weight[k] * pairs.years[cell.pair[k]]
+        precision += cell.weight[k] * cell.travel[k]
     for k in range(n):
         cell.weight[k] /= precision
         mean += cell.weight[k] * cell.shift[k]
@@ -79,7 +79,7 @@ def _multiply(cell: Cell, n: int, pairs: Pairs, model: Model) -> float:
             cell.direction[k] / cell.precision[k]
             + model.image * (cell.images[pairs.image2[p]] - cell.images[pairs.image1[p]])
             + model.walk * (cell.positions[pairs.image2[p]] - cell.positions[pairs.image1[p]])
-            - model.walk * mean_change * pairs.years[p]
+            - model.walk * mean_change * cell.travel[k]
             + model.sun * sun * pairs.sun[p]
             + model.season * (cosine * pairs.season[0, p] + sine * pairs.season[1, p])
             + model.beyond * (before * pairs.beyond[0, p] + after * pairs.beyond[1, p])
@@ -106,7 +106,7 @@ def _propagate_walk(cell: Cell, n: int, pairs: Pairs, weights: Any) -> tuple[flo
         p = cell.pair[k]
         cell.images[pairs.image2[p]] += weights[k]
         cell.images[pairs.image1[p]] -= weights[k]
-        total += weights[k] * pairs.years[p]
+        total += weights[k] * cell.travel[k]
     for image in range(pairs.intervals.shape[1]):
         years, share = pairs.intervals[0, image], pairs.intervals[1, image]
         if years > 0:
@@ -153,12 +153,12 @@ def split_errors(
     clear(cell.images, len(cell.images))
     for k in range(n):
         p, weight = cell.pair[k], cell.weight[k]
-        varying, part = (model.unsteady * speed * pairs.years[p]) ** 2, (weight * pairs.years[p]) ** 2
+        varying, part = (model.unsteady * speed * cell.travel[k]) ** 2, (weight * pairs.years[p]) ** 2
         sun, bias = sun + weight * pairs.sun[p], bias + weight * model.bias
         own_change += weight**2 * OWN_CHANGE_SHARE * varying * pairs.unsteady[p]
         stated_x, stated_y = stated_x + part * stated[0, c, p], stated_y + part * stated[1, c, p]
         expected = cell.noise[k] + varying + model.sun * pairs.sun[p] ** 2
-        scatter += cell.good[k] * min(square(cell.shift[k] - mean * pairs.years[p]) / (2 * expected), 6.0)
+        scatter += cell.good[k] * min(square(cell.shift[k] - mean * cell.travel[k]) / (2 * expected), 6.0)
         n_good += cell.good[k]
     for row in range(2):
         unsteady += model.season * _sum_over_pairs(cell.weight, cell.pair, n, pairs.season, row) ** 2

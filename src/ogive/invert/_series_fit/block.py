@@ -54,7 +54,10 @@ class Fits(NamedTuple):
 
 
 def fit_block(observations: Observations, screened: Screened, settings: Settings, windows: Windows) -> Fits:
-    """Fit the pairs that `screened` lets in, and add to it the long pairs of cells where most of these are stuck."""
+    """Fit the pairs that `screened` lets in, and add to it the long pairs of cells where most of these are stuck.
+
+    Cells that follow a pace are fitted without it, and get it back with its error.
+    """
     n_pairs, n = observations.vx.shape
     fits = Fits(
         np.full((n, 2, 2, len(windows.spans)), np.nan, np.float32),
@@ -72,7 +75,14 @@ def fit_block(observations: Observations, screened: Screened, settings: Settings
     guided = np.sqrt(observations.kappa / _USUAL_KAPPA_RATIO * settings.kappa)
     kappa = np.where(observations.kappa > 0, guided, settings.kappa)
     settings = settings._replace(is_corrected=bool(observations.drift > 0))
-    _fit_cells(observations.arrays, describe_network(observations), screened, kappa, settings, windows, fits)
+    arrays, shared = observations.arrays, observations.shared
+    if shared is not None:
+        vx, vy = shared.subtract(arrays.vx, arrays.vy, arrays.t1, arrays.t2)
+        arrays = arrays._replace(vx=vx, vy=vy)
+        kappa = kappa * shared.scale_kappa()
+    _fit_cells(arrays, describe_network(observations), screened, kappa, settings, windows, fits)
+    if shared is not None:
+        shared.restore(fits, windows.spans)
     return fits
 
 

@@ -1,0 +1,185 @@
+"""The pace as the series of one precise cell, and the test whether it can be trusted."""
+
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ...core.grid import YEAR_DAYS
+from .._observations import Observations, Screening
+from .._pace.curve import SOLSTICE_DAY, Pace, follow_sun, list_edges
+from .._series_fit.block import Fits, fit_block
+from .._series_fit.model import ENOUGH, JULIAN_YEAR, MONTH_DAYS, OMEGA
+from .._series_fit.results import QUARTER_DAYS, SUMMARY, Windows
+from ..adaptive import AdaptiveOptions, settings_of
+from ..screening import rules_of, screen_pixels
+from .pairs import SHORT_YEARS
+
+Float = NDArray[np.float64]
+
+_TRUST_SIGMAS, _SHORT_TRUST_SIGMAS = 3.0, 2.0
+"""A pace is used once all pairs show a change by so many sigmas, and the short ones alone do: long pairs may be slow
+because they stick. It is used wholly from one sigma more."""
+_MAX_SHADING_PX = 0.15
+"""A yearly wave of the position in phase with the sun may be shading, and no motion, up to this amplitude."""
+_SHADING_WAVE = np.array([np.sin(OMEGA * SOLSTICE_DAY), -np.cos(OMEGA * SOLSTICE_DAY)])
+"""Cosine and sine of the velocity of such a wave."""
+_MIN_PAIR_ERROR_PX, _MIN_PAIR_FRACTION = 0.02, 0.01
+"""Errors of a pair that no pooling removes: in pixels, and as a fraction of the motion."""
+_LOST_FRACTION, _MAX_LOST_SIGMAS = 1 / 3, 3.0
+"""A month that stands out from those beside it has lost about this fraction to them, unless the pairs resolve it."""
+_MIN_SEEN_MONTHS = 10
+_DECAYS = 0.25, 0.9
+"""Bounds of `Pace.decay`."""
+_DECIMALS = 4
+"""A pace is rounded, so that it does not depend on the threads of the linear algebra."""
+
+
+class Pooled(NamedTuple):
+    """The motion that the cells of a sample show together in P pairs."""
+
+    pace: NDArray[np.complex128]
+    """(P,): the multiple of their flow by which they have moved; NaN where unknown. Its imaginary part is error."""
+    error: Float
+    """(P,): 1 sigma."""
+    speed: float
+    """The typical speed of the cells that decide [meter/year]."""
+
+
+def fit_pace(pooled: Pooled, fields: Mapping[str, Any], *, short_only: bool) -> Pace | None:
+    """Return the pace of pooled pairs; None if they are too few.
+
+    `fields` are those of `Observations` for the pairs. With `short_only`, a pace that is trusted rests on short pairs
+    alone: the long ones have not been judged by it yet.
+    """
+    start, end = float(fields["t1"].min()), float(fields["t2"].max())
+    edges = list_edges(start, end)
+    is_short = fields["t2"] - fields["t1"] < SHORT_YEARS * YEAR_DAYS
+    short = _fit_series(pooled._replace(pace=np.where(is_short, pooled.pace, np.nan)), fields, edges)
+    series = _fit_series(pooled, fields, edges)
+    if series is None:
+        return None
+    trust = 0.0
+    if short is not None:
+        excess = min(_measure_contrast(series) - _TRUST_SIGMAS, _measure_contrast(short) - _SHORT_TRUST_SIGMAS)
+        trust = round(float(np.clip(excess, 0, 1)), 2)
+        series = short if short_only and trust else series
+    months, years = series.means[MONTH_DAYS], series.means[JULIAN_YEAR]
+    level, level_error = series.level
+    decay = np.log(months.error.mean() / years.error.mean()) / np.log(
+        max(min(end - start, JULIAN_YEAR) / MONTH_DAYS, 2)
+    )
+    cosine, sine, cosine_variance, _, sine_variance = series.fits.season[0, 0]
+    wave = np.array([cosine, sine, np.sqrt((cosine_variance + sine_variance) / 2)]) * YEAR_DAYS / level
+    seen = (months.start + MONTH_DAYS / 2)[months.is_seen] % JULIAN_YEAR // (JULIAN_YEAR / 12)
+    return Pace(
+        start,
+        end,
+        values=_round(series.steps / level),
+        errors=_round(np.hypot(months.error, _estimate_rounding(months)) / level),
+        decay=_round(np.clip(decay, *_DECAYS)),
+        shading=_round(series.shading * YEAR_DAYS / level),
+        level_error=_round(level_error / level),
+        trust=trust,
+        wave=_round(wave),
+        kappa=_round(series.fits.summary[0, SUMMARY.index("kappa")]),
+        covers_year=len(set(seen)) >= _MIN_SEEN_MONTHS,
+    )
+
+
+def _round(values: Any) -> Any:
+    return np.round(np.asarray(values, np.float64), _DECIMALS).tolist()
+
+
+class _Means(NamedTuple):
+    """The mean speeds in windows of one length [meter/year]."""
+
+    start: Float
+    end: Float
+    speed: Float
+    error: Float
+    is_seen: NDArray[np.bool_]
+
+
+class _Series(NamedTuple):
+    """The series of the pooled cell along its flow [meter/year]."""
+
+    steps: Float
+    means: dict[float, _Means]
+    """The key is the length of the windows. There is a month around each step."""
+    level: tuple[float, float]
+    """The mean of the whole period, and its error."""
+    shading: float
+    """The amplitude of the position that may be shading [m]."""
+    fits: Fits
+
+
+def _fit_series(pooled: Pooled, fields: Mapping[str, Any], edges: Float) -> _Series | None:
+    """Invert the pooled cell as any other; None if it has too few pairs, or does not move forwards."""
+    if np.isfinite(pooled.pace).sum() < ENOUGH:
+        return None
+    middles = (edges[1:] + edges[:-1]) / 2
+    centres = {MONTH_DAYS: middles, QUARTER_DAYS: middles[::3], JULIAN_YEAR: middles[::9]}
+    groups = [_lay_windows(times, days, edges[0], edges[-1]) for days, times in centres.items()]
+    n_windows = sum(map(len, groups))
+    spans = np.vstack([*groups, np.stack([edges[:-1], edges[1:]], 1), [edges[[0, -1]]]])
+    # A window tells whether pairs cover it. As a further span it is read even where none does.
+    all_spans = np.vstack([spans[:n_windows], spans])
+    windows = Windows(all_spans, np.ones(n_windows, np.bool_), AdaptiveOptions.min_count, np.nan, 0.0, 0.0)
+    cell = _make_cell(pooled, fields)
+    screened = screen_pixels(cell.arrays, rules_of(Screening(), cell))
+    fits = fit_block(cell, screened, settings_of(AdaptiveOptions(), Screening()), windows)
+    speed, variance = fits.means[0, 0, :, n_windows:].astype(np.float64)
+    if fits.n_distinct[0] < ENOUGH or not (speed[-1] > 0 and np.isfinite(variance).all()):
+        return None
+    error = np.sqrt(variance)
+    ends = np.cumsum([len(group) for group in groups])
+    means = {
+        days: _Means(spans[at, 0], spans[at, 1], speed[at], error[at], fits.has_value[0, at])
+        for days, at in zip(centres, map(slice, [0, *ends[:-1]], ends), strict=True)
+    }
+    shading = min(abs(fits.season[0, 0, :2] @ _SHADING_WAVE) / OMEGA, _MAX_SHADING_PX * cell.pixel)
+    return _Series(speed[n_windows:-1], means, (speed[-1], error[-1]), shading, fits)
+
+
+def _estimate_rounding(months: _Means) -> Float:
+    """Return the error from events that the fit has spread over the months beside them."""
+    middles = (months.start + months.end) / 2
+    before, after = (np.interp(middles + step, middles, months.speed) for step in (-MONTH_DAYS, MONTH_DAYS))
+    prominence = np.abs(months.speed - (before + after) / 2)
+    return np.asarray(np.minimum(_LOST_FRACTION * prominence, _MAX_LOST_SIGMAS * months.error))
+
+
+def _lay_windows(centres: Float, days: float, start: float, end: float) -> Float:
+    """Return windows (W, 2) around some times, moved or cut to lie within a period."""
+    starts = np.maximum(np.minimum(centres - days / 2, end - days), start)
+    return np.stack([starts, np.minimum(starts + days, end)], 1)
+
+
+def _make_cell(pooled: Pooled, fields: Mapping[str, Any]) -> Observations:
+    """Return the pooled pairs as a cell that flows along x. An error that all its pairs share cancels in a pace."""
+    years = (fields["t2"] - fields["t1"]) / YEAR_DAYS
+    velocity = pooled.speed * pooled.pace[:, None]
+    floor = np.hypot(_MIN_PAIR_ERROR_PX * fields["pixel"] / years, _MIN_PAIR_FRACTION * np.abs(velocity[:, 0]))
+    error = np.hypot(pooled.speed * pooled.error, floor)[:, None]
+    arrays: dict[str, Any] = {"vx": velocity.real, "vy": velocity.imag, "ex": error, "ey": error}
+    return Observations(**{**fields, "common": 0.0}, **arrays)
+
+
+def _measure_contrast(series: _Series) -> float:
+    """Return the sigmas of the clearest change: of the yearly wave, or of a month, quarter or year against the rest."""
+    months = series.means[MONTH_DAYS]
+    if not months.is_seen.any():
+        return 0.0
+    cosine, sine, cosine_variance, covariance, sine_variance = series.fits.season[0, 0]
+    wave = np.array([cosine, sine])
+    shading = series.shading * OMEGA * _SHADING_WAVE
+    matrix = np.array([[cosine_variance, covariance], [covariance, sine_variance]]) + np.outer(shading, shading)
+    contrast = float(np.sqrt(wave @ np.linalg.solve(matrix, wave)))
+    usual = np.average(months.speed[months.is_seen], weights=months.error[months.is_seen] ** -2)
+    for means in series.means.values():
+        shading = series.shading * follow_sun(means.start, means.end) * YEAR_DAYS
+        sigmas = np.abs(means.speed - usual) / np.hypot(means.error, shading)
+        contrast = max(contrast, sigmas.max(where=means.is_seen, initial=0.0))
+    return contrast

@@ -1,0 +1,70 @@
+"""The outlines of a mean map, each of which may get a pace, and the fixed sample of its cells."""
+
+from typing import Any
+
+import numpy as np
+import xarray as xr
+from numpy.typing import NDArray
+from scipy import ndimage
+
+from ..clean._masks import read_mask
+from ..core import grid
+from ..core._advice import advise
+from ..cube import masks
+
+OUTLINE = "outline"
+"""The variable that numbers the outlines. As a coordinate of a mask, it parts glaciers that touch."""
+_SAMPLE_VECTORS, _MIN_SAMPLE_CELLS, _MAX_SAMPLE_CELLS = 2**18, 100, 2000
+"""Size of the sample that gives the offsets, or the pace of the only outline."""
+_OUTLINE_CELLS = 256
+"""Each of several outlines gets so many cells, if the sample of the offsets may have as many."""
+_MAX_OUTLINE_VECTORS = 2**21
+"""The largest outlines get a pace, until their samples hold so many vectors."""
+MIN_CELLS = 25
+"""A pace needs so many cells that clearly move: fewer may be one false match that neighbouring chips share."""
+
+
+def number_outlines(ice: Any, velocity: xr.Dataset) -> NDArray[np.intp]:
+    """Number the outlines (y, x) from 1 on, the largest first; 0 is no ice. Without outlines, the whole map is one.
+
+    Each polygon is an outline, and so is each connected piece of a mask.
+    """
+    if ice is None:
+        return np.ones((velocity.sizes["y"], velocity.sizes["x"]), np.intp)
+    mask = read_mask(ice, velocity, "ice")
+    grid.assert_mask(mask, velocity, "ice", true_on="ice", made_by=advise("{ogive.masks.ice}"))
+    is_ice = np.asarray(mask, np.bool_)
+    if isinstance(ice, xr.DataArray):
+        numbers = np.asarray(mask.coords.get(OUTLINE, 0)) * is_ice
+    else:
+        numbers = masks.number_polygons(ice, velocity) * is_ice
+    pieces = ndimage.label(is_ice & (numbers == 0), np.ones((3, 3)))[0]
+    numbers = np.where(pieces > 0, pieces + numbers.max(), numbers)
+    _, first_cells, inverse, sizes = np.unique(
+        numbers[is_ice], return_index=True, return_inverse=True, return_counts=True
+    )
+    outline = np.zeros(is_ice.shape, np.intp)
+    outline[is_ice] = np.argsort(np.lexsort([first_cells, -sizes]))[inverse] + 1
+    return outline
+
+
+def draw_sample(
+    outline: NDArray[np.intp], has_vector: NDArray[np.bool_], n_pairs: int, *, for_offsets: bool
+) -> tuple[tuple[NDArray[np.intp], ...], NDArray[np.intp]]:
+    """Return the rows and columns of a seeded sample, and the outline of each cell; 0 where that gets no pace."""
+    size = int(np.clip(_SAMPLE_VECTORS // n_pairs, _MIN_SAMPLE_CELLS, _MAX_SAMPLE_CELLS))
+    candidates = np.flatnonzero(has_vector)
+    numbers = outline.ravel()[candidates]
+    counts = np.bincount(numbers, minlength=1)
+    wanted = np.flatnonzero(counts[1:] >= MIN_CELLS) + 1
+    outline_size = size if len(wanted) == 1 else min(size, _OUTLINE_CELLS)
+    n_vectors = np.cumsum(np.minimum(counts[wanted], outline_size)) * n_pairs
+    wanted = wanted[: max(np.searchsorted(n_vectors, _MAX_OUTLINE_VECTORS, "right"), 1)]
+    parts = [_choose(candidates[numbers == number], outline_size) for number in wanted]
+    cells = np.unique(np.concatenate([_choose(candidates, size * for_offsets), *parts]))
+    sampled = outline.ravel()[cells]
+    return np.unravel_index(cells, outline.shape), sampled * np.isin(sampled, wanted)
+
+
+def _choose(cells: NDArray[np.intp], size: int) -> NDArray[np.intp]:
+    return np.random.default_rng(0).choice(cells, min(size, cells.size), replace=False)

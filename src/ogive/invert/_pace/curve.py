@@ -1,0 +1,123 @@
+"""A pace with its error, and the attribute in which a mean map stores it. Times are days since 1970."""
+
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from .._series_fit.model import MONTH_DAYS, OMEGA
+
+Float = NDArray[np.float64]
+
+PACES = "paces"
+"""Attribute of a mean map, in JSON: the fields of `Pace` for each number of its variable `outline`, from 1 on."""
+STEP_DAYS = 10.0
+"""A pace has one value for so many days. The steps begin at multiples of this, as the knots of a series do."""
+SOLSTICE_DAY = 171.0
+
+
+@dataclass(frozen=True)
+class Pace:
+    """The speed of a glacier through time, as a multiple of its mean from `start` to `end`.
+
+    Parameters
+    ----------
+    start, end : float
+        The first and the last image of the map.
+    values : sequence of float
+        The estimate in each step between `edges`.
+    errors : sequence of float
+        1 sigma of the mean of the month around each step.
+    decay : float
+        The error of a longer mean falls with this power of its length.
+    shading : float
+        Amplitude of a yearly wave of the position that may be shading, as the time in which the ice moves so far [day].
+    level_error : float
+        1 sigma of the mean of the whole period.
+    trust : float
+        The share of the estimate that is used: 0 unless short pairs clearly show a change. The rest counts as error.
+    wave : sequence of float
+        Cosine and sine of the yearly wave, and 1 sigma of each.
+    kappa : float
+        The usual change in a month.
+    covers_year : bool
+        Whether its pairs cover nearly all months of the year.
+    cells : int
+    speed : float
+        The number of cells in the outline, and their mean speed [meter/year].
+
+    Examples
+    --------
+    >>> pace = Pace(0.0, 20.0, [1.5, 0.5], [0.1, 0.1], 0.5, 0.0, 0.0, 1.0, [0, 0, 0], 0.1, False, 100, 50.0)
+    >>> pace.measure_change(np.array([0.0, 5.0]), np.array([10.0, 15.0])).tolist()
+    [0.5, 0.0]
+    """
+
+    start: float
+    end: float
+    values: Sequence[float]
+    errors: Sequence[float]
+    decay: float
+    shading: float
+    level_error: float
+    trust: float
+    wave: Sequence[float]
+    kappa: float
+    covers_year: bool
+    cells: int = 0
+    speed: float = 0.0
+
+    @property
+    def edges(self) -> Float:
+        """The edges of the steps."""
+        return list_edges(self.start, self.end)
+
+    def measure_change(self, start: Float, end: Float) -> Float:
+        """Return the mean of the pace less 1 in some spans, as far as it is trusted."""
+        return self.trust * self._average(np.subtract(self.values, 1), start, end)
+
+    def measure_error(self, start: Float, end: Float) -> Float:
+        """Return 1 sigma of `measure_change`. It holds both what is used of the estimate, and what is not."""
+        noise = self._average(self.errors, start, end) * self.scale_error(end - start)
+        unused = (1 - self.trust) * self._average(np.subtract(self.values, 1), start, end)
+        return np.asarray(np.sqrt(noise**2 + unused**2 + (self.shading * follow_sun(start, end)) ** 2))
+
+    def scale_error(self, days: Any) -> Any:
+        """Return the error of a mean over so many days, over that of a month."""
+        return np.maximum(days / MONTH_DAYS, 1) ** -self.decay
+
+    def _average(self, values: Any, start: Float, end: Float) -> Float:
+        """Average values of the steps over spans; beyond the period, its first and last step go on."""
+        edges = self.edges
+        sums = np.append(0.0, np.cumsum(values * np.diff(edges)))
+
+        def integrate(time: Float) -> Float:
+            beyond = np.minimum(time - self.start, 0) * values[0] + np.maximum(time - self.end, 0) * values[-1]
+            return np.asarray(np.interp(time, edges, sums) + beyond)
+
+        return np.asarray((integrate(end) - integrate(start)) / np.maximum(end - start, 1e-9))
+
+
+def list_edges(start: float, end: float) -> Float:
+    """Return the edges of the steps of a period; none is shorter than a day."""
+    inner = STEP_DAYS * np.arange(np.ceil((start + 1) / STEP_DAYS), np.floor((end - 1) / STEP_DAYS) + 1)
+    return np.concatenate([[start], inner, [end]])
+
+
+def follow_sun(start: Float, end: Float) -> Float:
+    """Return the velocity [1/day] that a yearly wave of the position, in phase with the sun, adds in some spans."""
+    height = np.cos(OMEGA * (end - SOLSTICE_DAY)) - np.cos(OMEGA * (start - SOLSTICE_DAY))
+    return np.asarray(height / np.maximum(end - start, 1e-9))
+
+
+def describe_paces(paces: Sequence[Pace]) -> dict[str, str]:
+    """Return the attribute `PACES`; nothing without a pace."""
+    return {PACES: json.dumps([asdict(pace) for pace in paces], separators=(",", ":"))} if paces else {}
+
+
+def read_paces(attributes: Mapping[Any, Any]) -> tuple[Pace, ...]:
+    """Return the paces in the attributes of a map; maps of earlier releases have none."""
+    return tuple(Pace(**fields) for fields in json.loads(attributes.get(PACES, "[]")))

@@ -1,0 +1,37 @@
+"""What a series stores of the paces, so that a mean over many of its cells can gain from them."""
+
+from collections.abc import Mapping
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ...core._velocity.error_parts import PACE, STUCK
+from .._outlines import OUTLINE
+from .._series import Outputs, pixel_variable, window_variable
+from .cells import PacedCells
+from .curve import Pace
+
+SHARE = "pace_share"
+VARIABLES = {
+    PACE.variable: window_variable(PACE.units, PACE.long_name),
+    OUTLINE: pixel_variable("1", "number of the cell's pace in the mean map; 0 = none", np.uint16),
+    SHARE: pixel_variable("1", "share of the cell in the flow of its outline; less where long pairs stick"),
+}
+
+
+def read_shared(paces: tuple[Pace, ...], inputs: Mapping[str, NDArray[Any]]) -> PacedCells | None:
+    """Return the paces that the cells of a block follow, from its `PACE_MAPS`; None without these."""
+    if OUTLINE not in inputs:
+        return None
+    flow_x, flow_y, gain = (inputs[name].ravel().astype(np.float64) for name in ("flow_x", "flow_y", "gain"))
+    return PacedCells(paces, inputs[OUTLINE].ravel(), flow_x + 1j * flow_y, gain)
+
+
+def collect(series: Outputs, cells: PacedCells, inputs: Mapping[str, Any], edges: Any, common: float) -> Outputs:
+    """Return the `VARIABLES` of a block in windows with these edges; `common` is that of `Observations`."""
+    # A pace is relative to the mean, so it knows nothing of the errors that are the same at all times.
+    stuck = [inputs[name].ravel() ** 2 for name in STUCK.variables if name in inputs]
+    variance = cells.measure_errors(edges) ** 2 + common**2 + sum(stuck) / 2
+    error = np.where(np.isfinite(series["vx"]), np.sqrt(variance), np.nan)
+    return {PACE.variable: error, OUTLINE: cells.outline, SHARE: inputs[SHARE].ravel()}

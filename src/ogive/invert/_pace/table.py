@@ -1,0 +1,68 @@
+"""`read_pace`: the paces of a mean map as a table."""
+
+from typing import Any
+
+import numpy as np
+import pandas as pd
+import xarray as xr
+
+from ...core._advice import advise
+from ...errors import ParameterError
+from .._pairs import to_epoch_days
+from .curve import Pace, read_paces
+
+_COLUMNS: dict[str, Any] = {
+    "outline": int,
+    "start": "M8[ns]",
+    "end": "M8[ns]",
+    "pace": float,
+    "pace_error": float,
+    "trust": float,
+}
+
+
+def read_pace(mean: xr.Dataset) -> pd.DataFrame:
+    """List how fast each glacier of a mean map was in each month, as a multiple of its mean speed.
+
+    Parameters
+    ----------
+    mean : xr.Dataset
+        From `mean_map`, or the `map.zarr` of a run.
+
+    Returns
+    -------
+    pd.DataFrame
+        A row for each month and `outline`, which is the number that the map's cells have in that variable: `start`,
+        `end`, `pace`, its 1 sigma `pace_error`, and `trust`. Where `trust` is 0, the pairs show no clear change: the
+        pace is 1, and its error holds the change that they suggest. Outlines with too few pairs or moving cells have no
+        rows, and neither have the maps of earlier releases.
+
+    Raises
+    ------
+    ParameterError
+        It is no mean map.
+
+    Examples
+    --------
+    >>> from ogive import mean_map
+    >>> from ogive.testing.velocity_cubes import velocity_cube
+    >>> read_pace(mean_map(velocity_cube("100")[0])).columns.tolist()
+    ['outline', 'start', 'end', 'pace', 'pace_error', 'trust']
+    """
+    if "stuck_count" not in getattr(mean, "data_vars", ()):
+        fix = advise("pass what {ogive.mean_map} gives")
+        raise ParameterError("mean", rule="must be a mean map", value=type(mean).__name__, fix=fix)
+    tables = [list_months(pace).assign(outline=k) for k, pace in enumerate(read_paces(mean.attrs), 1)]
+    table = pd.concat(tables, ignore_index=True) if tables else pd.DataFrame(columns=list(_COLUMNS))
+    return table[list(_COLUMNS)].astype(_COLUMNS)
+
+
+def list_months(pace: Pace) -> pd.DataFrame:
+    """Return the rows of one pace. A first or last month of under two weeks is joined to the next."""
+    first, last = (pd.Timestamp(day, unit="D").round("s") for day in (pace.start, pace.end))
+    margin = pd.Timedelta(weeks=2)
+    edges = pd.DatetimeIndex([first, *pd.date_range((first + margin).ceil("D"), last - margin, freq="MS"), last])
+    days = to_epoch_days(np.asarray(edges, "M8[ns]"))
+    change, error = pace.measure_change(days[:-1], days[1:]), pace.measure_error(days[:-1], days[1:])
+    columns = {"start": edges[:-1], "end": edges[1:], "pace": 1 + change, "pace_error": error, "trust": pace.trust}
+    return pd.DataFrame(columns)
