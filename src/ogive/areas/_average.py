@@ -10,6 +10,7 @@ from numpy.typing import NDArray
 from ..core._velocity.error_parts import drift_fraction
 from ._footprint import Footprint
 from ._gaps import Pattern, fill_variance, fit_pace, fit_pattern, misfit, unseen_of
+from ._pace import keep_long_errors, read_pace_gain
 from ._periods import Average, Errors, Period, change_errors, estimate_season_bias, match_months, mean_errors
 from ._source import AreaInput, Vectors
 from ._speed import Squares, widening, without_noise
@@ -50,9 +51,10 @@ def _slabs(count: int, cells: int) -> Iterator[slice]:
 
 
 class _PeriodMean(NamedTuple):
-    """A place's mean over a period, with its field (2, 1, n), noise (1, n), variance of filling (2, 1) and cover."""
+    """A place's mean over a period, with its errors, field (2, 1, n), noise (1, n), filling (2, 1) and cover."""
 
     average: Average
+    errors: Errors
     field: Float
     noise: Float
     filling: Float
@@ -142,7 +144,12 @@ class Place:
             persistence = (vectors.persistence * shares).sum(axis=-1) / np.maximum(shares.sum(axis=-1), 1e-100)
             memory = np.expm1(np.log1p(vectors.memory) @ weights / divisor)  # that of a stagnant margin has no bound
             variance = self._local[part] * self._coupling.variance(vectors.noise, divisor)
-            variance += self._common[part] * noise**2
+            unpaced = variance + self._common[part] * noise**2
+            at = self._times[part]
+            gain = read_pace_gain(self._source.times, self._block[:, at[:, None], self._seen], at, weights)
+            variance = gain.blend(unpaced, noise)
+            season = season * np.sqrt(1 - gain.cover)
+            persistence = keep_long_errors(persistence, unpaced, variance)
             (values, local), filling = self._fill_gaps(vectors, part), np.zeros(variance.shape)
             precision = cover / np.maximum((noise**2 + image**2).sum(axis=0), 1e-12)
             flow, flow_noise = flow + precision @ values, flow_noise + precision**2 @ local**2
@@ -151,8 +158,9 @@ class Place:
                 filling = fill_variance(vectors, weights, self._pattern, self._factor[part], variance + image**2)
             scale = np.sqrt(variance.sum(axis=0) / np.maximum((noise**2).sum(axis=0), 1e-300))
             means = (values @ weights, np.sqrt(variance), image, neighbours * np.sqrt(aligned), season, all_pairs)
-            rows.append((cover, *means, way * scale, memory, persistence, np.sqrt(values**2 @ weights), filling))
-        self._cover, *layers, self._sizes, self._filling = (
+            sizes, of_pace = np.sqrt(values**2 @ weights), np.minimum(gain.error**2, variance)
+            rows.append((cover, *means, way * scale, memory, persistence, sizes, filling, of_pace))
+        self._cover, *layers, self._sizes, self._filling, self._pace_variance = (
             np.concatenate(layer, axis=-1)[..., None] for layer in zip(*rows, strict=True)
         )
         self._series = Vectors(self._cover > 0, *layers)
@@ -165,7 +173,8 @@ class Place:
         series, spans, rows = self._series, self._source.times.spans[self._times], []
         drift = (drift_fraction(np.diff(spans)) * series.season) ** 2
         noise = (series.noise**2 + series.image**2 + drift + series.all_pairs**2)[..., 0]
-        removed = (drift * (series.persistence[1] > 0))[..., 0]
+        # The error of a pace lies along the flow, so it makes no speed too large.
+        removed = (drift * (series.persistence[1] > 0) + self._pace_variance)[..., 0]
         for part in self._parts:
             errors = Errors(noise[:, part], series.neighbours[:, part, 0] ** 2, removed[:, part])
             rows.append(self._columns(*self._fill_gaps(self._vectors(part), part), errors, self._filling[:, part, 0]))
@@ -175,7 +184,7 @@ class Place:
     def over(self, periods: list[Period]) -> Columns:
         """The means over periods."""
         means = [self._period(period) for period in periods]
-        errors = Errors(*(np.hstack(parts) for parts in zip(*(mean_errors(m.average) for m in means), strict=True)))
+        errors = Errors(*(np.hstack(parts) for parts in zip(*(m.errors for m in means), strict=True)))
         # Other years may show a stronger season in the missing months than the errors assume.
         members = [(period, *self._members(period)) for period in periods]
         days = np.hstack([period.sum_months(valid) for period, _, valid in members])
@@ -197,7 +206,7 @@ class Place:
         first, second = self._period(before, months[0]), later._period(after, months[1])
         errors, weights = change_errors(first.average, second.average), self._cells.weights
         (speed_before, bends), (speed_after, later_bends) = (
-            place._speed(m.field, m.noise, mean_errors(m.average)) for place, m in ((self, first), (later, second))
+            place._speed(m.field, m.noise, m.errors) for place, m in ((self, first), (later, second))
         )
         channels = [self._channels(m.field) for m in (first, second)]
         difference, noise = channels[1] - channels[0], (first.noise**2 + second.noise**2) @ weights
@@ -206,7 +215,7 @@ class Place:
         unseen[2] += np.maximum(bends, later_bends)
         errors = errors._replace(flow=errors.flow + first.filling + second.filling)
         share_x, means = _share_x(np.hstack([first.field, second.field]), weights).mean(), difference @ weights
-        variances = [mean_errors(m.average).inflating() for m in (first, second)]
+        variances = [m.errors.inflating() for m in (first, second)]
         along = errors.along(share_x) * widening([speed_before, speed_after], variances)
         dropped = ", ".join(calendar.month_abbr[k + 1] for k in range(12) if not months[:, k].all())
         columns: Columns = {
@@ -243,7 +252,10 @@ class Place:
         # A gap may recur or not: take the mean of the variances for independent and for fully correlated fills.
         filling = shares**2 @ self._filling[:, at] + (shares @ np.sqrt(self._filling[:, at])) ** 2
         cover = self._share * float(average.seen[0] * (shares @ self._cover[at, 0]))
-        return _PeriodMean(average, field, noise, filling / 2, cover)
+        errors = mean_errors(average)
+        pace_share = shares @ self._pace_variance[:, at] / np.maximum(shares @ series.noise**2, 1e-300)
+        errors = errors._replace(removed=errors.removed + pace_share * average.variance)
+        return _PeriodMean(average, errors, field, noise, filling / 2, cover)
 
     def _channels(self, field: Float) -> Float:
         """vx, vy, speed and, of a line, the normal component, (3 or 4, t, n)."""
