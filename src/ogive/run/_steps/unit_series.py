@@ -1,6 +1,7 @@
 """The section `invert` in a region: each unit gets the time series that an ordinary run makes of its pairs."""
 
 from collections.abc import Callable, Mapping, Sequence
+from importlib.metadata import version
 from typing import Any
 
 import xarray as xr
@@ -9,13 +10,17 @@ from ... import store
 from ...core._runtime.progress import begin_step
 from ...core._storage import storage_of
 from ...core._storage.objects import Storage
+from ...cube import masks
 from ...errors import ParameterError
+from ...invert import mean_map
 from ...invert._end_windows import log_end_windows
+from ...invert._outlines import OUTLINE
 from ...invert._windows import NO_WINDOW_FIX
 from ...products.regional._matches import UNITS
 from ...products.regional._tasks import Executor, hash_values, read_state, write_state
 from ...products.regional._vectors import UnitState
 from ...products.regional.build import hash_pairs
+from ...store._lost import is_intact
 from ..config import SERIES, InvertSection, RunConfig
 from .parallax import correct_parallax
 from .series import plan_series
@@ -32,22 +37,29 @@ def wants_series(config: RunConfig) -> bool:
 def renew_series(
     config: RunConfig,
     units: Sequence[UnitState],
-    open_unit: Callable[[str], tuple[xr.Dataset, Any]],
+    open_unit: Callable[[str], tuple[xr.Dataset, Any, Any]],
     executor: Executor,
 ) -> dict[str, str]:
     """Write or resume the series of each unit; return why it has none, or "".
 
-    `open_unit` returns the cleaned pairs of a unit, and the mask of its ice.
+    `open_unit` returns the cleaned pairs of a unit, the mask of its ice, and the number of each cell's glacier.
     """
     output, reasons = storage_of(config.output), {}
     wanted = [unit for unit in units if unit.matches and wants_series(config)]
-    inputs = {unit.area.name: hash_values(hash_pairs(unit), dict(config.invert or {})) for unit in wanted}
+    settings = dict(config.invert or {}), version("ogive")
+    inputs = {unit.area.name: hash_values(hash_pairs(unit), *settings) for unit in wanted}
     remove_outdated_series(output, inputs)
     for name in inputs:
+        path = f"{output.name}/{UNITS}/{name}/{SERIES}"
+        if is_intact(storage_of(path)):
+            reasons[name] = ""
+            continue
         begin_step(f"computing the time series of {name}")
-        pairs, ice = open_unit(name)
+        pairs, ice, outline = open_unit(name)
+        pairs = correct_parallax(pairs)
+        mask = masks.as_mask(ice, pairs, "ice").assign_coords({OUTLINE: (("y", "x"), outline)})
         try:
-            series, reasons[name] = plan_series(config, correct_parallax(pairs))
+            series, reasons[name] = plan_series(config, pairs, mean_map(pairs, ice=mask))
         except ParameterError as error:
             if error.fix != NO_WINDOW_FIX:
                 raise
@@ -56,7 +68,7 @@ def renew_series(
             log_end_windows(series)
             store.write(
                 series,
-                f"{output.name}/{UNITS}/{name}/{SERIES}",
+                path,
                 client=executor.client,
                 workers=executor.workers,
                 progress=False,

@@ -3,6 +3,7 @@
 from dataclasses import replace
 from typing import Any
 
+import geopandas as gpd
 import numpy as np
 from numpy.typing import NDArray
 from scipy import ndimage
@@ -44,6 +45,11 @@ def select_shapes(unit: Unit, outlines: Outlines) -> NDArray[Any] | None:
 def rasterize_outlines(unit: Unit, outlines: Outlines) -> NDArray[np.bool_]:
     """Return the mask of the unit's cells that lie inside the outlines."""
     return rasterize_shapes(_project_outlines(unit, outlines), unit.cells)
+
+
+def number_outlines(unit: Unit, outlines: Outlines) -> NDArray[np.int32]:
+    """Return the number of the outline that holds each of the unit's cells; 0 outside all."""
+    return masks.number_polygons(gpd.GeoSeries(_project_outlines(unit, outlines), crs=unit.area.crs), unit.cells)
 
 
 def _project_outlines(unit: Unit, outlines: Outlines) -> NDArray[Any]:

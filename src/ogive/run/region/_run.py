@@ -41,7 +41,7 @@ from .._run import client_of
 from .._schema.region import RUN
 from .._steps.unit_series import remove_outdated_series, renew_series
 from ..config import RunConfig
-from ._ice import rasterize_outlines
+from ._ice import number_outlines, rasterize_outlines
 from ._logs import only_new_warnings
 from ._matching import Outcome, Watch, identify_matches, match_units
 from ._report import write_report
@@ -155,8 +155,9 @@ def _write_series(
 ) -> dict[str, str]:
     """Renew the series of the units, and return the note on them if the run file asks for any."""
 
-    def open_unit(name: str) -> tuple[Any, Any]:
-        return result.open_unit(name), plan.members[name].unpack_masks()[1]
+    def open_unit(name: str) -> tuple[Any, Any, Any]:
+        unit = plan.members[name]
+        return result.open_unit(name), unit.unpack_masks()[1], number_outlines(unit, plan.outlines)
 
     with only_new_warnings():
         reasons = renew_series(plan.config, states, open_unit, executor)
