@@ -23,6 +23,7 @@ from ..invert._mean_fit.passes import Remark
 from ..scenes.gazetteer import whereabouts
 from ..track.ladder import describe_baselines
 from ..view._significance import find_significant
+from ._change import GlacierPace, describe_change, find_glacier_pace
 from ._paper.paragraph import name_sensor
 from ._paper.phrases import join
 from ._steps.quiet import suppress_log
@@ -101,7 +102,7 @@ def summarize(
 ) -> tuple[dict[str, str], Speed]:
     """Return the rows of the answer, and the speed behind them; `area` and `glaciers` are on the map."""
     geobox, has_outlines = grid.geobox_of(mean), glaciers is not None
-    place = area if glaciers is None else _keep_polygons(shapely.intersection(glaciers.union_all(), area))
+    place = _choose_place(area, glaciers)
     speed = measure_speed(mean, place, is_ice=has_outlines)
     inside = masks.rasterize(gpd.GeoSeries([place], crs=str(geobox.crs)), geobox)
     location = "" if ground.is_picture_grid(geobox) else locate(gpd.GeoSeries([place], crs=str(geobox.crs)))
@@ -113,6 +114,7 @@ def summarize(
         "Images": f"{name_sensors(sensors)}: {format_count(raw.sizes['mid_date'], 'pair')} of {scenes}",
         "Period": _describe_period(mean, inside),
         "Speed": describe_speed(speed, has_outlines=has_outlines),
+        "Change": describe_change(find_pace(mean, area, glaciers)),
         "Measured": f"{format_percent(speed.cover)} of the {what} ({format_value(speed.area / 1e6, digits=2)} km²)",
     }
     if not has_outlines:
@@ -122,7 +124,18 @@ def summarize(
         share = series["vx"].notnull().mean("time").values[inside].sum() / max(inside.sum(), 1)
         windows = f"{format_count(len(days), 'window')} of {describe_baselines(days)}"
         rows["Series"] = f"{windows}, with values on {format_percent(share)} of the {what} on average"
-    return rows, speed
+    return {topic: text for topic, text in rows.items() if text}, speed
+
+
+def find_pace(mean: xr.Dataset, area: BaseGeometry, glaciers: gpd.GeoDataFrame | None) -> GlacierPace | None:
+    """Return the pace of the largest glacier in an area, or without outlines that of all moving ice."""
+    geobox = grid.geobox_of(mean)
+    inside = masks.rasterize(gpd.GeoSeries([_choose_place(area, glaciers)], crs=str(geobox.crs)), geobox)
+    return find_glacier_pace(mean, inside, is_ice=glaciers is not None)
+
+
+def _choose_place(area: BaseGeometry, glaciers: gpd.GeoDataFrame | None) -> BaseGeometry:
+    return area if glaciers is None else _keep_polygons(shapely.intersection(glaciers.union_all(), area))
 
 
 def describe_speed(speed: Speed, *, has_outlines: bool) -> str:

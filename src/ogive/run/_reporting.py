@@ -2,6 +2,7 @@
 
 import logging
 from pathlib import Path
+from typing import Any
 
 import pandas as pd
 import xarray as xr
@@ -15,7 +16,7 @@ from ..errors import ParameterError, command
 from . import summary
 from ._advice import RUN_FILE
 from ._analyses.steps import report_analyses
-from ._answer import summarize, tabulate_speed
+from ._answer import find_pace, summarize, tabulate_speed
 from ._html import reasons
 from ._schema.region import is_region
 from ._steps.areas import choose_dataset
@@ -111,9 +112,8 @@ def _report_stores(
         from ._html.areas import report_areas  # loads matplotlib
 
         chapters.insert(0, report_areas(config, choose_dataset(velocity, series)))
-    path = summary.write(
-        output, config, raw, velocity, series, tables, notes, chapters, mean=mean, answer=rows, glaciers=table
-    )
+    of_map: dict[str, Any] = {"mean": mean, "answer": rows, "glaciers": table, "pace": find_pace(mean, area, glaciers)}
+    path = summary.write(output, config, raw, velocity, series, tables, notes, chapters, **of_map)
     stores = output / MATCHES, output / VELOCITY, None if series is None else output / SERIES
     tables[SPEED_TABLE] = tabulate_speed(speed)
     return RunResult(*stores, path, tables, notes, summary=rows).add_chapters(chapters)

@@ -20,6 +20,7 @@ from ..cube.places import name_points
 from ..errors import enough_memory
 from ..validate._why import coverage
 from ._analyses.exhibits import show_table
+from ._change import GlacierPace
 from ._html import text as _wording
 from ._html.background import background as background
 from ._paper import FILES, describe_run, phrases
@@ -191,12 +192,13 @@ def write(
     mean: xr.Dataset | None = None,
     answer: dict[str, str] | None = None,
     glaciers: pd.DataFrame | None = None,
+    pace: GlacierPace | None = None,
 ) -> AnyPath:
     """Draw the figures, save map and series as PNG beside the report, and write the report.
 
     `found` are the tables of `tables`, `notes` those of `RunResult`, `chapters` those of areas and analyses. `mean`
     is the run's mean map; by default it is estimated here. The page begins with the rows of `answer`, and lists the
-    table of `glaciers`.
+    table of `glaciers`. It draws the `pace` beside the series.
 
     Returns
     -------
@@ -218,6 +220,8 @@ def write(
     results = [_figures.speed_map(output, config, mean, points, outlines)]
     if series is not None:
         results.append(_figures.time_series(output, series, corrected, points))
+    if pace is not None:
+        results.append(_figures.pace(pace, has_outlines=glaciers is not None))
     if config.profile:
         figure, found["Profile"] = _figures.profile(output, mean, config.profile)
         results.append(figure)

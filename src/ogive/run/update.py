@@ -152,8 +152,8 @@ def update(config: RunConfig | str | Path, *, client: Any = None, progress: bool
     reused, so old pairs keep their velocities. In the series, tiles without a new match keep their values; windows that
     only other tiles need are flagged GAP there. Registration errors that come from other pairs, the parallax between
     orbits, `correct.sunlight` and the calving fronts change with every new scene: velocity and series are then
-    recomputed from the matches. The whole series is also inverted again if the mean map finds stuck pairs, or the
-    offsets of images that stable ground has not corrected.
+    recomputed from the matches. The whole series is also inverted again if the mean map finds a pace, stuck pairs, or
+    the offsets of images that stable ground has not corrected.
     """
     config = _resolve_config(config)
     if config.region.wanted:

@@ -13,6 +13,8 @@ from ...core._storage.paths import AnyPath, put_file
 from ...view import maps, style
 from ...view._doubt import find_dots
 from ...view._mosaic import draw_seasonal
+from ...view._pace import plot_pace
+from .._change import GlacierPace
 from ..config import RunConfig
 from ..report import Exhibit
 from .background import read_run_background
@@ -52,6 +54,19 @@ def time_series(output: AnyPath, series: xr.Dataset, pairs: xr.Dataset, points: 
     )
     figure = view.plot_series(series, points, pairs=pairs)
     return Exhibit("Speed through time", _save_figure(figure, output / "series.png"), note)
+
+
+def pace(glacier: GlacierPace, *, has_outlines: bool) -> Exhibit:
+    """Draw the speed of the whole glacier through time."""
+    what = "the glacier" if glacier.is_only else "the largest glacier"
+    note = (
+        f"The mean speed of {what if has_outlines else 'all moving ice'}, from the change that its cells share. "
+        "The bands lack the error of the mean itself."
+    )
+    if not glacier.pace.trust:
+        note += " The pairs show no clear change, so the line is level; the bands hold what they cannot exclude."
+    figure = plot_pace(glacier.list_speeds(), glacier.speed)
+    return Exhibit("Speed of the glacier through time", style.picture(figure, _PAGE_DPI), note)
 
 
 def profile(output: AnyPath, mean: xr.Dataset, line: Sequence[tuple[float, float]]) -> tuple[Exhibit, pd.DataFrame]:

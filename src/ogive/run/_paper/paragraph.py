@@ -19,6 +19,7 @@ from ...core import grid, provenance
 from ...core._advice import advise
 from ...core._runtime.words import format_count
 from ...core._storage.paths import BucketPath, as_path
+from ...core._velocity.error_parts import PACE
 from ...core.provenance import LATER_VERSION, OWN_PIXELS
 from ...cube._bands import PREFIX
 from ...errors import ParameterError
@@ -253,6 +254,8 @@ def _describe_inversion(series: xr.Dataset) -> str:
         windows = f"{format_count(len(bounds), 'window')} of {format_count(days, 'day')} ({first} to {last})"
     text = f"The pairs of each cell were inverted for mean velocities in {windows} by {fit}."
     text += _describe_screening(series, (options.get("screening") or {}).get("dt_max"))
+    if PACE.variable in series:
+        text += " A change of speed that a glacier's cells shared was estimated first, and used where significant."
     if options.get("guided"):
         text += " The fit was guided by an earlier series."
     has_errors = bool(options.get("error_propagation", True))

@@ -1,5 +1,6 @@
 """The mean map of a run: its store, and what the report says of it."""
 
+import zlib
 from importlib.metadata import version
 from typing import Any
 
@@ -15,10 +16,11 @@ from ...cube import masks
 from ...invert import mean_map
 from ...invert._coarse_pairs import COARSE_STUCK
 from ...invert._mean_fit.passes import Remark
+from ...invert._outlines import OUTLINE
 from ...products.regional.layout import describe_months
 from ...store._lost import is_intact
 from ..config import MAP, RunConfig
-from .ice import rasterize_ice
+from .ice import find_outlines, rasterize_ice
 from .records import hash_content
 from .stable import load_ground
 
@@ -57,8 +59,14 @@ def _mask_ice(config: RunConfig, velocity: xr.Dataset) -> xr.DataArray | None:
 
 
 def _mask_all_ice(config: RunConfig, velocity: xr.Dataset) -> xr.DataArray | None:
-    """Return the outlined ice, and the ground that was seen to move: long pairs may stick there, too."""
+    """Return the outlined ice, and the ground that was seen to move: long pairs may stick there, too.
+
+    Its coordinate `OUTLINE` gives each polygon a pace of its own.
+    """
     ice, ground = _mask_ice(config, velocity), load_ground(config, velocity)
+    if ice is not None and (outlines := find_outlines(config)) is not None:
+        numbers = masks.number_polygons(outlines, velocity, crs=config.stable.crs)
+        ice = ice.assign_coords({OUTLINE: (ice.dims, numbers)})
     if ice is None or ground is None or "moving" not in ground.coords:
         return ice
     return ice.copy(data=ice.values | ground["moving"].values)
@@ -67,8 +75,9 @@ def _mask_all_ice(config: RunConfig, velocity: xr.Dataset) -> xr.DataArray | Non
 def _hash_inputs(config: RunConfig, velocity: xr.Dataset) -> str:
     ice = _mask_all_ice(config, velocity)
     cells = None if ice is None else np.packbits(ice.values).tobytes().hex()
+    numbers = None if ice is None or OUTLINE not in ice.coords else zlib.crc32(ice[OUTLINE].values.tobytes())
     errors = velocity["vx_error"].values.tobytes().hex()
-    return hash_content([velocity.attrs.get("provenance"), errors, cells, version("ogive")])
+    return hash_content([velocity.attrs.get("provenance"), errors, cells, numbers, version("ogive")])
 
 
 def describe_map(config: RunConfig, mean: xr.Dataset) -> str:
@@ -94,6 +103,8 @@ def describe_map(config: RunConfig, mean: xr.Dataset) -> str:
         usual = sum(1 << k for k in range(12) if np.mean(seen >> k & 1) >= _USUAL_MONTH_SHARE)
         season = f" (mostly {describe_months(usual)})" if usual else ""
         text += f" On {percent(is_seasonal)}, only pairs of one season{season} saw the surface move: no annual mean."
+    if (has_gap := quality & Remark.SOME_YEARS != 0).any():
+        text += f" On {percent(has_gap)}, the pairs miss more than a year: no mean of the whole period."
     if stuck.any():
         text += f" On {percent(stuck)}, long pairs matched relief that stays in place, and were left out."
     if COARSE_STUCK in mean and (is_coarse := mean[COARSE_STUCK].values[has_value] == 1).any():
