@@ -41,7 +41,7 @@ pytest = $(BIN)/python -m pytest -n 3 --dist loadfile --no-loadscope-reorder --m
 	-o faulthandler_timeout=$(TEST_TIMEOUT_S) -o faulthandler_exit_on_timeout=true
 
 .PHONY: data data-check test-science test-io test-apps test-release torch wheel bench-first-run
-.PHONY: demo yahtse hub proxy azurite lock readers test long bytecode suite compiled quick check style types versions docs reference fix clean bench bench-series bench-pairs bench-glacier bench-narrow bench-maps bench-large bench-region bench-elevation bench-structure bench-errors gpu chaos memory scale windows
+.PHONY: demo yahtse hub proxy azurite lock readers test long bytecode suite compiled quick check style types versions docs reference fix clean bench bench-series bench-pairs bench-glacier bench-narrow bench-maps bench-pace bench-large bench-region bench-elevation bench-structure bench-errors gpu chaos memory scale windows
 
 # One environment grows with the targets that are run; a stamp file for each set of extras records what it has.
 # The versions are those that CI has tested, in deploy/versions.txt: those of the image, too.
@@ -200,6 +200,9 @@ bench-maps: $(VENV)/.installed  ## mean maps of real mountain glaciers beside a 
 	for part in mean_maps stakes mean_maps_constants; do \
 	  NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/$$part.py $(if $(KEEP),--keep $(KEEP)) || exit; \
 	done
+
+bench-pace: $(VENV)/.installed  ## seasons, surges and short speed-ups in the series and means of synthetic and real glaciers
+	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/pace.py
 
 bench-glacier: $(VENV)/.installed  ## CPU time and errors of default runs of one glacier, beside an earlier commit and AUTORIFT_PYTHON
 	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/one_glacier_ratios.py
