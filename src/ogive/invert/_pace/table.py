@@ -7,6 +7,7 @@ import pandas as pd
 import xarray as xr
 
 from ...core._advice import advise
+from ...core._datasets import standard_input
 from ...errors import ParameterError
 from .._pairs import to_epoch_days
 from .curve import Pace, read_paces
@@ -21,6 +22,7 @@ _COLUMNS: dict[str, Any] = {
 }
 
 
+@standard_input(directions="unused")
 def read_pace(mean: xr.Dataset) -> pd.DataFrame:
     """List how fast each glacier of a mean map was in each month, as a multiple of its mean speed.
 
