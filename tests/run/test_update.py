@@ -18,6 +18,8 @@ import ogive as og
 from ogive import flags, run, store
 from ogive.cli import app
 from ogive.errors import OgiveError, ParameterError, StoreError
+from ogive.invert import _outlines
+from ogive.run._steps.series_update import remove_series
 from ogive.run.update import SERIES_NEXT
 from ogive.testing.fakes.stores import contents
 from support import long, programs
@@ -200,7 +202,24 @@ def test_nothing_new_is_nothing_done(job: Path, caplog: pytest.LogCaptureFixture
 
 @pytest.mark.long
 @pytest.mark.slow
-def test_series_are_inverted_only_where_a_new_pair_has_a_vector(job: Path) -> None:
+def test_a_pace_renews_all_tiles(job: Path) -> None:
+    """New pairs change the pace or its error, also for the cells without a new vector."""
+    result = update(run_file(job, [*FIRST, HALF]))
+    assert result.series is not None
+    velocity, series = store.open_velocity(result.velocity), store.open_velocity(result.series)
+    assert not og.read_pace(job / "result" / run.MAP).empty
+    whole = og.invert(velocity, every="10D", mean=result.open_map())
+    for name in whole.data_vars:
+        np.testing.assert_array_equal(series[name], whole[name], err_msg=str(name))
+
+
+@pytest.mark.long
+@pytest.mark.slow
+def test_series_are_inverted_only_where_a_new_pair_has_a_vector(job: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """This holds for ice that has no pace."""
+    monkeypatch.setattr(_outlines, "MIN_CELLS", 10**9)
+    remove_series(job / "result")
+    run.run(run.load(job / "run.yaml"), progress=False)
     path = run_file(job, [*FIRST, HALF])
     old = store.open_velocity(job / "result" / run.SERIES).compute()
     INVERTED.clear()

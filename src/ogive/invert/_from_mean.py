@@ -29,6 +29,8 @@ OFFSETS = "image_offsets"
 of what remains [m]. `velocity_error`: 1 sigma of the part that looks like a uniform flow [meter/year]."""
 PACE_MAPS = (OUTLINE, "flow_x", "flow_y", "gain", "pace_share")
 """The layers that a series takes from a map to follow its paces."""
+_MIN_STUCK_FRACTION = 0.01
+"""A stuck error below this fraction of the map's error counts as none, so that an update can keep such cells."""
 _STRAY_STUCK_SHARE = 0.25
 """A cell with so many stuck pairs for each good one has no `pace_share`."""
 _SAME_IMAGE_DAYS = 0.002
@@ -164,8 +166,11 @@ def read_stuck_errors(velocity: xr.Dataset, mean: xr.Dataset) -> dict[str, xr.Da
     """Return the map's errors (y, x) from stuck pairs that count as good, by name; empty if there are none."""
     if not all(name in mean for name in STUCK.variables):
         return {}
-    maps = mean[list(STUCK.variables)].sel(y=velocity["y"].values, x=velocity["x"].values).transpose("y", "x")
-    errors = {name: np.nan_to_num(maps[name].values).astype(np.float32) for name in STUCK.variables}
+    maps = mean.sel(y=velocity["y"].values, x=velocity["x"].values)
+    errors = {}
+    for component, name in zip(("vx", "vy"), STUCK.variables, strict=True):
+        error = maps[name].where(maps[name] > _MIN_STUCK_FRACTION * maps.get(f"{component}_error", 0), 0)
+        errors[name] = error.transpose("y", "x").values.astype(np.float32)
     if not any(error.any() for error in errors.values()):
         return {}
     return {name: xr.DataArray(error, dims=("y", "x")) for name, error in errors.items()}
