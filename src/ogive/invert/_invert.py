@@ -165,13 +165,9 @@ def invert(
         arrays["flag"] = velocity["flag"].transpose(*arrays["vx"].dims)
     if guide is not None:
         arrays |= zip(_GUIDE, read_guide(guide, velocity), strict=True)
-    if mean is not None:
-        arrays |= read_stuck_errors(velocity, mean)
-    paces: tuple[Pace, ...] = ()
-    if mean is not None and estimator.paced is not None and estimator.paced(options):
-        paces, pace_maps = read_pace_maps(velocity, mean)
+    paces, maps = _read_mean_layers(velocity, mean, estimator, options)
+    arrays |= maps
     if paces:
-        arrays |= pace_maps
         estimator = replace(estimator, variables={**estimator.variables, **pace_outputs.VARIABLES})
     if smoothing := _smoothing.read_smoothing(velocity):
         arrays |= zip(_SMOOTHING, smoothing, strict=True)
@@ -223,6 +219,19 @@ def invert(
     if partial:
         log_end_windows(series)
     return series
+
+
+def _read_mean_layers(
+    velocity: xr.Dataset, mean: xr.Dataset | None, estimator: Method, options: Any
+) -> tuple[tuple[Pace, ...], dict[str, xr.DataArray]]:
+    """Return the paces that an estimator follows, and the layers (y, x) that its blocks take from a mean map."""
+    if mean is None:
+        return (), {}
+    layers = read_stuck_errors(velocity, mean)
+    if estimator.paced is None or not estimator.paced(options):
+        return (), layers
+    paces, pace_maps = read_pace_maps(velocity, mean)
+    return paces, layers | pace_maps if paces else layers
 
 
 def _choose_method(
