@@ -15,6 +15,7 @@ from .._series_fit.results import QUARTER_DAYS, SUMMARY, Windows
 from ..adaptive import AdaptiveOptions, settings_of
 from ..screening import rules_of, screen_pixels
 from .pairs import SHORT_YEARS
+from .passes import MIN_ANNUAL_MONTHS
 
 Float = NDArray[np.float64]
 
@@ -29,7 +30,6 @@ _MIN_PAIR_ERROR_PX, _MIN_PAIR_FRACTION = 0.02, 0.01
 """Errors of a pair that no pooling removes: in pixels, and as a fraction of the motion."""
 _LOST_FRACTION, _MAX_LOST_SIGMAS = 1 / 3, 3.0
 """A month that stands out from those beside it has lost about this fraction to them, unless the pairs resolve it."""
-_MIN_SEEN_MONTHS = 10
 _DECAYS = 0.25, 0.9
 """Bounds of `Pace.decay`."""
 _DECIMALS = 4
@@ -84,7 +84,7 @@ def fit_pace(pooled: Pooled, fields: Mapping[str, Any], *, short_only: bool) -> 
         trust=trust,
         wave=_round(wave),
         kappa=_round(series.fits.summary[0, SUMMARY.index("kappa")]),
-        covers_year=len(set(seen)) >= _MIN_SEEN_MONTHS,
+        covers_year=len(set(seen)) >= MIN_ANNUAL_MONTHS,
     )
 
 

@@ -7,6 +7,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core.grid import YEAR_DAYS
+from .._pace.curve import SOLSTICE_DAY
 
 Float = NDArray[np.float64]
 
@@ -17,7 +18,7 @@ STUCK_PRIOR = 0.9
 the surface outlasts two months, but not a winter."""
 OTHER_PERIOD_FRACTION = 1.0
 """Outside the period, the speed may differ by this fraction: so much that other years do not leak into it."""
-_SOLSTICE_DAY, _JULIAN_YEAR_DAYS = 171.0, 365.25
+_JULIAN_YEAR_DAYS = 365.25
 
 
 class Pairs(NamedTuple):
@@ -116,7 +117,7 @@ def _sort_images(numbers: NDArray[Any], days: Float) -> tuple[NDArray[np.int64],
 
 def _compute_wave(days: Any) -> Any:
     """Return the phase of the year as a complex number, which is 1 at the June solstice."""
-    return np.exp(2j * np.pi * (days - _SOLSTICE_DAY) / _JULIAN_YEAR_DAYS)
+    return np.exp(2j * np.pi * (days - SOLSTICE_DAY) / _JULIAN_YEAR_DAYS)
 
 
 def _list_months(t1: Float, t2: Float) -> NDArray[np.int64]:
