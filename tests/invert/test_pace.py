@@ -261,7 +261,7 @@ def test_a_new_pace_changes_the_parameters_by_which_an_update_decides_to_copy_ti
 
 @pytest.mark.slow
 @pytest.mark.real("truth/kaskawulsh_gnss")
-def test_the_pace_of_kaskawulsh_glacier_brings_the_series_nearer_to_gnss(data, tmp_path):
+def test_the_pace_of_kaskawulsh_glacier_brings_the_series_nearer_to_gnss(data, tmp_path, capsys):
     """The figures of docs/accuracy.md. Of 43 right intervals, eight or more miss by chance once in 1,000 draws."""
     folder = data / "truth/kaskawulsh_gnss"
     matches = og.fuse([og.open_velocity(folder / name) for name in ("ls8.nc", "s2.nc")]).compute()
@@ -278,6 +278,9 @@ def test_the_pace_of_kaskawulsh_glacier_brings_the_series_nearer_to_gnss(data, t
         paced, plain = (og.invert(cell, mean=source, every=window) for source in (mean, None))
         rows.append((paced["v"].item() - speed, paced["v_error"].item(), plain["v"].item() - speed))
     miss, error, plain_miss = np.array([row for row in rows if np.isfinite(row).all()]).T
+    with capsys.disabled():
+        inside = f"{np.mean(np.abs(miss) < 1.96 * error):.0%} of {miss.size} within {3.92 * error.mean():.0f} m/yr"
+        print(f"\nwith the pace: RMSE {measure_rms(miss):.1f} m/yr, {inside}")  # noqa: T201
     assert miss.size > 40
     assert measure_rms(miss) == pytest.approx(16.3, abs=1)
     assert measure_rms(miss) < 0.85 * measure_rms(plain_miss)
