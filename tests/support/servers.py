@@ -34,6 +34,8 @@ from urllib.parse import parse_qs, unquote, urlsplit
 
 import pystac
 
+_PIECE_BYTES = 2**16
+
 
 @dataclass(frozen=True)
 class Request:
@@ -47,6 +49,8 @@ class Request:
     end: float = 0.0
     body: str = ""
     """The body of a request to the STAC API."""
+    size: int = 0
+    """Bytes in the body of the answer."""
 
 
 @dataclass(frozen=True)
@@ -72,6 +76,8 @@ class Faults:
         How long one single answer with pixels pauses [s], and from which request on one may; whatever the share.
     begun : bool
         Whether that answer has begun when it pauses.
+    bandwidth : float
+        Bytes a second, which all connections share; 0 is no limit.
     """
 
     share: float = 0.0
@@ -83,6 +89,7 @@ class Faults:
     stall: float = 0.0
     stall_at: int = 0
     begun: bool = False
+    bandwidth: float = 0.0
 
     def draw(self, what: str) -> str:
         """The fault of a request; "" for none.
@@ -131,6 +138,7 @@ class _HttpServer(http.server.ThreadingHTTPServer):
     """Remembers its connections: one that a client keeps open would outlive the test."""
 
     daemon_threads = False
+    request_queue_size = 128
 
     def __init__(self, handler: type[http.server.BaseHTTPRequestHandler]) -> None:
         self.connections: set[Any] = set()
@@ -194,7 +202,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         if before:
             select.select([self.connection], [], [], before)
         asked = self.command, urlsplit(self.path).path, status, dict(self.headers)
-        self.server_log.requests.append(Request(*asked, self.begin, time.monotonic(), self.request_body))
+        self.server_log.requests.append(Request(*asked, self.begin, time.monotonic(), self.request_body, len(body)))
         self.send_response(status)
         for name, value in (headers or {}).items():
             self.send_header(name, value)
@@ -206,7 +214,11 @@ class _Handler(http.server.BaseHTTPRequestHandler):
             if half:
                 self.wfile.write(body[:half])
                 select.select([self.connection], [], [], within)
-            self.wfile.write(body[half:])
+            self.send_body(body[half:])
+
+    def send_body(self, body: bytes) -> None:
+        """Send the body of an answer, or the rest of it."""
+        self.wfile.write(body)
 
     def planned_failure(self) -> int | None:
         """404 for a missing path, 503 while failures are left for this path."""
@@ -228,6 +240,7 @@ class _RangeHandler(_Handler):
     secret: str
     life: float
     fault: str
+    line_is_free_at = 0.0
 
     def do_GET(self) -> None:
         """A file, whole or in part, or what goes wrong instead."""
@@ -255,6 +268,19 @@ class _RangeHandler(_Handler):
             self._file()
 
     do_HEAD = do_GET
+
+    def send_body(self, body: bytes) -> None:
+        """Send the body in pieces, each when the shared line has carried it."""
+        if not self.faults.bandwidth:
+            super().send_body(body)
+            return
+        for start in range(0, len(body), _PIECE_BYTES):
+            piece = body[start : start + _PIECE_BYTES]
+            with self.lock:
+                arrival = max(time.monotonic(), self.line_is_free_at) + len(piece) / self.faults.bandwidth
+                type(self).line_is_free_at = arrival
+            time.sleep(max(0.0, arrival - time.monotonic()))
+            self.wfile.write(piece)
 
     def _drawn(self) -> str:
         what = f"{self.command} {urlsplit(self.path).path} {self.headers.get('Range', '')}"
