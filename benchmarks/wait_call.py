@@ -79,9 +79,8 @@ def summarise(requests: Sequence[Request], first: float, last: float) -> dict[st
 
 def make_call(files: str, archive: str, output: str) -> None:
     """Make the README's call, with the name of its archive leading to this machine."""
-    from support.earth_search import OLD, earth_search, make_feature
-
     import ogive as og
+    from support.earth_search import OLD, earth_search, make_feature
 
     items = map(pystac.Item.from_dict, json.loads(Path(archive, "items.json").read_text(encoding="utf-8")))
     with earth_search() as api:

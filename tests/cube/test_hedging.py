@@ -166,7 +166,7 @@ def test_an_open_file_does_not_ask_for_its_header_again(scene: Path) -> None:
     """rasterio would hold the GIL during that request, so that no thread could send a second one."""
     with remote_range_server(scene.parent) as server:
         asset = Asset("a", f"{server.url}/a.tif", GRID)
-        with read_environment(asset, None), aligned._LazyFile(asset.href) as source:
+        with read_environment(asset, None), aligned.LazyFile(asset.href) as source:
             source.layout(None)
             rasterio.open(asset.href).close()  # this drops the header from GDAL's cache
             assert source.read(slice(300, 400), slice(300, 400)).all()

@@ -61,14 +61,14 @@ def asset(request: pytest.FixtureRequest, tmp_path: Path) -> Asset:
 def decoded(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     """How many pixels each read has decoded."""
     counts = []
-    usual = aligned._LazyFile.read
+    usual = aligned.LazyFile.read
 
     def read(self, rows, columns):
         values = usual(self, rows, columns)
         counts.append(values.size)
         return values
 
-    monkeypatch.setattr(aligned._LazyFile, "read", read)
+    monkeypatch.setattr(aligned.LazyFile, "read", read)
     return counts
 
 
@@ -122,7 +122,9 @@ def test_the_first_block_does_not_wait_for_the_rest_of_its_rows() -> None:
         asked.append((rows.start, rows.stop, columns.start, columns.stop))
         return np.zeros((rows.stop - rows.start, columns.stop - columns.start), np.uint8)
 
-    tile_cache.TileCache().fill("a", np.s_[0:1500, 0:2000], (512, 512), 2**28, read, first=np.s_[0:600, 0:600])
+    tile_cache.TileCache().fill(
+        "a", np.s_[0:1500, 0:2000], (512, 512), TileCachePolicy(2**28), read, first=np.s_[0:600, 0:600]
+    )
     assert asked == [(0, 1024, 0, 1024), (0, 512, 1024, 2048), (512, 1024, 1024, 2048), (1024, 1536, 0, 2048)]
 
 
@@ -151,14 +153,14 @@ def test_a_file_that_changes_is_read_anew_by_the_next_run(asset: Asset) -> None:
 
 
 def test_a_read_that_fails_leaves_nobody_waiting(asset: Asset, monkeypatch: pytest.MonkeyPatch) -> None:
-    usual, failures = aligned._LazyFile.read, iter([OSError("lost")])
+    usual, failures = aligned.LazyFile.read, iter([OSError("lost")])
 
     def read(self, rows, columns):
         if error := next(failures, None):
             raise error
         return usual(self, rows, columns)
 
-    monkeypatch.setattr(aligned._LazyFile, "read", read)
+    monkeypatch.setattr(aligned.LazyFile, "read", read)
     with cache_policy.run_scope("torn", TileCachePolicy(2**28, margins=WHOLE)), ThreadPoolExecutor(3) as pool:
         reads = [pool.submit(copy_context().run, OdcReader().read, asset, GRID[:300, :300], "cubic") for _ in range(3)]
         errors = [read.exception(timeout=60) for read in reads]

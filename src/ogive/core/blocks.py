@@ -149,7 +149,7 @@ class BlockJob(ABC):
         return None
 
     def prefetch(self, context: "JobContext", block: Mapping[str, int]) -> None:
-        """Begin to fetch the input of the first block of a run, given by its position along each dimension."""
+        """Begin to fetch the input of a block that is computed soon, given by its position along each dimension."""
         return
 
     def adopts_chunks(self, context: "JobContext", stored: Chunks) -> bool:

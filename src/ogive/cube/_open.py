@@ -39,7 +39,9 @@ from ._io.loaders import READERS, Loader, with_overviews
 from ._io.rasters import OwnReader, asset_from_item
 from ._left_out import warn_if_beyond_scenes, warn_if_not_shared
 from ._pixel_sizes import mark_own_pixels
+from ._previews import map_previews
 from ._stack import Band, Scene, SceneStack, adapt_scenes
+from ._window_reader import is_remote
 
 log = logging.getLogger("ogive")
 
@@ -242,16 +244,18 @@ def preview_scenes(
     preview = open_cube(
         items, band, grid=coarse, loader=with_overviews("odc"), resampling="nearest", sign=sign, cloud_mask=masked
     )
+
+    def read_fraction(k: int) -> float:
+        good = quality.usable(preview["mask"][k].values) & quality.finite(preview["image"][k].values)
+        return float(good.mean())
+
+    scenes = preview["scene_id"].values
+    outcomes = map_previews(read_fraction, range(len(scenes)), is_remote=is_remote(preview["image"].variable))
     fractions, errors = {}, {}
-    for k, scene in count_parts(enumerate(preview["scene_id"].values), preview.sizes["time"]):
-        try:
-            good = quality.usable(preview["mask"][k].values) & quality.finite(preview["image"][k].values)
-        except ReadError as error:
-            if not error.permanent:
-                raise
-            fractions[scene], errors[scene] = math.nan, error
-        else:
-            fractions[scene] = float(good.mean())
+    for outcome, scene in zip(count_parts(outcomes, len(scenes)), scenes, strict=True):
+        if isinstance(outcome, ReadError):
+            errors[scene] = outcome
+        fractions[scene] = math.nan if isinstance(outcome, ReadError) else outcome
     return fractions, errors
 
 

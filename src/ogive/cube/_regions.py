@@ -16,7 +16,7 @@ from ..core.blocks import Regions
 from ._io.loaders import OdcReader
 from ._io.rasters import OwnReader
 from ._io.tile_cache import CACHE_TILE_PX
-from ._window_reader import Blocks, Windows, read_bytes, stack_behind
+from ._window_reader import Blocks, Windows, is_remote, read_bytes, stack_behind
 
 FILE_PIXEL_BYTES = 2.25
 """Size of a pixel as files store it: uint16 of each band, and uint8 of a mask at half the resolution."""
@@ -47,10 +47,13 @@ def plan_regions(
     if side == 0:
         return None
     pixels = pixels_read(blocks, side)
+    all_scenes = np.unique(np.concatenate(groups)).size
+    # Downloads run ahead of the blocks, and several batches are matched at once. So they get the room that is left.
+    kept_scenes = all_scenes if is_remote(source) else scenes
     return Regions(
         side=side,
-        cache_bytes=cache_bytes(blocks, scenes, side),
-        read_bytes=read_bytes(blocks.bands) * np.unique(np.concatenate(groups)).size * pixels,
+        cache_bytes=min(max_bytes, cache_bytes(blocks, kept_scenes, side)),
+        read_bytes=read_bytes(blocks.bands) * all_scenes * pixels,
         amplification=pixels / (blocks.cells[0] * blocks.cells[1] * blocks.step**2),
     )
 

@@ -174,7 +174,11 @@ class SceneStack(BackendArray):
         return read_decoded(scale, self.reader, band.asset, window, self.resampling, scene.sign)
 
 
-def prefetch(window: xr.Variable, margins: cache_policy.Margins = cache_policy.NO_MARGINS) -> None:
+def prefetch(
+    window: xr.Variable,
+    margins: cache_policy.Margins = cache_policy.NO_MARGINS,
+    is_needed: cache_policy.Need | None = None,
+) -> None:
     """Start background reads of a lazy window of a cube and of the region around it, and return at once.
 
     Nothing happens for arrays in memory, for local files, or while the tile cache is off.
@@ -185,10 +189,12 @@ def prefetch(window: xr.Variable, margins: cache_policy.Margins = cache_policy.N
         A cube's variable, indexed but not read: `image[scene, ..., rows, columns]`.
     margins : pairs of int
         Extent of the region beyond the window [px].
+    is_needed : callable, optional
+        As in `TileCachePolicy`.
     """
     lazy = object_state(window)["_data"]  # `.data` would read the pixels
     while hasattr(lazy, "array"):
         if isinstance(lazy, indexing.LazilyIndexedArray) and isinstance(lazy.array, SceneStack):
-            with cache_policy.region_scope(margins):
+            with cache_policy.region_scope(margins, is_needed=is_needed):
                 lazy.array.prefetch(lazy.key.tuple)
         lazy = lazy.array

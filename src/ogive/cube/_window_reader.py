@@ -17,7 +17,7 @@ from ..core._tokenize.bytecode import object_state
 from ..errors import ReadError
 from . import quality
 from ._io import cache_policy
-from ._io.cache_policy import Margins
+from ._io.cache_policy import Margins, Need
 from ._stack import Scene, SceneStack, prefetch
 from ._subset import restrict_scenes
 from ._unreadable import assert_archive_reachable, unwrap_lazy
@@ -92,7 +92,11 @@ class Blocks:
         first = k // side * side
         last = min(first + side, len(self.chunks[axis + 1])) - 1
         start, stop = self.window(axis, k)
-        return start - self.window(axis, first)[0], self.window(axis, last)[1] - stop
+        return start - Blocks.window(self, axis, first)[0], Blocks.window(self, axis, last)[1] - stop
+
+    def find_need(self, y: int, x: int, side: int) -> Need | None:
+        """Return the test of the pixels that the region of tile (y, x) needs; None if it needs all."""
+        return None
 
 
 class Windows:
@@ -117,12 +121,19 @@ class Windows:
         """Return True if any scene is read over the network."""
         return is_remote(self)
 
-    def ahead(self, scenes: Iterable[int], y: Span, x: Span, margins: Margins = cache_policy.NO_MARGINS) -> None:
+    def ahead(
+        self,
+        scenes: Iterable[int],
+        y: Span,
+        x: Span,
+        margins: Margins = cache_policy.NO_MARGINS,
+        is_needed: Need | None = None,
+    ) -> None:
         """Have other threads prefetch a window and its margins, scene after scene, where that saves waiting."""
         inside = self._clip(y, x)
         for scene in scenes:
             for variable in (self.image, self.mask):
-                prefetch(variable[(scene, ..., *inside)], margins)
+                prefetch(variable[(scene, ..., *inside)], margins, is_needed)
 
     def scenes(self) -> list[Scene] | None:
         """Return the scenes in the order of the cube; None unless image and mask are read from the same files."""
@@ -172,7 +183,8 @@ def begin_reading(source: Any, scenes: Iterable[int], blocks: Blocks, y: int, x:
         ys, xs = blocks.window(0, y), blocks.window(1, x)
         (up, down), (left, right) = _region_margins(blocks, y, x)
         # A region is identified by its corner. Windows end with the image, so the margins must, too.
-        source.ahead(scenes, ys, xs, ((min(up, max(ys[0], 0)), down), (min(left, max(xs[0], 0)), right)))
+        margins = (min(up, max(ys[0], 0)), down), (min(left, max(xs[0], 0)), right)
+        source.ahead(scenes, ys, xs, margins, _region_need(blocks, y, x))
 
 
 def read_window(
@@ -184,7 +196,8 @@ def read_window(
     """
     # Without other batches, only the neighbours need any of these pixels again: those under the halos of both.
     shared = 2 * blocks.halo if len(blocks.chunks[0]) == 1 else None
-    with cache_policy.region_scope(_region_margins(blocks, y, x), shared_border_px=shared):
+    margins = _region_margins(blocks, y, x)
+    with cache_policy.region_scope(margins, shared_border_px=shared, is_needed=_region_need(blocks, y, x)):
         try:
             return source(scene, blocks.window(0, y), blocks.window(1, x))
         except ReadError as error:
@@ -204,6 +217,10 @@ def read_bytes(bands: int) -> int:
 def _region_margins(blocks: Blocks, y: int, x: int) -> Margins:
     side = cache_policy.current_policy().region_side_blocks
     return blocks.beyond(0, y, side), blocks.beyond(1, x, side)
+
+
+def _region_need(blocks: Blocks, y: int, x: int) -> Need | None:
+    return blocks.find_need(y, x, cache_policy.current_policy().region_side_blocks)
 
 
 def _find_selection(variable: xr.Variable) -> Any:

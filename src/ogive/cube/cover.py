@@ -6,6 +6,7 @@ show whether the cloud is over the glacier.
 
 import math
 from collections.abc import Iterable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +19,7 @@ from odc.geo.geom import BoundingBox
 from shapely.geometry.base import BaseGeometry
 
 from ..core._files import expand_home
+from ..core._inputs.urls import is_url
 from ..core._runtime.unreadable import record_unreadable
 from ..errors import ParameterError, ReadError, SearchError
 from ..scenes import sensors
@@ -29,6 +31,7 @@ from . import masks, quality
 from ._io.assets import Reader
 from ._io.loaders import with_overviews
 from ._open import open_cube
+from ._previews import map_previews
 
 _MAX_LATITUDE_DEG = 85.0
 """Web maps end at this latitude."""
@@ -87,31 +90,28 @@ def each_cover(
     if not ordered:
         raise SearchError("items", rule="must hold at least one scene", value=0, fix="widen the search")
     area = resolve_aoi(ice)
-    # One read each, on a grid of the scene's own system: scenes of two zones need no common one.
-    for item in sorted(ordered, key=lambda item: (str(item.datetime), item.id)):
-        if sensors.mask_asset(item) is None:
-            yield item.id, dict.fromkeys(SHARES, math.nan)
-            continue
-        # At least twice the native pixel: grids that almost coincide with a scene's are refused.
-        native = sensors.scene_geobox(item, str(sensors.mask_asset(item)))
-        grid = _coarse_grid(area, native.crs, pixels, 2 * abs(native.resolution.x), tight=False)
-        # Cells count by their centres, except where the ice is hardly wider than one.
-        on_ice = masks.outlines(area, grid, all_touched=min(grid.shape) < 8).values
-        yield item.id, _read_fractions(item, grid, on_ice, loader, sign)
+    ordered.sort(key=lambda item: (str(item.datetime), item.id))
+    is_remote = any(is_url(asset.href) for item in ordered for asset in item.assets.values())
+    read = partial(_read_fractions, area=area, pixels=pixels, loader=loader, sign=sign)
+    for item, outcome in zip(ordered, map_previews(read, ordered, is_remote=is_remote), strict=True):
+        if isinstance(outcome, ReadError):
+            record_unreadable(outcome)
+        yield item.id, dict.fromkeys(SHARES, math.nan) if isinstance(outcome, ReadError) else outcome
 
 
 def _read_fractions(
-    item: pystac.Item, grid: GeoBox, on_ice: Any, loader: str | Reader, sign: Sign | str | None
+    item: pystac.Item, *, area: BaseGeometry, pixels: int, loader: str | Reader, sign: Sign | str | None
 ) -> dict[str, float]:
-    try:
-        scene = open_cube([item], grid=grid, loader=with_overviews(loader), sign=sign)
-        bits = scene["mask"].isel(time=0).values[on_ice]
-    except ReadError as error:
-        if not error.permanent:
-            raise
-        record_unreadable(error)
+    """Read the mask of one scene, on a grid of its own system: scenes of two zones need no common one."""
+    if sensors.mask_asset(item) is None:
         return dict.fromkeys(SHARES, math.nan)
-    return shares(bits)
+    # At least twice the native pixel: grids that almost coincide with a scene's are refused.
+    native = sensors.scene_geobox(item, str(sensors.mask_asset(item)))
+    grid = _coarse_grid(area, native.crs, pixels, 2 * abs(native.resolution.x), tight=False)
+    # Cells count by their centres, except where the ice is hardly wider than one.
+    on_ice = masks.outlines(area, grid, all_touched=min(grid.shape) < 8).values
+    scene = open_cube([item], grid=grid, loader=with_overviews(loader), sign=sign)
+    return shares(scene["mask"].isel(time=0).values[on_ice])
 
 
 def ice_within(outlines: Any, aoi: Any) -> BaseGeometry:

@@ -6,6 +6,7 @@ Runs and regions preview each new scene anyway, so a sound archive gets no furth
 
 import logging
 from collections.abc import Callable, Collection, Mapping, Sequence
+from types import MappingProxyType
 from typing import NamedTuple
 
 import pandas as pd
@@ -57,9 +58,16 @@ def get_fallbacks(items: pystac.ItemCollection | None) -> Fallbacks:
 
 
 def preview_run(
-    config: RunConfig, items: pystac.ItemCollection, fallbacks: Fallbacks, cube: xr.Dataset, skip: Collection[str]
+    config: RunConfig,
+    items: pystac.ItemCollection,
+    fallbacks: Fallbacks,
+    cube: xr.Dataset,
+    skip: Collection[str],
+    known: Mapping[str, float] = MappingProxyType({}),
 ) -> tuple[pystac.ItemCollection, pd.Series]:
     """Preview the scenes of a run on the grid of its cube, except those with the ids in `skip`.
+
+    The usable fractions in `known` are taken as they are.
 
     Returns
     -------
@@ -69,10 +77,11 @@ def preview_run(
         As from `usable_share`.
     """
     fractions, errors, replacements = preview_with_fallbacks(
-        [item for item in items if item.id not in skip],
+        [item for item in items if item.id not in skip and item.id not in known],
         lambda scene: fallbacks.get(scene, ()),
         lambda scenes: preview_scenes(scenes, cube, config.cube.band, config.cube.sign),
     )
+    fractions |= known
     for error in errors.values():
         record_unreadable(error)
     new_ids = {scene: item.id for scene, item in replacements.items()}

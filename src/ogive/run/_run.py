@@ -27,6 +27,7 @@ from ..core._storage import storage_of
 from ..core._storage._ledger import is_store
 from ..core._storage.paths import AnyPath, as_path, delete_file, put_file
 from ..cube import open_cube
+from ..cube._io.cache_policy import reserve_run
 from ..errors import PairError, ParameterError, SearchError, StoreError, command, join_names
 from ..kernels import Multipass
 from ..scenes import sensors
@@ -115,15 +116,18 @@ def prepare(
     """
     cube_section = config.cube
     config, items = resolve_config(config, items, kernel)
-    fallbacks = get_fallbacks(items)
+    fallbacks, choices = get_fallbacks(items), load_choices(config.output)
+    reserve_run()
     config, polygon = _resolve_outlines(config, items, read_pixels=check)
     items, alignment = align_run(config, items) if check else (items, None)
     cube = open_run_cube(config, items)
     copies = list_copies(items, cube, keep=list_matched_scenes(config.output))
     cube = drop_scenes(cube, copies)
     if check:
-        begin_step(f"reading previews of {format_count(len(items) - len(copies), 'scene')}")
-        readable, usable_fraction = preview_run(config, items, fallbacks, cube, skip=copies)
+        known = {} if choices is None else choices.recall_previews()
+        if n_new := sum(item.id not in known and item.id not in copies for item in items):
+            begin_step(f"reading previews of {format_count(n_new, 'scene')}")
+        readable, usable_fraction = preview_run(config, items, fallbacks, cube, skip=copies, known=known)
         if readable is not items:
             items, cube = readable, drop_scenes(open_run_cube(config, readable), copies)
         if (usable_fraction > 0).sum() < 2:
@@ -139,10 +143,11 @@ def prepare(
         return survey_speed(items, cube, candidates, usable_fraction, cube_section) if check else Survey()
 
     ice, step = (_resume_ice if read_history(config.output) else choose_ice)(config, cube, kernel)
-    if (choices := load_choices(config.output)) is None:
+    if choices is None:
         usable = {str(scene): share for scene, share in usable_fraction.dropna().round(2).items()} if check else {}
         choices = replace(choose(config, cube, kernel, survey), step=step, polygon=polygon, usable=usable)
-        choices = replace(choices, shortcuts=takes_shortcuts(config.output))
+        empty = tuple(map(str, usable_fraction.index[usable_fraction == 0])) if check else ()
+        choices = replace(choices, shortcuts=takes_shortcuts(config.output), empty=empty)
     cube_to_match = restore_stored_cube(config, cube)
     pairs = pairs_of(config, cube_to_match, check=check, choices=choices)
     matcher = choices.kernel(config) if kernel is None else kernel

@@ -6,7 +6,6 @@ from contextlib import closing, contextmanager, nullcontext
 from dataclasses import asdict, replace
 from functools import partial
 from typing import Any
-from uuid import uuid4
 
 import cloudpickle
 import xarray as xr
@@ -21,7 +20,7 @@ from ..core._runtime.words import format_count
 from ..core._storage._ledger import Ledger, Plan, key_of, list_checksums
 from ..core._storage.objects import Storage, UnwritableError
 from ..core.blocks import BlockIndex, ResultCheck, find_jobs
-from ..cube._io.cache_policy import TileCachePolicy, run_scope
+from ..cube._io.cache_policy import TileCachePolicy, name_run, run_scope
 from ..cube._io.prefetch import end_run
 from ..cube._regions import order_by_region
 from ..errors import MEMORY, StoreError
@@ -74,7 +73,8 @@ class Runner:
         self._side = 0 if cost is None else cost.region
         self._processes = 1 if cost is None or client is None else len(cost.threads)
         self._is_local = client is None
-        self._run = uuid4().hex
+        self._downloads_here = self._is_local and cost is not None and cost.ahead_gigabytes > 0
+        self._run = name_run()
         self._check: ResultCheck | None = None
         self._suspects: dict[BlockIndex, list[dict[str, Any]]] = {}
         self._cache = TileCachePolicy(int(1e9 * cost.kept_gigabytes), cost.region) if cost and cost.region else None
@@ -191,8 +191,13 @@ class Runner:
         """Return the tasks in the order of the ledger or, if blocks share pixels, region by region."""
         rows = order_by_region(todo, self._side, self._processes) if self._side else [list(todo)]
         pack = grid.arguments({key: todo[key] for row in rows for key in row}, plan.spans())
+        downloading = find_jobs(grid.ds) if self._downloads_here else []
 
         def arguments(key: str) -> tuple[Any, ...]:
+            # A task is made while it still has to wait for a thread, so its scenes arrive as earlier ones are matched.
+            for context in downloading:
+                with run_scope(self._run, self._cache):
+                    context.job.prefetch(context, dict(zip(grid.dims, todo[key], strict=True)))
             return pack(key) if self._check is None else (*pack(key), self._check.inspector(todo[key]))
 
         return Rows(rows, arguments) if self._side else ((key, arguments(key)) for key in todo)

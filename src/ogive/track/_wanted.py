@@ -1,6 +1,7 @@
 """The cells that `track(where=)` matches, tile by tile: a block reads only the window around its wanted cells."""
 
 import hashlib
+import math
 from collections.abc import Iterator
 from dataclasses import dataclass, fields
 from itertools import product
@@ -9,6 +10,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from ..cube._io.cache_policy import Need
 from ..cube._window_reader import Blocks, Span
 from ._ice import IceMask
 
@@ -24,6 +26,8 @@ class Crop(Blocks):
 
     spans: tuple[Span, Span] = ((0, 0), (0, 0))
     """Rows and columns of cells, counted in the whole output."""
+    mask: IceMask | None = None
+    """The wanted cells of the whole output. Without them, the crop has no neighbours and needs all its pixels."""
 
     def window(self, axis: int, k: int) -> Span:
         """Return the pixels of the crop along an axis, halo included."""
@@ -31,8 +35,26 @@ class Crop(Blocks):
         return first * self.step - self.halo, last * self.step + self.halo
 
     def beyond(self, axis: int, k: int, side: int) -> tuple[int, int]:
-        """Return no margins: the neighbouring blocks may not be read at all."""
-        return 0, 0
+        """Count the pixels that the region has before and after the crop's window."""
+        return (0, 0) if self.mask is None else super().beyond(axis, k, side)
+
+    def find_need(self, y: int, x: int, side: int) -> Need | None:
+        """Return a test for pixels within the halo of a wanted cell of the region of tile (y, x)."""
+        if (mask := self.mask) is None:
+            return None
+
+        def find_cells(axis: int, k: int, pixels: slice) -> Span:
+            corner = max(0, self.window(axis, k)[0])
+            first = (corner + pixels.start - self.halo) // self.step
+            last = math.ceil((corner + pixels.stop + self.halo) / self.step)
+            region_start = k // side * side * self.tile
+            return max(first, region_start), min(last, region_start + side * self.tile, self.cells[axis])
+
+        def is_needed(rows: slice, columns: slice) -> bool:
+            spans = find_cells(0, y, rows), find_cells(1, x, columns)
+            return all(last > first for first, last in spans) and bool(mask.read_window(*spans).any())
+
+        return is_needed
 
     @property
     def pixels(self) -> int:
@@ -78,7 +100,7 @@ class WantedCells:
     def crop(self, blocks: Blocks, y: int, x: int) -> Crop:
         """Return the bounding box of the wanted cells of a tile."""
         layout = {field.name: getattr(blocks, field.name) for field in fields(Blocks)}
-        return Crop(**layout, spans=self._tiles[y, x])
+        return Crop(**layout, spans=self._tiles[y, x], mask=self._mask)
 
     def count_pixels(self, blocks: Blocks) -> dict[tuple[int, int], int]:
         """Count the pixels that each tile reads of a scene."""

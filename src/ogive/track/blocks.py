@@ -41,8 +41,9 @@ from ..core.blocks import (
 )
 from ..core.blocks import pick as pick_output  # `pick` here is an old name, with other arguments
 from ..cube import quality
+from ..cube._io.cache_policy import current_policy
 from ..cube._overlap import split_with_halo
-from ..cube._regions import cache_bytes, count_cached_scenes, pixels_read, plan_regions
+from ..cube._regions import pixels_read, plan_regions
 from ..cube._window_reader import Blocks as Blocks
 from ..cube._window_reader import Window, read_window
 from ..cube._window_reader import Windows as Windows
@@ -448,24 +449,23 @@ class MatchJob(BlockJob):
         )
 
     def regions(self, context: JobContext, max_bytes: int) -> Regions | None:
-        """Plan regions, if the cube is read from files; with a mask of cells, each tile is a region."""
-        groups, blocks = self.groups(context), self.blocks
-        if self.wanted is None:
-            return plan_regions(self.source, groups, blocks, max_bytes)
-        one_tile = cache_bytes(blocks, count_cached_scenes(groups, blocks), 1)
-        if (regions := plan_regions(self.source, groups, blocks, min(max_bytes, one_tile))) is None:
-            return None
-        share = sum(self.wanted.count_pixels(blocks).values()) / pixels_read(blocks, regions.side)
-        return Regions(1, one_tile, round(share * regions.read_bytes), share * regions.amplification)
+        """Plan regions, if the cube is read from files."""
+        regions = plan_regions(self.source, self.groups(context), self.blocks, max_bytes)
+        if regions is None or self.wanted is None:
+            return regions
+        share = min(1.0, sum(self.wanted.count_pixels(self.blocks).values()) / pixels_read(self.blocks, regions.side))
+        read = round(share * regions.read_bytes)
+        return Regions(regions.side, regions.cache_bytes, read, share * regions.amplification)
 
     def prefetch(self, context: JobContext, block: Mapping[str, int]) -> None:
-        """Prefetch the scenes of a block's first pair, unless the user has rechunked the result."""
+        """Prefetch the scenes of a block, unless the user has rechunked the result; at first only those of one pair."""
         if self.blocks.chunks == context.array.chunks and context.dims == tuple(block):
             batch, y, x = block.values()
             (groups,) = context.input_blocks(0, [(batch,)])
             if self.wanted is None or (y, x) in self.wanted:
                 blocks = self.blocks if self.wanted is None else self.wanted.crop(self.blocks, y, x)
-                begin_reading(self.source, map(int, groups[0].flat), blocks, y, x)
+                scenes = _last_uses(groups[:1] if current_policy().is_awaited else groups)
+                begin_reading(self.source, scenes, blocks, y, x)
 
     def adopts_chunks(self, context: JobContext, stored: Chunks) -> bool:
         """Adopt a store's blocks if the job's are defaults that vary: with the number of pairs, or on a GPU."""

@@ -1,113 +1,24 @@
 """Reading windows whose pixels coincide with those of a file: no resampling, and through the tile cache in a run."""
 
-import threading
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, nullcontext
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple, cast
 
 import numpy as np
-import rasterio
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ...core._affine import compose_affine
-from ...core._inputs.untrusted import driver_of_scene
-from ...core._inputs.urls import is_url
 from . import cache_policy
-from .cache_policy import NO_MARGINS, Margins
-from .handles import CLOSER
-from .hedging import hedge
-from .tile_cache import TILE_CACHE, Area, Layout, assemble, unit_side
+from .cache_policy import NO_MARGINS, Margins, Need
+from .files import LazyFile
+from .tile_cache import TILE_CACHE, Area, assemble
 
 Decoder = Callable[[NDArray[np.float32]], NDArray[Any]]
 """Converts raw values to physical values or mask bits, pixel by pixel, possibly in place; NaN is no data."""
 _ALIGNMENT_TOLERANCE_PX = 1e-3
 """Pixels that are offset by less than this coincide."""
-_REMOTE_OPEN_OPTIONS = {"OVERVIEW_LEVEL": "NONE"}
-"""Makes GDAL read all of a header while it opens a file. Otherwise the first read asks for the rest while rasterio
-holds the GIL, and a stall there would stop every thread."""
-
-
-class _LazyFile:
-    """A lazily opened file: no request is sent if all its tiles are cached.
-
-    A remote file may be open under several addresses (see `hedging`). A request has its dataset to itself, and closes
-    it if it ends after the source.
-    """
-
-    def __init__(self, href: str) -> None:
-        self._href = href
-        self._remote = is_url(href)
-        self._lock = threading.Lock()
-        self._idle: dict[str, Any] = {}
-        """The open datasets that no request is using, by address."""
-        self._is_closed = False
-
-    def __enter__(self) -> "_LazyFile":
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        with self._lock:
-            self._is_closed = True
-            datasets, self._idle = self._idle, {}
-        for dataset in datasets.values():
-            self._close(dataset)
-
-    def layout(self, crs: Any) -> Layout:
-        """Read the layout; `crs` applies if the file has no coordinate system."""
-
-        def fetch(address: str) -> Layout:
-            with self._borrow(address) as file:
-                geobox = GeoBox(file.shape, file.transform, file.crs or crs)
-                height, width = file.block_shapes[0]
-                return Layout(geobox, file.nodata, (unit_side(height), unit_side(width)))
-
-        return hedge(self._href, fetch, kind="header")
-
-    def read(self, rows: slice, columns: slice) -> NDArray[Any]:
-        """Read the stored values of the first band."""
-
-        def fetch(address: str) -> NDArray[Any]:
-            with self._borrow(address) as file:
-                window = (rows.start, min(rows.stop, file.height)), (columns.start, min(columns.stop, file.width))
-                return np.asarray(file.read(1, window=window))
-
-        if not self._idle:
-            hedge(self._href, self._open, kind="header")
-        return hedge(self._href, fetch, kind="tiles", pixels=(rows.stop - rows.start) * (columns.stop - columns.start))
-
-    def _open(self, address: str) -> None:
-        with self._borrow(address):
-            pass
-
-    @contextmanager
-    def _borrow(self, address: str) -> Iterator[Any]:
-        """Yield the dataset of an address, which is opened if none is idle."""
-        with self._lock:
-            dataset = self._idle.pop(address, None)
-        try:
-            with CLOSER.reading() if self._remote else nullcontext():
-                if dataset is None:
-                    open_options = _REMOTE_OPEN_OPTIONS if self._remote else {}
-                    dataset = rasterio.open(address, driver=driver_of_scene(self._href), sharing=False, **open_options)
-                yield dataset
-        finally:
-            if dataset is not None:
-                self._give_back(address, dataset)
-
-    def _give_back(self, address: str, dataset: Any) -> None:
-        with self._lock:
-            is_kept = not self._is_closed and self._idle.setdefault(address, dataset) is dataset
-        if not is_kept:
-            self._close(dataset)
-
-    def _close(self, dataset: Any) -> None:
-        if self._remote:
-            CLOSER.close(dataset)
-        else:
-            dataset.close()
 
 
 def read_aligned(
@@ -136,7 +47,7 @@ def read_aligned(
     """
     run, policy = cache_policy.current_run(), cache_policy.current_policy()
     TILE_CACHE.wait((run, name))
-    with _LazyFile(href) as source:
+    with LazyFile(href) as source:
         # 1. Locate the window in the file.
         layout = TILE_CACHE.layout((run, name), partial(source.layout, crs)) if policy.max_bytes else source.layout(crs)
         position = locate_window(layout.geobox, window, resampling)
@@ -157,10 +68,12 @@ def read_aligned(
             border_px = (
                 policy.shared_border_px and -(-policy.shared_border_px // position.factor) + 1
             )  # + a split edge pixel
-            policy = replace(policy, margins=cast(Margins, tuple(margins)), shared_border_px=border_px)
-            stored = assemble(
-                TILE_CACHE.tiles_under((run, name), rows, columns, layout.unit, policy, source.read), rows, columns
+            is_needed = position.locate_need(policy.is_needed)
+            policy = replace(
+                policy, margins=cast(Margins, tuple(margins)), shared_border_px=border_px, is_needed=is_needed
             )
+            tiles = TILE_CACHE.tiles_under((run, name), rows, columns, layout.unit, policy, source.read)
+            stored = assemble(tiles, rows, columns)
         else:
             stored = source.read(rows, columns)
     # 3. Decode them. Only masks have coarser pixels, and their zeros are "no data" even without a nodata tag.
@@ -186,7 +99,7 @@ def read_aligned(
 def fill_cache(href: str, name: str, crs: Any, window: GeoBox, resampling: str) -> None:
     """Cache the region around a window for the reads that follow; parameters as in `read_aligned`."""
     run, policy = cache_policy.current_run(), cache_policy.current_policy()
-    with _LazyFile(href) as source:
+    with LazyFile(href) as source:
         layout = TILE_CACHE.layout((run, name), partial(source.layout, crs))
         position = locate_window(layout.geobox, window, resampling)
         if position is None:
@@ -199,7 +112,7 @@ def fill_cache(href: str, name: str, crs: Any, window: GeoBox, resampling: str) 
                 (run, name),
                 region,
                 layout.unit,
-                policy.max_bytes,
+                replace(policy, is_needed=position.locate_need(policy.is_needed)),
                 source.read,
                 window_area if policy.is_awaited else None,
             )
@@ -226,6 +139,16 @@ class _Position(NamedTuple):
             for first, count, (before, after), length in zip(self[:2], shape, margins, file, strict=True)
         )
         return rows, columns
+
+    def locate_need(self, is_needed: Need | None) -> Need | None:
+        """Convert a test of the window's pixels to one of the file's."""
+        if is_needed is None:
+            return None
+
+        def to_window(side: slice, first: int) -> slice:
+            return slice(side.start * self.factor - first, side.stop * self.factor - first)
+
+        return lambda rows, columns: is_needed(to_window(rows, self.row), to_window(columns, self.column))
 
 
 def locate_window(file: GeoBox, window: GeoBox, resampling: str) -> _Position | None:

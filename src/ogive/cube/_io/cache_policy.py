@@ -6,17 +6,20 @@ never outside a run.
 """
 
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from typing import Any
+from uuid import uuid4
 
 from ...core._inputs.urls import is_url
 
 Margins = tuple[tuple[int, int], tuple[int, int]]
 """Pixels before and after a window, along y and x."""
 NO_MARGINS: Margins = ((0, 0), (0, 0))
+Need = Callable[[slice, slice], bool]
+"""Tells whether any pixel of these rows and columns is needed. They count from the corner of a window."""
 _OLD_FIELDS = {"most": "max_bytes", "side": "region_side_blocks", "shared": "shared_border_px"}
 """The field names in pickled tasks of earlier releases, and today's."""
 
@@ -38,6 +41,8 @@ class TileCachePolicy:
         more request.
     shared_border_px : int, optional
         Only a border of this width of the window will be read again. Default: all of the window.
+    is_needed : callable, optional
+        Tiles of a file without a needed pixel are not read, and give zeros. Default: all pixels are needed.
     """
 
     max_bytes: int = 0
@@ -45,6 +50,7 @@ class TileCachePolicy:
     margins: Margins = NO_MARGINS
     is_awaited: bool = False
     shared_border_px: int | None = None
+    is_needed: Need | None = None
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         """Restore a pickle, also one with the field names of earlier releases."""
@@ -56,6 +62,7 @@ _NO_CACHE = TileCachePolicy()
 _FRESH_FOR_S = 300.0
 """A run assumes for this long that a file has not changed."""
 _run: ContextVar[str] = ContextVar("ogive_run", default="")
+_next_run: ContextVar[str] = ContextVar("ogive_next_run", default="")
 _policy: ContextVar[TileCachePolicy] = ContextVar("ogive_tile_cache_policy", default=_NO_CACHE)
 _fresh: dict[str, tuple[str, float]] = {}
 """Address -> the run that has read it, and the time at which that expires."""
@@ -73,13 +80,33 @@ def run_scope(name: str, policy: TileCachePolicy | None = None) -> Iterator[None
 
 
 @contextmanager
-def region_scope(margins: Margins, *, shared_border_px: int | None = None) -> Iterator[None]:
+def region_scope(
+    margins: Margins, *, shared_border_px: int | None = None, is_needed: Need | None = None
+) -> Iterator[None]:
     """Declare, while a window is read, how far its region extends: the other blocks of the region come next."""
-    token = _policy.set(replace(_policy.get(), margins=margins, shared_border_px=shared_border_px))
+    policy = replace(_policy.get(), margins=margins, shared_border_px=shared_border_px, is_needed=is_needed)
+    token = _policy.set(policy)
     try:
         yield
     finally:
         _policy.reset(token)
+
+
+def reserve_run() -> None:
+    """Name the next run of this context now, so that it finds the tiles that its preparation reads."""
+    _next_run.set(uuid4().hex)
+
+
+def reserved_run() -> str:
+    """Return the name of `reserve_run`; "" if there is none, or a run has taken it."""
+    return _next_run.get()
+
+
+def name_run() -> str:
+    """Return the name for a run that begins: the reserved one, or a new one."""
+    name = _next_run.get() or uuid4().hex
+    _next_run.set("")
+    return name
 
 
 def current_run() -> str:

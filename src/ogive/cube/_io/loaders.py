@@ -20,8 +20,9 @@ from rasterio.errors import NotGeoreferencedWarning
 from rasterio.vrt import WarpedVRT
 
 from ...core._inputs.untrusted import assert_image, driver_of_scene
-from .aligned import read_aligned
+from .aligned import locate_window, read_aligned
 from .assets import Asset, Reader, compare_grids
+from .coarse import read_overview, read_reduced
 from .hedging import hedge
 
 _EPOCH = dt.datetime(1970, 1, 1, tzinfo=dt.UTC)
@@ -36,7 +37,7 @@ class Loader:
     def read(self, asset: Asset, window: GeoBox, resampling: str) -> NDArray[np.float32]:
         """Paste where the grids are congruent, else resample (see `compare_grids`)."""
         grid_relation = compare_grids(window, asset.geobox)  # almost equal grids are refused before a file is opened
-        if (values := self._read_unresampled(asset, window, resampling)) is not None:
+        if (values := self._read_without_loader(asset, window, resampling)) is not None:
             return values
         fetch = partial(self._read_from, asset=asset, window=window, resampling=resampling, grid_relation=grid_relation)
         return hedge(asset.href, fetch, kind=type(self).__name__, pixels=window.height * window.width)
@@ -55,8 +56,8 @@ class Loader:
             return _warp_untagged(asset, window, resampling)
         return np.asarray(self._load(asset, window, resampling), np.float32)
 
-    def _read_unresampled(self, asset: Asset, window: GeoBox, resampling: str) -> NDArray[np.float32] | None:
-        """Return the file's pixels without the loader, or None if the window needs resampling."""
+    def _read_without_loader(self, asset: Asset, window: GeoBox, resampling: str) -> NDArray[np.float32] | None:
+        """Return the file's pixels on the window, or None if that takes the loader."""
         return None
 
     def _load(self, asset: Asset, window: GeoBox, resampling: str) -> Any:
@@ -68,12 +69,18 @@ class OdcReader(Loader):
     """The default loader: odc-stac, eager, one window at a time.
 
     Overviews serve for previews, never for matching: many archives build them with "nearest", which displaces them by
-    up to half an overview pixel.
+    up to half an overview pixel. A `reduction` says that windows are so many times coarser than the cube that is
+    matched, whose tiles they then share.
     """
 
     overviews: bool = False
+    reduction: int = 1
 
-    def _read_unresampled(self, asset: Asset, window: GeoBox, resampling: str) -> NDArray[np.float32] | None:
+    def _read_without_loader(self, asset: Asset, window: GeoBox, resampling: str) -> NDArray[np.float32] | None:
+        if self.reduction > 1:
+            return read_reduced(asset, window, resampling, self.reduction)
+        if self.overviews and locate_window(asset.geobox, window, resampling) is None:
+            return read_overview(asset, window, resampling)
         return read_aligned(asset.href, asset.name or asset.href, asset.geobox.crs, window, resampling)
 
     def _load(self, asset: Asset, window: GeoBox, resampling: str) -> Any:
@@ -88,7 +95,7 @@ class OdcReader(Loader):
             resampling=resampling,
             fail_on_error=True,
             groupby="id",
-            use_overviews=self.overviews,
+            use_overviews=False,
         )
         return loaded["data"].values[0]
 
@@ -133,7 +140,7 @@ def with_overviews(loader: str | Reader) -> str | Reader:
     Examples
     --------
     >>> with_overviews("odc"), with_overviews("stackstac")
-    (OdcReader(overviews=True), 'stackstac')
+    (OdcReader(overviews=True, reduction=1), 'stackstac')
     """
     reader = READERS[loader]() if isinstance(loader, str) and loader in READERS else loader
     return replace(reader, overviews=True) if isinstance(reader, OdcReader) else loader

@@ -21,7 +21,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ...core._affine import apply_affine
-from .cache_policy import TileCachePolicy
+from .cache_policy import Need, TileCachePolicy
 
 CACHE_TILE_PX = 256
 """Side of a cache tile [px]; small, because only a few rows of a file's tile at a region's edge are needed again."""
@@ -105,13 +105,16 @@ class TileCache:
         if event := self._announced.get(file):
             event.wait()
 
-    def fill(self, file: Any, region: Area, unit: Index, max_bytes: int, read: Read, first: Area | None = None) -> None:
+    def fill(
+        self, file: Any, region: Area, unit: Index, policy: TileCachePolicy, read: Read, first: Area | None = None
+    ) -> None:
         """Read the missing tiles of a region: the area `first`, then the rest row by row.
 
         Each row of units is available to other threads as soon as it is read.
         """
         rows, columns = (_intervals(side, CACHE_TILE_PX) for side in region)
-        _, claimed, _ = self._claim(file, product(rows, columns), unit)
+        bounds = [(rows.start, rows.stop), (columns.start, columns.stop)]
+        _, claimed, _ = self._claim(file, _list_needed_tiles(region, unit, policy.is_needed), unit)
         self.mark_started(file)
         urgent = [
             at
@@ -124,7 +127,7 @@ class TileCache:
             while lines:
                 for part in _rectangles(lines[0]):
                     tiles = _read_part(part, unit, read)
-                    self._store(file, tiles, [(rows.start, rows.stop), (columns.start, columns.stop)], max_bytes)
+                    self._store(file, tiles, bounds, policy.max_bytes)
                 self._release(file, lines.pop(0))
         finally:
             self._release(file, chain.from_iterable(lines))
@@ -132,7 +135,7 @@ class TileCache:
     def tiles_under(
         self, file: Any, rows: slice, columns: slice, unit: Index, policy: TileCachePolicy, read: Read
     ) -> dict[Index, NDArray[Any]]:
-        """Return the tiles under a window of a file, and read those that are not cached.
+        """Return the needed tiles under a window of a file, and read those that are not cached.
 
         Parameters
         ----------
@@ -143,7 +146,7 @@ class TileCache:
         unit : (int, int)
             From the file's `Layout`.
         policy : TileCachePolicy
-            Its margins are in pixels of the file.
+            Its margins and `is_needed` are in pixels of the file.
         read : callable
             Reads rows and columns, clipped to the file.
         """
@@ -152,7 +155,7 @@ class TileCache:
             (max(0, side.start - before) // CACHE_TILE_PX, -(-(side.stop + after) // CACHE_TILE_PX))
             for side, (before, after) in zip((rows, columns), policy.margins, strict=True)
         ]
-        missing = set(product(_intervals(rows, CACHE_TILE_PX), _intervals(columns, CACHE_TILE_PX)))
+        missing = set(_list_needed_tiles((rows, columns), unit, policy.is_needed))
         disposable = set(
             product(*map(_find_unshared_tiles, (rows, columns), policy.margins, [policy.shared_border_px] * 2))
         )
@@ -244,6 +247,19 @@ def _intervals(side: slice, length: int) -> range:
     return range(side.start // length, -(-side.stop // length))
 
 
+def _list_needed_tiles(area: Area, unit: Index, is_needed: Need | None) -> list[Index]:
+    """List the cache tiles under an area, without those of units in which no pixel is needed."""
+    tiles: list[Index] = []
+    for at in product(_intervals(area[0], unit[0]), _intervals(area[1], unit[1])):
+        rows, columns = (
+            slice(max(side.start, k * length), min(side.stop, (k + 1) * length))
+            for side, k, length in zip(area, at, unit, strict=True)
+        )
+        if is_needed is None or is_needed(rows, columns):
+            tiles += product(_intervals(rows, CACHE_TILE_PX), _intervals(columns, CACHE_TILE_PX))
+    return tiles
+
+
 def _find_unshared_tiles(side: slice, margins: Index, border_px: int | None) -> range:
     """Return the tiles along one axis of a window that no neighbour needs; none follows at the region's edge."""
     if border_px is None:
@@ -304,8 +320,9 @@ def _split(pixels: NDArray[Any], area: Area) -> dict[Index, NDArray[Any]]:
 
 
 def assemble(tiles: dict[Index, NDArray[Any]], rows: slice, columns: slice) -> NDArray[Any]:
-    """Assemble a window from the tiles under it."""
-    out = np.empty((rows.stop - rows.start, columns.stop - columns.start), next(iter(tiles.values())).dtype)
+    """Assemble a window from the tiles under it; zeros stand for those that were not needed."""
+    dtype = next((tile.dtype for tile in tiles.values()), np.dtype(np.uint8))
+    out = np.zeros((rows.stop - rows.start, columns.stop - columns.start), dtype)
     for (i, j), tile in tiles.items():
         top, left = i * CACHE_TILE_PX - rows.start, j * CACHE_TILE_PX - columns.start
         inside = tile[max(0, -top) : out.shape[0] - top, max(0, -left) : out.shape[1] - left]

@@ -82,6 +82,8 @@ class Choices:
         Whether `Multipass` may take them, and a dense archive is thinned. False in runs begun by an earlier version.
     usable : dict of str to float
         The share of the area that the preview of each scene has shown, by which a run thins its pairs.
+    empty : tuple of str
+        The scenes whose preview has shown nothing. A share of 0 does not tell these, because it is rounded.
     """
 
     rungs: tuple[BaselineRange, ...] = DEFAULT_BASELINES
@@ -93,6 +95,11 @@ class Choices:
     polygon: AreaChoice | None = None
     shortcuts: bool = False
     usable: dict[str, float] = field(default_factory=dict)
+    empty: tuple[str, ...] = ()
+
+    def recall_previews(self) -> dict[str, float]:
+        """Return the usable shares of the scenes that a resumed run need not preview again."""
+        return {scene: share for scene, share in self.usable.items() if share > 0} | dict.fromkeys(self.empty, 0.0)
 
     def kernel(self, config: RunConfig) -> Kernel:
         """Build the kernel of the run file, with the chosen search range and cell size."""

@@ -2,6 +2,8 @@
 
 import math
 from bisect import bisect_left
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -20,6 +22,10 @@ from ...core import ground
 from ...core._runtime.progress import begin_step
 from ...core._runtime.words import format_count
 from ...cube import open_cube
+from ...cube._io.cache_policy import TileCachePolicy, reserved_run, run_scope
+from ...cube._io.loaders import OdcReader
+from ...cube._regions import cache_bytes
+from ...cube._window_reader import Blocks, Windows
 from ...kernels import Multipass
 from ...track import track
 from ...track._common_ground import Bounds, CommonGround
@@ -50,6 +56,8 @@ _SLOW_SHIFT_RANGE_PX = 1.0, 20.0
 """Yearly displacement of slow ice: measurable, yet less than a pixel in the 16 days of a short pair."""
 _MIN_SLOW_FRACTION = 0.01
 """Fraction of the valid cells that must be slow; fewer are just the margins of fast ice."""
+_MAX_CACHE_BYTES = 500_000_000
+"""Room for the downloads of a survey: 16 scenes of 30 x 30 km in pixels of 10 m."""
 
 
 @dataclass(frozen=True)
@@ -183,8 +191,9 @@ def _match_sample(
     scene_ids = set(pairs["id1"]) | set(pairs["id2"])
     grid = full_grid[: rows * factor, : columns * factor].zoom_to((rows, columns))
     scenes = [item for item in items if item.id in scene_ids]
-    read_options = section.model_dump(include={"loader", "sign", "cloud_mask"})
-    reduced = open_cube(scenes, section.band, grid=grid, resampling="average", **read_options)
+    read_options = section.model_dump(include={"sign", "cloud_mask"})
+    loader = OdcReader(reduction=factor)
+    reduced = open_cube(scenes, section.band, grid=grid, resampling="average", loader=loader, **read_options)
     if "band" in reduced.dims:
         reduced = reduced.isel(band=0, drop=True)
     position = {scene: k for k, scene in enumerate(reduced["scene_id"].values)}
@@ -195,9 +204,8 @@ def _match_sample(
     kernel = Multipass(chip=_CHIP_PX, step=_STEP_PX, max_shift=max_shift)
     cells = None if where is None else _reduce_mask(where, (rows // _STEP_PX, columns // _STEP_PX))
     velocity = track(reduced, pairs, kernel, where=cells)
-    if cells is None:
-        velocity = filters.local_median(velocity)[["vx", "vy", "flag"]].compute()
-    else:  # in a task, which must not submit others
+    # In this thread: the reduced cube is one block, or this is a task, which must not submit others.
+    with _keep_downloads(cube, scene_ids) if where is None else nullcontext():
         velocity = filters.local_median(velocity.compute(scheduler="synchronous"))
     speed_per_px = ground.pixel_size(full_grid) * grids.YEAR_DAYS / pairs["date_dt"].to_numpy()
     wanted = np.True_ if cells is None else cells
@@ -207,6 +215,21 @@ def _match_sample(
     is_shown, n_valid = np.isfinite(shifts) | (wanted & ~is_hidden), np.isfinite(shifts).sum((1, 2))
     is_clear = n_valid >= np.maximum(_MIN_VALID_FRACTION * is_shown.sum((1, 2)), _MIN_FASTEST_CELLS)
     return _Sample(pairs, shifts, speed_per_px, is_shown, is_clear, factor, grids.coarsen(grid, _STEP_PX))
+
+
+@contextmanager
+def _keep_downloads(cube: xr.Dataset, scene_ids: Collection[str]) -> Iterator[None]:
+    """Download remote scenes at the same time, into the cache in which the matching will look for them, if they fit."""
+    windows = Windows(cube["image"].variable, cube["mask"].variable)
+    height, width = cube.sizes["y"], cube.sizes["x"]
+    scenes = np.flatnonzero(np.isin(cube["scene_id"].values, list(scene_ids))).tolist()
+    whole = Blocks((height, width), 1, max(height, width), 1, step=1, halo=0, bands=cube.sizes.get("band", 1))
+    if not (reserved_run() and windows.is_remote() and cache_bytes(whole, len(scenes), 1) <= _MAX_CACHE_BYTES):
+        yield
+        return
+    with run_scope(reserved_run(), TileCachePolicy(_MAX_CACHE_BYTES)):
+        windows.ahead(scenes, (0, height), (0, width))
+        yield
 
 
 def bounds_of(cube: xr.Dataset) -> Bounds:

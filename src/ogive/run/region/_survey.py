@@ -19,6 +19,8 @@ from ...clean import filters
 from ...core._inputs.urls import is_url
 from ...cube import open_cube, quality
 from ...cube._io.loaders import with_overviews
+from ...cube._previews import map_previews
+from ...cube._window_reader import is_remote
 from ...errors import PairError, ReadError
 from ...track import track
 from .._defaults.choices import Choices, choose
@@ -156,15 +158,17 @@ def _preview(unit: Unit, items: list[pystac.Item], config: RunConfig) -> tuple[d
     section, shares, errors = config.cube, {}, {}
     options: dict[str, Any] = {"loader": with_overviews("odc"), "resampling": "nearest", "sign": section.sign}
     cube: xr.Dataset = open_cube(items, section.band, grid=grid, cloud_mask=section.cloud_mask, **options)
-    for k, scene in enumerate(cube["scene_id"].values):
-        try:
-            is_usable = quality.usable(cube["mask"][k].values)
-            if is_usable[rows - top, columns - left].any():
-                is_usable &= quality.finite(cube["image"][k].values)
-        except ReadError as error:
-            if not error.permanent:
-                raise
-            errors[scene] = error
+
+    def read_share(k: int) -> float:
+        is_usable = quality.usable(cube["mask"][k].values)
+        if is_usable[rows - top, columns - left].any():
+            is_usable &= quality.finite(cube["image"][k].values)
+        return math.ceil(1000 * is_usable[rows - top, columns - left].mean()) / 1000
+
+    outcomes = map_previews(read_share, range(cube.sizes["time"]), is_remote=is_remote(cube["image"].variable))
+    for scene, outcome in zip(cube["scene_id"].values, outcomes, strict=True):
+        if isinstance(outcome, ReadError):
+            errors[scene] = outcome
         else:
-            shares[scene] = math.ceil(1000 * is_usable[rows - top, columns - left].mean()) / 1000
+            shares[scene] = outcome
     return shares, errors
