@@ -204,6 +204,9 @@ bench-maps: $(VENV)/.installed  ## mean maps of real mountain glaciers beside a 
 bench-pace: $(VENV)/.installed  ## seasons, surges and short speed-ups in the series and means of synthetic and real glaciers
 	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/pace.py
 
+bench-wait: $(VENV)/.installed  ## the README's call on a local imitation of the archive, beside an earlier commit; KEEP names a folder
+	OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/wait.py $(if $(KEEP),--keep $(KEEP))
+
 bench-glacier: $(VENV)/.installed  ## CPU time and errors of default runs of one glacier, beside an earlier commit and AUTORIFT_PYTHON
 	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/one_glacier_ratios.py
 

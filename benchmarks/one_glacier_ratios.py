@@ -59,10 +59,10 @@ def tables(quick: bool) -> Iterator[Table]:
             yield compare_with_autorift(AutoRift(python, folder / "peer"), folder, kept, runs["now"]["Argentiere"])
 
 
-def extract_commit(tree: Path) -> Path:
-    """Write the package as it was in `BEFORE`, unless it is there."""
+def extract_commit(tree: Path, commit: str = BEFORE) -> Path:
+    """Write the package as it was in a commit, unless it is there."""
     if not tree.exists():
-        command = ["git", "-C", str(ROOT), "archive", BEFORE, "src", "catalogs"]
+        command = ["git", "-C", str(ROOT), "archive", commit, "src", "catalogs"]
         with tarfile.open(fileobj=BytesIO(subprocess.run(command, capture_output=True, check=True).stdout)) as archive:
             archive.extractall(tree)
     return tree

@@ -35,8 +35,11 @@ STEPS = {
 """The steps of the table, by the words with which the run announces them."""
 
 
-def measure_call(tree: Path, archive: Path, output: Path) -> dict[str, Any]:
-    """Make the call, and return its printed lines, the figures of each step, and its CPU time and peak memory."""
+def measure_call(tree: Path, archive: Path, output: Path, until: str = "") -> dict[str, Any]:
+    """Make the call, and return its printed lines, the figures of each step, and its CPU time and peak memory.
+
+    `until` names a step at which the call is ended.
+    """
     environment = os.environ | {"PYTHONPATH": str(tree / "src"), "OGIVE_OUTLINES": str(archive / "outlines")}
     environment.pop("NUMBA_NUM_THREADS", None)
     starts, lines = {"imports": time.monotonic()}, []
@@ -48,9 +51,11 @@ def measure_call(tree: Path, archive: Path, output: Path) -> dict[str, Any]:
                 sys.stderr.write(line)
                 if step := find_step(line):
                     starts.setdefault(step, time.monotonic())
+                if step == until:
+                    call.kill()
             _, status, usage = os.wait4(call.pid, 0)
         end = time.monotonic()
-    if status:
+    if status and until not in starts:
         raise RuntimeError("the call failed; see its lines above")
     spans = zip(starts, starts.values(), [*list(starts.values())[1:], end], strict=True)
     steps = {name: summarise(server.requests, first, last) for name, first, last in spans}

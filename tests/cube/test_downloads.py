@@ -131,7 +131,10 @@ def test_only_tiles_near_wanted_cells_are_downloaded_and_each_once(scenes, tmp_p
     counts = [count_tiles(server, item) for item in scenes]
     assert counts[2:] == [needed] * (len(scenes) - 2)
     # The first pair is read in two parts, so that matching begins sooner; GDAL may then read on beyond the second.
-    assert all(count >= needed and set(count.values()) == {1} for count in counts[:2])
+    assert all(count >= needed for count in counts[:2])
+    # Before the first block, the first pixel of the first scene is read, to see that the archive answers.
+    assert counts[0].pop((0, 0)) <= 2
+    assert {*counts[0].values(), *counts[1].values()} == {1}
 
 
 @pytest.mark.slow
