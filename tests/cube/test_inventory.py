@@ -1,6 +1,7 @@
 """Inventories give the ice as they are downloaded: with several surveys, layers and files."""
 
 import zipfile
+from unittest import mock
 
 import geopandas as gpd
 import numpy as np
@@ -11,6 +12,7 @@ import xarray as xr
 from odc.geo.geobox import GeoBox
 
 import ogive as og
+from ogive.cube import _inventory
 from ogive.cube._inventory import read_inventory
 from ogive.errors import MaskError
 from ogive.scenes._places.outlines import list_outline_layers, name_layer
@@ -138,3 +140,18 @@ def test_real_inventories_lose_no_glacier(data):
         outlines = gpd.read_file(data / path).to_crs(32632)
         grid = GeoBox.from_bbox(tuple(outlines.total_bounds), "EPSG:32632", resolution=250)
         np.testing.assert_array_equal(og.masks.ice(data / path, grid), og.masks.outlines(data / path, grid))
+
+
+def test_a_file_is_read_once_until_it_changes_and_callers_get_copies(tmp_path, monkeypatch):
+    table(GLACIER, name=["old"]).to_file(path := tmp_path / "ice [1].shp")
+    monkeypatch.setattr(_inventory, "read_frame", reader := mock.Mock(wraps=_inventory.read_frame))
+    spoilt = read_inventory(path, GRID).glaciers
+    spoilt.loc[0, ["name", "geometry"]] = "spoilt", DEBRIS
+    assert read_inventory(path, GRID).glaciers["name"].tolist() == ["old"]
+    assert count_ice(path) == 200
+    assert reader.call_count == 1
+    attributes = path.with_suffix(".dbf")
+    attributes.write_bytes(attributes.read_bytes().replace(b"old", b"new"))
+    assert read_inventory(path, GRID).glaciers["name"].tolist() == ["new"]
+    table(NEIGHBOUR, name=["new"]).to_file(path)
+    assert count_ice(path) == 50

@@ -21,6 +21,18 @@ def read_crs(crs: Any) -> pyproj.CRS:
         raise ParameterError("crs", rule="must be a coordinate system", value=crs, fix="write 'EPSG:32632'") from error
 
 
+@lru_cache(maxsize=256)
+def find_epsg(crs: str) -> int | None:
+    """Return the EPSG code of a coordinate system, or None. It is cached: a search of PROJ's database takes 20 ms.
+
+    Examples
+    --------
+    >>> find_epsg("+proj=utm +zone=32 +datum=WGS84"), find_epsg("+proj=laea +lat_0=46 +lon_0=8")
+    (32632, None)
+    """
+    return pyproj.CRS.from_user_input(crs).to_epsg()
+
+
 def get_transformer(source: Any, target: Any) -> pyproj.Transformer:
     """Return the transformer between two coordinate systems, with x (or longitude) before y.
 

@@ -224,10 +224,12 @@ def find_jobs(ds: xr.Dataset) -> list[JobContext]:
     """Return the block jobs behind the lazy variables of a dataset, those of the largest variables first."""
     lazy = [variable for variable in ds.variables.values() if variable.chunks is not None]
     contexts: dict[str, JobContext] = {}
+    seen: set[str] = set()  # variables share most of their layers
     for variable in sorted(lazy, key=lambda variable: -math.prod(variable.shape)):
         for name, layer in variable.data.dask.layers.items():
-            if name not in contexts and (job := job_of_layer(layer)) is not None:
+            if name not in seen and (job := job_of_layer(layer)) is not None:
                 contexts[name] = JobContext(job, name, variable.data, tuple(map(str, variable.dims)), ds)
+            seen.add(name)
     return list(contexts.values())
 
 

@@ -20,7 +20,7 @@ from odc.geo.geobox import GeoBox
 from ..errors import GridError, MaskError
 from ._advice import Advice, advise
 from ._affine import compose_affine
-from ._crs import get_transformer
+from ._crs import find_epsg, get_transformer
 
 YEAR_DAYS = 365.0
 """Length of the year in "meter/year" [days]; one constant for the whole package, stored as `year_length_days`."""
@@ -143,8 +143,8 @@ def mapping(geobox: GeoBox) -> xr.Variable:
         "proj4text": _to_proj4(crs),
         "GeoTransform": f"{a.c!r} {a.a!r} {a.b!r} {a.f!r} {a.d!r} {a.e!r}",
     }
-    if crs.to_epsg():
-        attrs["spatial_epsg"] = crs.to_epsg()
+    if epsg := find_epsg(str(geobox.crs)):
+        attrs["spatial_epsg"] = epsg
     if crs.utm_zone:
         attrs["utm_zone_number"] = int(crs.utm_zone[:-1])
     return xr.Variable((), np.int32(0), attrs)

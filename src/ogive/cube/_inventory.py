@@ -1,6 +1,9 @@
 """The glaciers of an inventory near a grid, as they were at the time of its images."""
 
+import glob
 from collections.abc import Mapping
+from contextlib import suppress
+from functools import lru_cache
 from os import PathLike
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -9,8 +12,10 @@ import geopandas as gpd
 import numpy as np
 import pandas as pd
 import xarray as xr
+from odc.geo.geobox import GeoBox
 
 from ..core import grid as grids
+from ..core._crs import read_crs
 from ..errors import MaskError
 from ..scenes._places.features import is_name
 from ..scenes._places.files import split_layers, wrap_gdal_errors
@@ -23,6 +28,7 @@ _TIMES = ("acquisition_date_img1", "acquisition_date_img2", "mid_date", "time")
 _COVERAGE = ("time_coverage_start", "time_coverage_end")
 _MAX_WHOLE_BYTES = 2**20
 """A smaller file is read whole, so that outlines without an id keep the numbers of their rows."""
+_Stamp = frozenset[tuple[Path, int, int, int, int]]
 
 
 class Inventory(NamedTuple):
@@ -50,6 +56,8 @@ def has_rows(source: Any) -> bool:
 def read_inventory(source: Any, grid: Any, *, crs: Any = None, margin: float = 0.0) -> Inventory:
     """Join the layers that hold glaciers, and keep the survey nearest to the dates of the grid; else the latest.
 
+    A run asks for its outlines dozens of times, so the last results are kept for as long as their files are unchanged.
+
     Parameters
     ----------
     source
@@ -63,21 +71,45 @@ def read_inventory(source: Any, grid: Any, *, crs: Any = None, margin: float = 0
     geobox = grids.geobox_of(grid)
     margin += 2 * max(abs(geobox.resolution.x), abs(geobox.resolution.y))
     what = str(source) if isinstance(source, str | PathLike) else f"outlines ({type(source).__name__})"
-    if is_name(source) and _measure_file(source) is not None:
-        with wrap_gdal_errors(what, MaskError):
-            layers = list_outline_layers(source)
-        tables = []
-        for layer in layers:
-            is_small = len(layers) == 1 and (_measure_file(layer) or 0) <= _MAX_WHOLE_BYTES
-            table = read_frame(layer, layer, geobox, crs=crs, margin=None if is_small else margin)
-            tables.append(table.assign(**{LAYER: name_layer(layer)}))
-        table = pd.concat([table.to_crs(tables[0].crs) for table in tables], ignore_index=True)
-    else:
+    if not is_name(source) or _measure_file(source) is None:
         table = read_frame(source, what, geobox, crs=crs, margin=margin).reset_index(drop=True)
+        return _select_glaciers(table, geobox, margin, _find_year(grid))
+    with wrap_gdal_errors(what, MaskError):
+        layers = tuple((layer, _stamp_files(layer)) for layer in list_outline_layers(source))
+    glaciers, others = _read_layers(layers, geobox, None if crs is None else read_crs(crs), margin, _find_year(grid))
+    return Inventory(glaciers.copy(), others.copy())
+
+
+@lru_cache(maxsize=8)
+def _read_layers(
+    layers: tuple[tuple[str, _Stamp], ...], geobox: GeoBox, crs: Any, margin: float, year: float | None
+) -> Inventory:
+    """Read and join layers; their stamps only tell the cache of a change."""
+    tables = []
+    for layer, _ in layers:
+        is_small = len(layers) == 1 and (_measure_file(layer) or 0) <= _MAX_WHOLE_BYTES
+        table = read_frame(layer, layer, geobox, crs=crs, margin=None if is_small else margin)
+        tables.append(table.assign(**{LAYER: name_layer(layer)}))
+    table = pd.concat([table.to_crs(tables[0].crs) for table in tables], ignore_index=True)
+    return _select_glaciers(table, geobox, margin, year)
+
+
+def _select_glaciers(table: gpd.GeoDataFrame, geobox: GeoBox, margin: float, year: float | None) -> Inventory:
     table = table.loc[select_near(table.geometry, geobox, margin).index]
-    year = _find_year(grid) or np.nanmax(read_years(table), initial=0.0)
-    glaciers = keep_glaciers(table, year)
+    glaciers = keep_glaciers(table, year or np.nanmax(read_years(table), initial=0.0))
     return Inventory(glaciers, table.drop(glaciers.index))
+
+
+def _stamp_files(layer: str) -> _Stamp:
+    """Describe the state of a layer's file and of those that go with it, such as the .dbf and .prj of a Shapefile."""
+    path = Path(split_layers(layer)[0]).absolute()
+    companions = path.glob("*") if path.is_dir() else path.parent.glob(f"{glob.escape(path.stem)}.*")
+    states = set()
+    for file in (path, *companions):
+        with suppress(OSError):  # a broken link, or a journal that has just gone
+            status = file.stat()
+            states.add((file, status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns))
+    return frozenset(states)
 
 
 def _measure_file(source: str | PathLike[str]) -> int | None:

@@ -7,6 +7,7 @@ the `ogive:` fields below for images that loaders cannot read without them.
 import math
 import re
 from collections.abc import Mapping, Sequence
+from functools import lru_cache
 from typing import Any
 
 import pyproj
@@ -154,6 +155,7 @@ def union_grid(grids: Sequence[GeoBox]) -> GeoBox:
     return GeoBox(shape, compose_affine(first.affine, Affine.translation(left, top)), first.crs)
 
 
+@lru_cache(maxsize=64)
 def horizontal_crs(wkt: str) -> str:
     """Strip the vertical part and datum shifts from a CRS; return its EPSG code if it has one, else WKT.
 

@@ -15,7 +15,7 @@ from odc.geo.geobox import GeoBox
 from ...errors import GridError
 from .. import grid
 from .._advice import advise
-from .._crs import get_transformer
+from .._crs import find_epsg, get_transformer
 
 log = logging.getLogger("ogive")
 
@@ -34,7 +34,7 @@ _FIX = (
 
 def projection_attribute(geobox: GeoBox) -> dict[str, str]:
     """Return the global attribute that records the map along whose axes components are given."""
-    return {"projection": str((geobox.crs and geobox.crs.epsg) or "")}
+    return {"projection": str((geobox.crs and find_epsg(str(geobox.crs))) or "")}
 
 
 def check_directions(dataset: Any, name: str = "velocity", *, warn: bool = False) -> None:
