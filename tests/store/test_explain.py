@@ -10,6 +10,7 @@ from importlib import import_module
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, ClassVar
+from unittest import mock
 
 import dask
 import numpy as np
@@ -17,6 +18,7 @@ import pytest
 import xarray as xr
 
 import ogive as og
+from ogive.cluster import _execute
 from ogive.core._velocity.pair_error import modelled_error
 from ogive.errors import ClusterError, ParameterError
 from ogive.kernels import KERNELS, NCC, Custom, Footprint, Guided, Multiband
@@ -191,6 +193,33 @@ def test_memory_that_is_not_allowed_is_said(lazy, monkeypatch) -> None:
     assert "TOO MUCH" not in str(og.explain(velocity, Workers({"tcp://a": 3})))
     small = Workers({"tcp://a": 1}, limit=300_000_000)
     assert re.search(r"TOO MUCH .*300 MB", str(og.explain(velocity, small)))
+
+
+def test_default_threads_fit_the_memory_and_given_ones_stay(lazy, monkeypatch, caplog, tmp_path) -> None:
+    velocity, _ = lazy()
+    monkeypatch.setattr(MODULE, "CPU_COUNT", 8)
+    monkeypatch.setattr(MODULE, "TASK", 1.0)
+    pools = mock.Mock(wraps=_execute.interruptible_pool)
+    monkeypatch.setattr(_execute, "interruptible_pool", pools)
+
+    def write(gigabytes: float, workers: int | None = None) -> tuple[set[int], str]:
+        monkeypatch.setattr("distributed.system.MEMORY_LIMIT", int(1e9 * gigabytes))
+        pools.reset_mock()
+        caplog.clear()
+        og.write(velocity, tmp_path / "v.zarr", workers=workers, overwrite=True, progress=False)
+        assert og.explain(velocity, workers=workers).threads == pools.call_args.args
+        warnings = "".join(text for text in caplog.messages if "of memory" in text)
+        return {call.args[0] for call in pools.call_args_list}, warnings
+
+    assert write(100) == ({8}, "")
+    assert write(4) == ({2}, "")
+    threads, warning = write(4, workers=6)
+    assert threads == {6}
+    assert re.search(r"6 threads may need [\d.]+ GB of memory, and only 4 GB .* Fix: pass workers=2", warning)
+    for gigabytes, fix in ((1, "use more memory, or .* smaller blocks"), (0.5, "use more memory$")):
+        threads, warning = write(gigabytes)
+        assert threads == {1}
+        assert re.search(f"1 thread may need [\\d.]+ GB of memory.* Fix: {fix}", warning)
 
 
 def test_precision_is_that_of_the_longest_and_of_the_shortest_pair(lazy) -> None:

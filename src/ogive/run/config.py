@@ -219,7 +219,7 @@ class RunConfig(RunFile):
     profile: list[tuple[float, float]] = Field(default_factory=list, description="line of [x, y] for a speed profile")
     background: str | None = Field(None, description="raster under the map: an image, a hillshade, a DEM")
     cluster: str | None = Field(None, description="scheduler address, local or gateway; empty: threads of this process")
-    workers: int | None = Field(None, description="threads or workers; empty: one per core")
+    workers: int | None = Field(None, description="threads or workers; empty: one per core, if memory allows")
 
     @field_validator("kernel", mode="before")
     @classmethod

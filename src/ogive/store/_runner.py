@@ -48,7 +48,7 @@ class Runner:
     client, workers, resources, progress, watch
         As in `write`.
     cost : Explanation, optional
-        It gives the regions within which blocks share pixels.
+        It gives the threads without a client, and the regions within which blocks share pixels.
 
     Attributes
     ----------
@@ -71,6 +71,7 @@ class Runner:
         cost: Explanation | None = None,
     ) -> None:
         self.progress, self.watch = progress, watch
+        self._threads = cost.threads[0] if cost is not None and client is None else workers
         self._side = 0 if cost is None else cost.region
         self._processes = 1 if cost is None or client is None else len(cost.threads)
         self._is_local = client is None
@@ -82,7 +83,7 @@ class Runner:
         self.execute = partial(
             execute,
             client=client,
-            workers=workers,
+            workers=self._threads,
             resources=resources_of(ds) if resources is None else resources,
             files=partial(sample_shared_files, ds, target),
         )
@@ -132,9 +133,10 @@ class Runner:
         self._suspects = {keys[row["block"]]: row.get("suspects", []) for row in rows if row["block"] in earlier}
         # 2. The blocks, in the order in which they end.
         failures = []
+        threads = self._threads if self._is_local else None
         with (
             self._reading(grid, todo),
-            _bar(name.rsplit("/", 1)[-1], plan.count, plan.count - len(todo), self.progress) as advance,
+            _bar(name.rsplit("/", 1)[-1], plan.count, plan.count - len(todo), self.progress, threads) as advance,
             closing(self.execute(body, self._tasks(grid, todo, plan), n_tasks=len(todo))) as results,
         ):
             for key, result in results:
@@ -218,8 +220,8 @@ def _record_death(ledger: Ledger, key: str, error: BaseException) -> dict[str, A
 
 
 @contextmanager
-def _bar(name: str, total: int, done: int, show: bool) -> Iterator[Any]:
-    advance = count_blocks(total, done) if show else lambda: None
+def _bar(name: str, total: int, done: int, show: bool, threads: int | None = None) -> Iterator[Any]:
+    advance = count_blocks(total, done, threads) if show else lambda: None
     if advance is not None:  # a run shows its steps as lines, so a bar would be a second style
         yield advance
         return

@@ -84,7 +84,7 @@ def write(
     progress : bool
         Show a progress bar on the terminal.
     workers : int, optional
-        Threads without a client. Default: the number of cores.
+        Threads without a client. Default: one for each core, or fewer if their blocks would fill the memory.
     resources : dict of str to float, optional
         Dask resources of one block, such as `{"GPU": 1}`. By default, a block on a GPU takes a small fraction of one.
     watch : callable, optional

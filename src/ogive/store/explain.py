@@ -1,5 +1,6 @@
 """The cost of a job, before anything runs."""
 
+import logging
 import math
 import time
 from collections.abc import Iterable
@@ -22,6 +23,8 @@ from ..scenes._remote.payment import costs_money, describe_bill
 from ._preflight.shared_files import find_scene_files
 from ._tasks import without_p2p
 
+log = logging.getLogger("ogive")
+
 BASE = 0.6
 """Memory of a process before its first block [GB]: 0.3 for imports, and compiled code, more if that was not cached."""
 MOST_KEPT = 1.5
@@ -38,6 +41,8 @@ TASK = 0.01
 """Memory of a block in addition to its arrays [GB]: its graph and the buffers of the codecs."""
 UNUSED = 1.2
 """Memory taken from the system per memory in use: an allocator leaves gaps, and keeps what was freed."""
+_THREADS_SHARE = 0.8
+"""Share of the memory that the default threads may fill. The rest is for the pixel cache and other programs."""
 _COMPRESSION = 2
 """Decoded pixels are at least so many times larger than their files."""
 
@@ -174,7 +179,7 @@ def explain(ds: xr.Dataset, client: Any = None, *, workers: int | None = None, c
     client : distributed.Client, optional
         The cluster that is to compute it, as in `write`; while it has no workers, one thread is assumed.
     workers : int, optional
-        Threads without a client; default the number of cores.
+        Threads without a client; default one for each core, or fewer if their blocks would fill the memory.
     calibrate : bool
         Compute one block, in the middle of the area, here and in one thread, for `minutes`. Otherwise nothing is read.
 
@@ -205,10 +210,11 @@ def explain(ds: xr.Dataset, client: Any = None, *, workers: int | None = None, c
             fix="explain(track(cube, pairs)), before write",
         )
     _assert_client(client)
-    threads = (workers or CPU_COUNT,) if client is None else tuple(client.nthreads().values()) or (1,)
     costs = {context: context.job.cost(context) for context in contexts}
     upstream = {context: _find_upstream(context, contexts) for context in contexts}
-    total = replace(_combine(ds, costs, upstream), threads=threads, allowed_gigabytes=_memory_limit(client))
+    total = replace(_combine(ds, costs, upstream), allowed_gigabytes=_memory_limit(client))
+    threads = (workers or _fit_threads(total),) if client is None else tuple(client.nthreads().values()) or (1,)
+    total = replace(total, threads=threads)
     if not any(upstream.values()):  # otherwise the blocks that are written are not those that read
         total = _with_regions(total, costs)
     if is_paid := [costs_money(asset.href, scene.sign) for _, scene, asset in find_scene_files(ds).values()]:
@@ -222,6 +228,8 @@ def explain(ds: xr.Dataset, client: Any = None, *, workers: int | None = None, c
 
 def assert_fits(ds: xr.Dataset, client: Any, workers: int | None = None) -> Explanation | None:
     """Check that every worker has memory for a block of a dataset that is about to be written.
+
+    Threads of this process that may not fit get a warning, because the estimate is an upper bound.
 
     Returns
     -------
@@ -238,6 +246,8 @@ def assert_fits(ds: xr.Dataset, client: Any, workers: int | None = None) -> Expl
         return None
     cost = explain(ds, client, workers=workers)
     assert_room(client, cost)
+    if client is None:
+        _warn_of_memory(cost)
     return cost
 
 
@@ -265,6 +275,29 @@ def _assert_client(client: Any) -> None:
     if client is not None and not hasattr(client, "nthreads"):
         fix = advise("pass {cluster.get_client()}", "leave it out for threads")
         raise ParameterError("client", rule="must be a distributed.Client", value=type(client).__name__, fix=fix)
+
+
+def _fit_threads(cost: Explanation) -> int:
+    """Return a thread for each core, or as many as have room for their blocks; at least one."""
+    room = _THREADS_SHARE * (cost.allowed_gigabytes or math.inf) - BASE
+    if min(cost.blocks, CPU_COUNT) * cost.block_gigabytes <= room:
+        return CPU_COUNT
+    return max(int(room / cost.block_gigabytes), 1)
+
+
+def _warn_of_memory(cost: Explanation) -> None:
+    """Warn if the threads of this process may need more memory than it has."""
+    if cost.allowed_gigabytes is None or cost.worker_gigabytes <= cost.allowed_gigabytes:
+        return
+    if BASE + cost.block_gigabytes <= cost.allowed_gigabytes:
+        fix = advise("pass {workers=$count}", count=_fit_threads(cost))
+    elif cost.allowed_gigabytes > BASE + TASK:
+        fix = advise("use more memory", "take a smaller area", "make smaller blocks: {track(tile=...)}")
+    else:
+        fix = "use more memory"
+    threads = format_count(cost.threads[0], "thread")
+    needed, allowed = format_size(cost.worker_gigabytes), format_size(cost.allowed_gigabytes)
+    log.warning("%s may need %s of memory, and only %s are allowed. Fix: %s", threads, needed, allowed, fix)
 
 
 def _memory_limit(client: Any) -> float | None:

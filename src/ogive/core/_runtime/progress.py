@@ -5,6 +5,7 @@ it begins, and again while it lasts. The last line gives the time that all have 
 """
 
 import logging
+import math
 import shutil
 import sys
 import time
@@ -25,7 +26,7 @@ INTERVAL_S = 5.0
 _MIN_FRACTION_OF_STEP = 0.2
 """The interval grows to this fraction of the step's duration, so that a run of hours does not fill the screen."""
 _MIN_BLOCKS_FOR_ESTIMATE = 10
-"""The fewest finished blocks from which the remaining time is estimated; the first ones end together."""
+"""The fewest finished blocks that tell the remaining time of a cluster, whose workers start and compile unseen."""
 
 
 class Progress:
@@ -63,17 +64,29 @@ class _StepProgress(Progress):
     """Reporter of a command's current step, on standard error."""
 
     def __init__(self) -> None:
+        from numba.core.event import TimingListener
+
         super().__init__("  still %s%s%s")
+        self.compile_timer = TimingListener()
         self._start_time = self._step_start_time = self._last_line_time
         self._step, self.count = "working", ""
         self.compiling = False
         self._open_length = 0
         self.finished = Event()
 
-    def begin(self, description: str) -> None:
+    def begin(self, description: str, details: str) -> None:
         self._step, self.count = description, ""
-        self._step_start_time = self._last_line_time = time.monotonic()
-        self._write("%s", description)
+        self._step_start_time = time.monotonic()
+        self.show(description + details)
+
+    def show(self, text: str) -> None:
+        self._last_line_time = time.monotonic()
+        self._write("%s", text)
+
+    def read_working_time(self) -> float:
+        """Return the time of a clock that stands still while code is compiled [s]."""
+        compiling_s: float = self.compile_timer.duration if self.compile_timer.done else 0.0
+        return time.monotonic() - compiling_s
 
     def repeat_until_finished(self) -> None:
         while not self.finished.wait(INTERVAL_S / 10):
@@ -116,7 +129,7 @@ def show_steps(first_step: str, show: bool = True) -> Iterator[None]:
     repeater = Thread(target=progress.repeat_until_finished, daemon=True)
     repeater.start()
     try:
-        with on_compiling(lambda: setattr(progress, "compiling", True)):
+        with on_compiling(lambda: setattr(progress, "compiling", True)), _listen_to_compiler(progress.compile_timer):
             yield
     finally:
         progress.finished.set()
@@ -125,26 +138,44 @@ def show_steps(first_step: str, show: bool = True) -> Iterator[None]:
     progress.print_duration()
 
 
-def begin_step(description: str) -> None:
-    """Begin a step, such as "matching 12 pairs". Nothing is shown outside `show_steps`, or without a description."""
+def begin_step(description: str, details: str = "") -> None:
+    """Begin a step, such as "matching 12 pairs"; only its first line goes on with the details.
+
+    Nothing is shown outside `show_steps`, or without a description.
+    """
     if description and (progress := _step_progress.get()) is not None:
-        progress.begin(description)
+        progress.begin(description, details)
 
 
-def count_blocks(total: int, done: int) -> Callable[[], None] | None:
+def show_line(text: str) -> None:
+    """Show a line among the steps; nothing outside `show_steps`."""
+    if (progress := _step_progress.get()) is not None:
+        progress.show(text)
+
+
+def count_blocks(total: int, done: int, threads: int | None = None) -> Callable[[], None] | None:
     """Return a function to call after each block, which adds their count and the time left to the current step's lines.
 
-    Returns None outside `show_steps`.
+    Local `threads` begin their blocks together, so the time is estimated by rounds of one block for each, from the end
+    of the first round on, and without the time spent compiling. Returns None outside `show_steps`.
     """
     if (progress := _step_progress.get()) is None:
         return None
-    start_time, numbers = time.monotonic(), iter(range(done + 1, total + 1))
+    start_time = progress.read_working_time()
+    numbers = iter(range(done + 1, total + 1))
+    min_blocks = threads or _MIN_BLOCKS_FOR_ESTIMATE
+
+    def count_rounds(number: int) -> int:
+        return max(math.ceil((number - done) / (threads or 1)), 1)
 
     def advance() -> None:
         number = next(numbers, total)
-        minutes = (time.monotonic() - start_time) / max(number - done, 1) * (total - number) / 60
-        is_telling = minutes >= 1 and number - done >= _MIN_BLOCKS_FOR_ESTIMATE
-        progress.count = f", {number} of {total} blocks" + f", about {minutes:.0f} min left" * is_telling
+        round_minutes = (progress.read_working_time() - start_time) / 60 / count_rounds(number)
+        minutes = round_minutes * (count_rounds(total) - count_rounds(number))
+        count = f", {number} of {total} blocks"
+        if minutes >= 1 and number - done >= min_blocks:
+            count += f", about {minutes:.0f} min left"
+        progress.count = count
 
     return advance
 
@@ -169,5 +200,13 @@ def on_compiling(callback: Callable[[], object]) -> Iterator[None]:
 
         on_end = on_start
 
-    with event.install_listener("numba:compile", Listener()), event.install_listener("ogive:cache miss", Listener()):
+    with _listen_to_compiler(Listener()):
+        yield
+
+
+@contextmanager
+def _listen_to_compiler(listener: Any) -> Iterator[None]:
+    from numba.core import event
+
+    with event.install_listener("numba:compile", listener), event.install_listener("ogive:cache miss", listener):
         yield
