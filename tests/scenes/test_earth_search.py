@@ -86,7 +86,7 @@ def test_the_first_example_runs_to_its_map_without_a_sensor(archive, sample, cap
         _, result = (eval(call, {"og": og}) for call in calls.groups())
     assert result.summary["Place"].startswith("Grosser Aletschgletscher")
     assert archive.statuses("/search") == [429, 429, 200]
-    assert "landsat is left out" in caplog.text
+    assert "landsat" not in caplog.text
     assert result.report.with_name("map.png").is_file()
     assert not result.report.with_name(kept.SEARCHES).exists()
     velocity = og.open_velocity(result.velocity)
@@ -159,6 +159,18 @@ def test_paid_scenes_are_left_out_everywhere(archive):
     assert "run.prepare_run(config)" in script.script(configure())
     with pytest.raises(SearchError, match=r"3 scenes are left out.*planetary-computer"):
         run.find(configure(sensor="landsat"))
+
+
+def test_landsat_is_a_warning_only_for_those_who_ask_or_pay(archive, caplog, monkeypatch):
+    with caplog.at_level("INFO", "ogive"):
+        run.find(configure())
+    assert [record.levelname for record in caplog.records if "landsat is left out" in record.message] == ["INFO"]
+    with pytest.raises(SearchError, match="AWS_REQUEST_PAYER"):
+        run.find(configure(sensor="landsat"))
+    caplog.clear()
+    monkeypatch.setenv("AWS_REQUEST_PAYER", "requester")
+    run.find(configure())
+    assert "bills your AWS account" in caplog.text
 
 
 @pytest.mark.long

@@ -73,9 +73,13 @@ class Selection:
         return NarrowedSource(expand_home(self.source), needs)
 
     def collect(self, scenes: list[pystac.Item]) -> FoundScenes:
-        """Return the chosen scenes with their fallbacks and their notes, which are also logged."""
+        """Return the chosen scenes with their fallbacks and their notes, which are also logged.
+
+        To lack a sensor that nobody has asked for is no reason for a warning.
+        """
+        unsearched = self.describe_unsearched()
         for note in (notes := self.list_warnings(scenes)):
-            log.warning("%s", note)
+            log.log(logging.INFO if note in unsearched else logging.WARNING, "%s", note)
         found = FoundScenes(scenes, extra_fields={NOTES: notes} if notes else {}, clone_items=False)
         found.fallbacks = self.fallbacks
         return found
