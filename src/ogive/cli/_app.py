@@ -25,7 +25,7 @@ from ._export import export
 from ._fetch import fetch
 from ._log import Verbose, show_log
 from ._region import explain_region
-from ._result import show_coverage, show_result
+from ._result import show_answer_early, show_coverage, show_result
 from ._shell import Json, RunFile, StorePath, aside, console, show_table
 from ._stores import status, verify
 from ._training import finetune, train
@@ -102,11 +102,12 @@ def sample(
     verbose: Verbose = False,
 ) -> None:
     """Start here: a map, a time series and a report of a small synthetic glacier, in a minute; needs no network."""
-    with show_steps("loading ogive", not as_json):
+    with show_steps("loading ogive", not as_json), show_answer_early(as_json) as shown:
         from ..run.sample import sample as make_sample
 
         result = make_sample(folder, progress=not as_json).run(progress=not as_json)
-    show_result(result, as_json, verbose, advice="Open the report in a browser. For your own glacier: ogive init")
+    advice = "Open the report in a browser. For your own glacier: ogive init"
+    show_result(result, as_json, verbose, advice=advice, shown=shown)
 
 
 @app.command()
@@ -117,11 +118,11 @@ def demo(
     verbose: Verbose = False,
 ) -> None:
     """Run everything on a synthetic glacier with known motion; needs no network."""
-    with show_steps("loading ogive", not as_json):
+    with show_steps("loading ogive", not as_json), show_answer_early(as_json) as shown:
         from ..run.demo import demo as run_demo
 
         result = run_demo(folder, seed=seed, progress=not as_json)
-    show_result(result, as_json, verbose)
+    show_result(result, as_json, verbose, shown=shown)
 
 
 @app.command()
@@ -293,11 +294,11 @@ def run(
     verbose: Verbose = False,
 ) -> None:
     """Do a run; run it again after an interruption and it goes on where it was."""
-    with show_steps("loading ogive", not as_json):
+    with show_steps("loading ogive", not as_json), show_answer_early(as_json) as shown:
         from .. import run as runs
 
         result = runs.run(runs.load(path), progress=not as_json, overwrite=overwrite)
-    show_result(result, as_json, verbose)
+    show_result(result, as_json, verbose, shown=shown)
 
 
 @app.command()

@@ -1,9 +1,10 @@
-"""What a command prints when a run has finished: its answer, and with `--verbose` its notes and tables."""
+"""What a command prints of a run: its answer, then its files, and with `--verbose` its notes and tables."""
 
 import shutil
 import sys
 import textwrap
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -13,15 +14,36 @@ from ._shell import console, show_table
 
 _PATHS = ("Report", "Mosaic", "Table", "Catalog", "Map")
 """Rows that are never broken, so that they can be copied."""
+_MIN_INDENT = len("Beside it:  ")
+"""It aligns the answer of a run with the rows that are printed later."""
 
 
-def show_result(result: Any, as_json: bool, verbose: bool, *, advice: str = "") -> None:
-    """Print the result of a run or a region; exit with 1 if a unit of a region is missing."""
+@contextmanager
+def show_answer_early(as_json: bool) -> Iterator[dict[str, str]]:
+    """Print the answer of a run in this context before its figures are drawn; yield a dict that gets those rows."""
+    from ..run._display import send_answer_to
+
+    shown: dict[str, str] = {}
+
+    def show(rows: Mapping[str, str]) -> None:
+        if not as_json:
+            show_rows(rows)
+            shown.update(rows)
+
+    with send_answer_to(show):
+        yield shown
+
+
+def show_result(
+    result: Any, as_json: bool, verbose: bool, *, advice: str = "", shown: Mapping[str, str] | None = None
+) -> None:
+    """Print the result of a run or a region, less the rows that were shown; exit with 1 if a unit is missing."""
     is_region = hasattr(result, "units")
     if as_json:
         typer.echo(result.to_json())
     else:
-        show_rows(result.list_rows() | ({"Next": advice} if advice else {}))
+        rows = result.list_rows() | ({"Next": advice} if advice else {})
+        show_rows({topic: text for topic, text in rows.items() if (shown or {}).get(topic) != text})
         if verbose and not is_region:
             _show_details(result)
     if is_region and result.failed:
@@ -33,12 +55,14 @@ def show_rows(rows: Mapping[str, str]) -> None:
     from ..run._display import format_rows
 
     width = shutil.get_terminal_size().columns
-    indent = " " * (max(map(len, rows), default=0) + 3)
+    indent = " " * max(max(map(len, rows), default=0) + 3, _MIN_INDENT)
+    lines = []
     for topic, text in rows.items():
         line = format_rows({topic: text}, len(indent))
         if sys.stdout.isatty() and topic not in _PATHS:
             line = textwrap.fill(line, width, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False)
-        typer.echo(line)
+        lines.append(f"{line}\n")
+    typer.echo("".join(lines), nl=False)  # at once: a reader such as `head` may leave before the report is written
 
 
 def show_coverage(series: str | Path) -> None:

@@ -1,15 +1,68 @@
-"""The result of a run or a region as text and as HTML: its answer first, and its notes folded away."""
+"""The result of a run or a region as text and as HTML: its answer first, and its notes folded away.
+
+A run also states its cost before it matches, and hands out its answer before it draws the figures.
+"""
 
 import base64
 import html
 import os
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from io import BytesIO
 from pathlib import Path
 
+from ..core._runtime.progress import show_line
+from ..core._runtime.words import format_count, format_size
+from ..store.explain import Explanation
+
 _MAX_SIDE_PX = 1100
 _LEFT = 'style="text-align:left"'
+
+Receiver = Callable[[Mapping[str, str]], None]
+"""A function that takes the rows of a run's answer."""
+
+
+def format_cost(cost: Explanation) -> str:
+    """Return the words that follow the number of pairs when matching begins. A resumed run reads less.
+
+    Examples
+    --------
+    >>> sizes = {"read_gigabytes": 2.5, "write_gigabytes": 0.1, "block_gigabytes": 1.7}
+    >>> format_cost(Explanation(blocks=26, pairs=392, scenes=111, threads=(4,), **sizes))
+    ' of 111 scenes: up to 2.5 GB to read, and 7.4 GB of memory for 4 threads'
+    """
+    scenes = format_count(cost.scenes or 0, "scene")
+    user = format_count(min(cost.threads[0], cost.blocks), "thread")
+    if len(cost.threads) > 1:
+        user = f"each of {len(cost.threads)} workers"
+    memory = format_size(cost.worker_gigabytes)
+    return f" of {scenes}: up to {format_size(cost.read_gigabytes)} to read, and {memory} of memory for {user}"
+
+
+def _show_speed(rows: Mapping[str, str]) -> None:
+    """Show the speed and its doubts among the steps. The other rows are left to the caller, who gets the result."""
+    for topic in ("Speed", "Take care"):
+        if topic in rows:
+            show_line(f"{topic.lower()}: {rows[topic]}")
+
+
+_receiver: ContextVar[Receiver] = ContextVar("ogive_answer_receiver", default=_show_speed)
+
+
+def get_receiver() -> Receiver:
+    """Return the function that gets the answer of a run before its figures are drawn."""
+    return _receiver.get()
+
+
+@contextmanager
+def send_answer_to(receiver: Receiver) -> Iterator[None]:
+    """Give the answer of a run in this context to another function."""
+    token = _receiver.set(receiver)
+    try:
+        yield
+    finally:
+        _receiver.reset(token)
 
 
 def format_rows(rows: Mapping[str, str], indent: int = 0) -> str:

@@ -18,6 +18,7 @@ from . import summary
 from ._advice import RUN_FILE
 from ._analyses.steps import report_analyses
 from ._answer import find_pace, summarize, tabulate_speed
+from ._display import Receiver, get_receiver
 from ._html import reasons
 from ._html.ice import CALVING_ADVICE, describe_calving, describe_ice
 from ._schema.region import is_region
@@ -82,8 +83,8 @@ def report(output: str | Path, *, extra: dict[str, pd.DataFrame] | None = None) 
 
 
 def report_run(output: AnyPath, raw: xr.Dataset, velocity: xr.Dataset, series: xr.Dataset | None) -> RunResult:
-    """Write the report of open stores, with the settings that their run has saved."""
-    return _report_stores(_read_config(output), raw, velocity, series)
+    """Write the report of open stores, with the settings that their run has saved; show the answer first."""
+    return _report_stores(_read_config(output), raw, velocity, series, get_receiver())
 
 
 def _report_stores(
@@ -91,13 +92,14 @@ def _report_stores(
     raw: xr.Dataset,
     velocity: xr.Dataset,
     series: xr.Dataset | None,
+    show_answer: Receiver = lambda _: None,
     *,
     extra: dict[str, pd.DataFrame] | None = None,
 ) -> RunResult:
     """Write the report of a run whose stores are open."""
     output = as_path(config.output)
     mean = renew_map(config, velocity, progress=False)  # earlier releases wrote none
-    begin_step("drawing figures and report")
+    begin_step("summing up")
     if raw.nbytes + velocity.nbytes <= _MAX_LOADED_BYTES:
         raw, velocity = raw.compute(), velocity.compute()
 
@@ -107,7 +109,6 @@ def _report_stores(
     stable, ice = stable_mask(config, raw), ice_mask(config, mean)
     if (matched := find_matched_cells(raw)) is not None:
         stable, ice = (None if mask is None else mask.copy(data=mask.values & matched) for mask in (stable, ice))
-    tables = {**(extra or {}), **summary.tables(raw, velocity, stable, ice)}
     listed_reasons = reasons.list_reasons(config, raw, velocity, series, describe_ice(config, mean, glaciers))
     listed_reasons[MEAN_MAP] = describe_map(config, mean)
     notes = {topic: RUN_FILE.translate(text) for topic, text in listed_reasons.items()}
@@ -119,18 +120,21 @@ def _report_stores(
     check = check_errors(raw, velocity, stable, ice, max_offset=config.stable.max_offset)
     doubts = reasons.list_doubts(notes, velocity)
     notes[FAILED_CHECK if check.failed else CHECK] = f"Take care: {', and '.join(doubts)}. " * bool(doubts) + check.text
-    if check.table is not None:
-        tables[CHECK_TABLE] = check.table
     if check.failed:
         log.warning("%s", check.text)
 
-    # 2. The answer, and the files for other programs.
+    # 2. The answer, then the tables and the files for other programs.
     rows |= _qualify_answer(
         notes,
         list(filter(None, [*doubts, speed.stuck, calving])),
         check,
         lacks_series=series is None and config.invert is not None,
     )
+    begin_step("drawing figures and report")
+    show_answer(rows)
+    tables = {**(extra or {}), **summary.tables(raw, velocity, stable, ice)}
+    if check.table is not None:
+        tables[CHECK_TABLE] = check.table
     table = None if glaciers is None else tabulate_glaciers(mean, glaciers)
     write_exports(output, mean, table)
 

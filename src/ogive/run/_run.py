@@ -44,6 +44,7 @@ from ._defaults.choices import AreaChoice, Choices, choose, load_choices, save_c
 from ._defaults.left_out import list_left_out, save_left_out
 from ._defaults.survey import Survey, map_motion, survey_speed
 from ._defaults.thinning import may_thin, thin_run_pairs
+from ._display import format_cost
 from ._fallbacks import get_fallbacks, preview_run
 from ._html import reasons
 from ._schema.region import assert_usable_output, is_region
@@ -336,7 +337,7 @@ def write_matches(
         save_mask(cube.encoding["cells"], output / CELLS)
         with keep_searches(config.output) as searches:
             searches.will_resume = True
-        begin_step(f"reading and matching {format_count(matching.sizes['mid_date'], 'pair')}")
+        begin_step(f"reading and matching {format_count(matching.sizes['mid_date'], 'pair')}", format_cost(cost))
         write_store(config, matching, MATCHES, overwrite=overwrite, resume=True, **options)
     except StoreError as error:
         OUTPUT.translate_error(error)

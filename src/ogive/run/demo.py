@@ -4,6 +4,8 @@ Renders an archive of scenes, and measures the glacier with the defaults of `og.
 and the archive. Then, because the truth is known, it scores the map, every pair and the series against it.
 """
 
+from collections.abc import Mapping
+from contextlib import AbstractContextManager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Protocol
@@ -18,11 +20,14 @@ from .. import store, validate, view
 from ..core import grid as grids
 from ..core._files import expand_home, write_file
 from ..core._runtime.progress import begin_step, show_steps
+from ..core._storage.paths import as_path
 from ..invert import mean_map
 from ..testing.glacier import Glacier
 from ..testing.plan import WorldSpec
 from ..testing.scenes import World, make_world
 from ._answer import FASTEST_SHARE
+from ._display import get_receiver, send_answer_to
+from .config import MAP
 
 SPEC = WorldSpec(n_sentinel2=26, n_landsat=10, start="2021-09-01", end="2022-12-01")
 """Fifteen months with the change of the Sentinel-2 offset in the middle."""
@@ -65,21 +70,31 @@ def demo(
         path, text = folder / "run.yaml", run_file(world)
         is_outdated = path.is_file() and path.read_text(encoding="utf-8") != text  # the demo of another version
         config = runs.load(write_file(path, text))
-        result = runs.run(config, client=client, progress=progress, overwrite=is_outdated)
+        with _show_truth(world, config):
+            result = runs.run(config, client=client, progress=progress, overwrite=is_outdated)
         return add_truth(world, _add_scores(world, config, result))
 
 
 def add_truth(world: Known, result: runs.RunResult) -> runs.RunResult:
     """Return a result with the true mean speed of the ice on its map below the measured one."""
-    mean = result.open_map()
+    return replace(result, summary=_insert_truth(world, result.open_map(), result.summary))
+
+
+def _show_truth(world: Known, config: runs.RunConfig) -> AbstractContextManager[None]:
+    """Add the truth to the answer that a run in this context shows before its figures."""
+    show, path = get_receiver(), as_path(config.output) / MAP
+    return send_answer_to(lambda rows: show(_insert_truth(world, store.open_velocity(path), rows)))
+
+
+def _insert_truth(world: Known, mean: xr.Dataset, answer: Mapping[str, str]) -> dict[str, str]:
     pixels = grids.geobox_of(mean).zoom_out(1 / _SAMPLES_PER_CELL)
     y, x = (grids.coordinates(pixels)[axis].values for axis in "yx")
     speed = np.hypot(*world.glacier.window_velocity(*_read_period(mean), y[:, None], x))[world.glacier.ice(pixels)]
     fastest = np.quantile(speed, 1 - FASTEST_SHARE / 2)
     truth = f"{speed.mean():.1f} m/yr on average, {fastest:.1f} m/yr on the fastest ice"
-    rows = list(result.summary.items())
-    rows.insert(list(result.summary).index("Speed") + 1, ("Truth", truth))
-    return replace(result, summary=dict(rows))
+    rows = list(answer.items())
+    rows.insert(list(answer).index("Speed") + 1, ("Truth", truth))
+    return dict(rows)
 
 
 def _add_scores(world: World, config: runs.RunConfig, result: runs.RunResult) -> runs.RunResult:

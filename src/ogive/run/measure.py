@@ -79,7 +79,7 @@ def measure(
         needs its own. On a hub, name a bucket: its workers see no folder of yours.
     client : distributed.Client, optional
     progress : bool
-        Print each step to standard error, and at the end the time taken.
+        Print to standard error each step, the cost before matching, the speed as soon as it is known, and the time.
     overwrite : bool
         Replace an earlier run in the output, as if the output were empty. Matches that are still right are kept, and
         so are files that no run wrote. Nothing is deleted before the settings are checked and the scenes are found.

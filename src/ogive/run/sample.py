@@ -14,7 +14,7 @@ from ..store import open_velocity
 from ..testing.glacier import Glacier
 from ..testing.plan import WorldSpec
 from ..testing.scenes import make_surface, make_world
-from .demo import add_truth, pair_scores
+from .demo import _show_truth, add_truth, pair_scores
 
 SPEC = WorldSpec(
     size_km=(3.0, 4.2),
@@ -76,8 +76,9 @@ class Sample:
 
     def run(self, *, progress: bool = True) -> runs.RunResult:
         """Do what `run.yaml` says: stores, `map.png`, `series.png` and `report.html` in `result/`."""
-        with show_steps("", progress):
-            result: runs.RunResult = runs.run(runs.load(self.folder / "run.yaml"), progress=progress)
+        config = runs.load(self.folder / "run.yaml")
+        with show_steps("", progress), _show_truth(self, config):
+            result: runs.RunResult = runs.run(config, progress=progress)
             errors = self.errors(open_velocity(result.velocity))
         return add_truth(self, replace(result, tables={"Pairs against truth": errors, **result.tables}))
 
