@@ -3,15 +3,16 @@ VENV := .venv
 BIN := $(VENV)/bin
 PYTHON ?= python3
 # uv resolves in seconds what takes pip minutes; where it finds no index, as behind a mirror that only pip knows, pip does it.
-install = $(BIN)/uv pip install --quiet --python $(BIN)/python -c deploy/versions.txt -e ".[$(EXTRAS)]" || \
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile -c deploy/versions.txt -e ".[$(EXTRAS)]"
+project = -c deploy/versions.txt -e ".$(if $(EXTRAS),[$(EXTRAS)])"
+install = $(BIN)/uv pip install --quiet --python $(BIN)/python $(if $(BYTECODE),--compile-bytecode) $(project) || \
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check $(if $(BYTECODE),--compile,--no-compile) $(project)
 
 OGIVE_DATA ?= ../shared/data
 # The extra that brings CuPy: cuda12 needs a driver from 525 on, cuda13 one from 580 on.
 CUDA ?= cuda12
 
 # Bytecode is written by the first process that needs it: else each begins by compiling 1600 files. The installers would
-# compile all 24,000.
+# compile all 24,000; they do so only in the small environment of the demo.
 unexport PYTHONDONTWRITEBYTECODE
 
 # Of JupyterHub; a program of Node.js, which comes with the Python packages.
@@ -50,7 +51,9 @@ $(VENV)/.quick: EXTRAS := quick
 $(VENV)/.science: EXTRAS := test-science,interop
 $(VENV)/.io: EXTRAS := test-io
 $(VENV)/.apps: EXTRAS := test-apps
-$(addprefix $(VENV)/,.installed .quick .science .io .apps): pyproject.toml deploy/versions.txt
+$(VENV)/.demo: EXTRAS :=
+$(VENV)/.demo: BYTECODE := yes
+$(addprefix $(VENV)/,.installed .quick .science .io .apps .demo): pyproject.toml deploy/versions.txt
 	$(BIN)/python -m pip --version >/dev/null 2>&1 || $(PYTHON) -m venv $(VENV)
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check uv
 	$(install)
@@ -66,7 +69,8 @@ $(VENV)/.torch: $(STAMP)
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile -c deploy/versions.txt "torch==2.13.0"
 	touch $@
 
-demo: $(VENV)/.installed  ## a full run on a synthetic glacier: takes a few minutes
+# The environment of the tests serves the demo too.
+demo: $(or $(wildcard $(VENV)/.installed),$(VENV)/.demo)  ## a full run on a synthetic glacier: takes a few minutes
 	$(BIN)/ogive demo ogive-demo
 
 yahtse: $(VENV)/.installed  ## a real pair of Landsat 8 scenes, and the tables of docs/accuracy.md; needs OGIVE_DATA

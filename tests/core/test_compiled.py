@@ -9,11 +9,14 @@ import runpy
 import shutil
 import subprocess
 import sys
+import tomllib
 from concurrent.futures import ThreadPoolExecutor
+from importlib.metadata import version
 from pathlib import Path
 
 import numpy as np
 import pytest
+from packaging.requirements import Requirement
 
 from ogive.core._jit import cache, disk_cache
 from ogive.core._jit.cache import PACKAGE, _scan_imports, hash_dependencies, source_stamp
@@ -244,6 +247,21 @@ def test_code_is_not_taken_for_a_tuple_whose_fields_have_moved(copied: Path) -> 
     assert [printed(copied, program.format(fields)).stdout for fields in ("x y", "y x")] == ["2\n", "2\n"]
 
 
+def test_the_wheel_requires_its_compiler_only_where_its_code_fits(tmp_path: Path) -> None:
+    pyproject = Path(shutil.copy(ROOT / "pyproject.toml", tmp_path))
+    runpy.run_path(str(ROOT / "deploy/build_wheel.py"))["pin_compiler"](pyproject, [sys.executable] * 2)
+    wide, pinned = (
+        tomllib.loads(file.read_text(encoding="utf-8"))["project"]["dependencies"]
+        for file in (ROOT / "pyproject.toml", pyproject)
+    )
+    assert pinned[2:] == wide
+    assert not any(line.startswith(("numba==", "llvmlite")) for line in wide)
+    for name, pin in zip(("numba", "llvmlite"), map(Requirement, pinned[:2]), strict=True):
+        assert (pin.name, str(pin.specifier)) == (name, f"=={version(name)}")
+        assert pin.marker.evaluate()
+        assert not any(pin.marker.evaluate({key: "0.1"}) for key in ("python_version", "sys_platform"))
+
+
 @pytest.mark.long
 @pytest.mark.slow
 def test_code_in_the_wheel_is_used_only_where_it_fits(tmp_path: Path) -> None:
@@ -254,6 +272,8 @@ def test_code_in_the_wheel_is_used_only_where_it_fits(tmp_path: Path) -> None:
     shutil.unpack_archive(next(tmp_path.glob("*.whl")), tmp_path / "site", "zip")
     package = tmp_path / "site" / "ogive"
     assert printed(package, program).stdout == "2.0 1 8\n"
+    metadata = next(package.parent.glob("*.dist-info/METADATA")).read_text(encoding="utf-8")
+    assert f"Requires-Dist: numba=={version('numba')};" in metadata
     assert printed(package, "import numba; numba.__version__ += '1'\n" + program).stdout.startswith("2.0 0")
     if PORTABLE_CPU != "generic":
         without_avx2 = _FEATURES.replace("+avx", "-avx").replace("+fma", "-fma")

@@ -50,6 +50,14 @@ def test_quick_collects_no_file_that_imports_a_large_package() -> None:
     assert [file for file in FILES - omitted if imports.search(file.read_text(encoding="utf-8"))] == []
 
 
+def test_the_demo_installs_no_extra_and_the_tests_add_theirs() -> None:
+    demo = dry_run("demo")
+    assert set(re.findall(r'-e "(.*?)"', demo)) == {"."}
+    assert "--compile-bytecode" in demo
+    assert re.findall(r"touch (\S+)", demo) == [".absent/.demo"]
+    assert '-e ".[test,docs,interop]"' in dry_run("data-check")
+
+
 def requirements(extra: str) -> set[str]:
     """Names of the packages of an extra, and of the extras that it names."""
     names = set()
