@@ -202,24 +202,23 @@ def test_default_threads_fit_the_memory_and_given_ones_stay(lazy, monkeypatch, c
     pools = mock.Mock(wraps=_execute.interruptible_pool)
     monkeypatch.setattr(_execute, "interruptible_pool", pools)
 
-    def write(gigabytes: float, workers: int | None = None) -> tuple[set[int], str]:
+    def check(gigabytes: float, workers: int | None = None) -> tuple[int, str]:
         monkeypatch.setattr("distributed.system.MEMORY_LIMIT", int(1e9 * gigabytes))
-        pools.reset_mock()
         caplog.clear()
-        og.write(velocity, tmp_path / "v.zarr", workers=workers, overwrite=True, progress=False)
-        assert og.explain(velocity, workers=workers).threads == pools.call_args.args
-        warnings = "".join(text for text in caplog.messages if "of memory" in text)
-        return {call.args[0] for call in pools.call_args_list}, warnings
+        return *MODULE.assert_fits(velocity, None, workers).threads, "".join(caplog.messages)
 
-    assert write(100) == ({8}, "")
-    assert write(4) == ({2}, "")
-    threads, warning = write(4, workers=6)
-    assert threads == {6}
-    assert re.search(r"6 threads may need [\d.]+ GB of memory, and only 4 GB .* Fix: pass workers=2", warning)
-    for gigabytes, fix in ((1, "use more memory, or .* smaller blocks"), (0.5, "use more memory$")):
-        threads, warning = write(gigabytes)
-        assert threads == {1}
-        assert re.search(f"1 thread may need [\\d.]+ GB of memory.* Fix: {fix}", warning)
+    assert check(100) == (8, "")
+    for gigabytes, workers, expected, fix in (
+        (4, 6, 6, "pass workers=2"),
+        (1, None, 1, "use more memory, or .* smaller blocks.*"),
+        (0.5, None, 1, "use more memory"),
+    ):
+        threads, warning = check(gigabytes, workers)
+        assert threads == expected
+        assert re.fullmatch(rf"{threads} threads? may need [\d.]+ GB of memory, and only \S+ .B .* Fix: {fix}", warning)
+    assert check(4) == (2, "")
+    og.write(velocity, tmp_path / "v.zarr", progress=False)
+    assert {call.args for call in pools.call_args_list} == {(2,)}
 
 
 def test_precision_is_that_of_the_longest_and_of_the_shortest_pair(lazy) -> None:

@@ -291,7 +291,7 @@ def _warn_of_memory(cost: Explanation) -> None:
         return
     if BASE + cost.block_gigabytes <= cost.allowed_gigabytes:
         fix = advise("pass {workers=$count}", count=_fit_threads(cost))
-    elif cost.allowed_gigabytes > BASE + TASK:
+    elif cost.allowed_gigabytes > BASE:
         fix = advise("use more memory", "take a smaller area", "make smaller blocks: {track(tile=...)}")
     else:
         fix = "use more memory"
