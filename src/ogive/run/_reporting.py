@@ -35,6 +35,7 @@ from ._steps.series import plan_series
 from ._steps.sharing import restore_settings_files
 from ._steps.stable import stable_mask
 from .config import MATCHES, SERIES, VELOCITY, RunConfig, apply_stored_defaults
+from .report import Chapter
 from .result import (
     CALVING,
     CHECK,
@@ -139,16 +140,24 @@ def _report_stores(
     write_exports(output, mean, table)
 
     # 3. Further sections, and the page.
-    chapters = report_analyses(config)
-    if config.areas.sources() or config.change.wanted:
-        from ._html.areas import report_areas  # loads matplotlib
-
-        chapters.insert(0, report_areas(config, choose_dataset(apply_mean_map(velocity, mean), series)))
+    chapters = _list_chapters(config, velocity, mean, series)
     of_map: dict[str, Any] = {"mean": mean, "answer": rows, "glaciers": table, "pace": find_pace(mean, area, glaciers)}
     path = summary.write(output, config, raw, velocity, series, tables, notes, chapters, **of_map)
     stores = output / MATCHES, output / VELOCITY, None if series is None else output / SERIES
     tables[SPEED_TABLE] = tabulate_speed(speed)
     return RunResult(*stores, path, tables, notes, summary=rows).add_chapters(chapters)
+
+
+def _list_chapters(
+    config: RunConfig, velocity: xr.Dataset, mean: xr.Dataset, series: xr.Dataset | None
+) -> list[Chapter]:
+    """Return the sections on areas and on the analyses."""
+    chapters = report_analyses(config)
+    if config.areas.sources() or config.change.wanted:
+        from ._html.areas import report_areas  # loads matplotlib
+
+        chapters.insert(0, report_areas(config, choose_dataset(apply_mean_map(velocity, mean), series)))
+    return chapters
 
 
 def _qualify_answer(notes: dict[str, str], doubts: list[str], check: RunCheck, *, lacks_series: bool) -> dict[str, str]:
