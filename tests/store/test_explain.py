@@ -10,6 +10,7 @@ from importlib import import_module
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, ClassVar
+from unittest import mock
 
 import dask
 import numpy as np
@@ -17,6 +18,7 @@ import pytest
 import xarray as xr
 
 import ogive as og
+from ogive.cluster import _execute
 from ogive.core._velocity.pair_error import modelled_error
 from ogive.errors import ClusterError, ParameterError
 from ogive.kernels import KERNELS, NCC, Custom, Footprint, Guided, Multiband
@@ -191,6 +193,32 @@ def test_memory_that_is_not_allowed_is_said(lazy, monkeypatch) -> None:
     assert "TOO MUCH" not in str(og.explain(velocity, Workers({"tcp://a": 3})))
     small = Workers({"tcp://a": 1}, limit=300_000_000)
     assert re.search(r"TOO MUCH .*300 MB", str(og.explain(velocity, small)))
+
+
+def test_default_threads_fit_the_memory_and_given_ones_stay(lazy, monkeypatch, caplog, tmp_path) -> None:
+    velocity, _ = lazy()
+    monkeypatch.setattr(MODULE, "CPU_COUNT", 8)
+    monkeypatch.setattr(MODULE, "TASK", 1.0)
+    pools = mock.Mock(wraps=_execute.interruptible_pool)
+    monkeypatch.setattr(_execute, "interruptible_pool", pools)
+
+    def check(gigabytes: float, workers: int | None = None) -> tuple[int, str]:
+        monkeypatch.setattr("distributed.system.MEMORY_LIMIT", int(1e9 * gigabytes))
+        caplog.clear()
+        return *MODULE.assert_fits(velocity, None, workers).threads, "".join(caplog.messages)
+
+    assert check(100) == (8, "")
+    for gigabytes, workers, expected, fix in (
+        (4, 6, 6, "pass workers=2"),
+        (1, None, 1, "use more memory, or .* smaller blocks.*"),
+        (0.5, None, 1, "use more memory"),
+    ):
+        threads, warning = check(gigabytes, workers)
+        assert threads == expected
+        assert re.fullmatch(rf"{threads} threads? may need [\d.]+ GB of memory, and only \S+ .B .* Fix: {fix}", warning)
+    assert check(4) == (2, "")
+    og.write(velocity, tmp_path / "v.zarr", progress=False)
+    assert {call.args for call in pools.call_args_list} == {(2,)}
 
 
 def test_precision_is_that_of_the_longest_and_of_the_shortest_pair(lazy) -> None:
