@@ -30,6 +30,7 @@ STEPS = {
     "correcting": "cleaning",
     "estimating the mean map": "map",
     "computing the time series": "series",
+    "summing up": "report",
     "drawing figures": "report",
 }
 """The steps of the table, by the words with which the run announces them."""
