@@ -29,12 +29,13 @@ from ._apply_map import apply_mean_map
 from ._end_windows import WindowRequest, drop_extrapolated, is_quiet, log_end_windows, plan_windows
 from ._from_mean import add_stuck_errors, read_map_layers, read_own_error, warn_of_missing_map
 from ._guide import read_guide
-from ._jumps import JUMP_VARIABLES, JumpEstimator
+from ._jumps import JumpEstimator
 from ._observations import Method, Observations, Screening
 from ._pace import outputs as pace_outputs
 from ._pace.curve import Pace
 from ._pairs import flatten_pixels, make_operands, read_pair_fields, to_epoch_days
 from ._screen import drop_decorrelated
+from ._series import JUMP_VARIABLES
 from ._series_fit.model import ENOUGH
 from .adaptive import ADAPTIVE
 from .annual import ANNUAL, AnnualOptions

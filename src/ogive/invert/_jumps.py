@@ -7,20 +7,10 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from ..core._velocity.error_parts import GEOMETRY
-from ..scenes.sensors._geometry import JUMP_M
-from ._observations import Observations
-from ._series import Outputs, window_variable
-
-JUMP_VARIABLES = {GEOMETRY.variable: window_variable(GEOMETRY.units, GEOMETRY.long_name)}
-"""The variable that `JumpEstimator` adds."""
-_JUMP_OUTPUTS: dict[tuple[str, ...], tuple[str, ...]] = {
-    ("vx", "vy"): ("vx_error", "vy_error", "v_error", GEOMETRY.variable),
-    ("vx0", "vy0"): ("vx0_error", "vy0_error", "v0_error"),
-    ("dx", "dy"): ("d_error",),
-    **{(name,): (f"{name}_error",) for name in ("vx_amp", "vy_amp", "v_amp")},
-}
-"""Outputs that a jump may change, and their errors."""
+from ._observations import Observations, Screening
+from ._series import Outputs, add_jump_errors
+from .adaptive import adaptive
+from .annual import annual
 
 
 @dataclass(frozen=True, eq=False)
@@ -30,7 +20,8 @@ class JumpEstimator:
     Parameters
     ----------
     estimate : callable
-        Any `Estimator`. It runs once more for each jump.
+        Any `Estimator`. The adaptive and the robust annual one read that from their one fit. Nothing is known of how
+        another one weighs its pairs, so it runs once more for each jump.
     jumps : (J, N) float32
         From `list_jumps` [meter/year].
     """
@@ -38,17 +29,14 @@ class JumpEstimator:
     estimate: Callable[..., Outputs]
     jumps: NDArray[np.float32]
 
-    def __call__(self, observations: Observations, edges: NDArray[np.float64], *args: Any, **kwargs: Any) -> Outputs:
+    def __call__(
+        self, observations: Observations, edges: NDArray[np.float64], options: Any, screening: Screening | None
+    ) -> Outputs:
         """Estimate the series of a block."""
-        out = self.estimate(observations, edges, *args, **kwargs)
-        out[GEOMETRY.variable] = 0 * np.abs(out["vx"])
-        for jump in self.jumps[:, :, None]:
-            shifted = replace(observations, vx=observations.vx + jump, vy=observations.vy + jump)
-            moved = self.estimate(shifted, edges, *args, **kwargs)
-            for names, errors in _JUMP_OUTPUTS.items():
-                for error in out.keys() & errors:
-                    change = np.max([np.abs(moved[name] - out[name]) for name in names], axis=0)
-                    # A value that the jump takes away may be off by all of it.
-                    whole = JUMP_M if error == "d_error" else float(np.abs(jump).max())
-                    out[error] = np.hypot(out[error], np.nan_to_num(change, nan=whole))
-        return out
+        if self.estimate is adaptive or (self.estimate is annual and options.robust):
+            return self.estimate(replace(observations, jumps=self.jumps), edges, options, screening)
+        out = self.estimate(observations, edges, options, screening)
+        vx, vy = observations.vx, observations.vy
+        shifted = (replace(observations, vx=vx + jump, vy=vy + jump) for jump in self.jumps[:, :, None])
+        moved = (self.estimate(pairs, edges, options, screening) for pairs in shifted)
+        return add_jump_errors(out, moved, self.jumps)

@@ -92,6 +92,9 @@ class Observations:
         A steady error that all pairs are known to share, 1 sigma of a component [meter/year].
     shared : SharedChange, optional
         The paces that the pixels follow, from a mean map.
+    jumps : (J, N) float32, optional
+        What 1 sigma of each jump between two geometries adds to the pairs [meter/year]. The adaptive and the robust
+        annual estimator widen their errors by it.
 
     Examples
     --------
@@ -119,6 +122,7 @@ class Observations:
     drift: float = 0.0
     common: float = 0.0
     shared: SharedChange | None = None
+    jumps: Real = field(default_factory=lambda: np.empty((0, 0), np.float32))
 
     def __post_init__(self) -> None:
         # Always one type: any other would trigger a new compilation of all methods.
@@ -281,7 +285,10 @@ class Variable(NamedTuple):
 
 
 class Estimator(Protocol):
-    """The function that a method applies to the pairs of one block."""
+    """The function that a method applies to the pairs of one block.
+
+    No pixel may depend on another: several threads may call it at once, each with some pixels of the block.
+    """
 
     def __call__(
         self, observations: Observations, edges: NDArray[np.float64], options: Any, screening: Screening | None

@@ -1,13 +1,16 @@
 """Variables that every series has, and how the fit of a block fills them."""
 
+from collections.abc import Iterable
 from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
 from .. import flags
+from ..core._velocity.error_parts import GEOMETRY
 from ..core._velocity.speed import speed
 from ..core.grid import YEAR_DAYS
+from ..scenes.sensors._geometry import JUMP_M
 from ._observations import Screened, Variable
 from ._series_fit.block import Fits
 from ._series_fit.model import JULIAN_YEAR, OMEGA
@@ -42,6 +45,15 @@ COMMON: dict[str, Variable] = {
     "dt_max": pixel_variable("day", "longest baseline let in; inf = any"),
 }
 """The output variables that all methods share."""
+JUMP_VARIABLES = {GEOMETRY.variable: window_variable(GEOMETRY.units, GEOMETRY.long_name)}
+"""The variable that `add_jump_errors` adds."""
+_JUMP_OUTPUTS: dict[tuple[str, ...], tuple[str, ...]] = {
+    ("vx", "vy"): ("vx_error", "vy_error", "v_error", GEOMETRY.variable),
+    ("vx0", "vy0"): ("vx0_error", "vy0_error", "v0_error"),
+    ("dx", "dy"): ("d_error",),
+    **{(name,): (f"{name}_error",) for name in ("vx_amp", "vy_amp", "v_amp")},
+}
+"""Outputs that a jump may change, and their errors."""
 
 
 def collect_common(fits: Fits, screened: Screened, min_pairs: int) -> Outputs:
@@ -85,3 +97,22 @@ def describe_seasons(waves: Float) -> Outputs:
             out[f"{name}_amp"], out[f"{name}_amp_error"] = np.hypot(a, b) * YEAR_DAYS, np.sqrt(variance) * YEAR_DAYS
             out[f"{name}_phase"] = angle / OMEGA % JULIAN_YEAR
     return out
+
+
+def add_jump_errors(series: Outputs, moved: Iterable[Outputs], jumps: NDArray[np.float32]) -> Outputs:
+    """Widen the errors of an estimator's outputs by how far each of the jumps (J, N) has `moved` them.
+
+    The moves add linearly. Among three geometries, one real jump lies between two kinds of pairs at once.
+    """
+    if not len(jumps):
+        return series
+    out = series | {GEOMETRY.variable: 0 * np.abs(series["vx"])}
+    parts: Outputs = {}
+    for jump, other in zip(jumps, moved, strict=True):
+        for names, errors in _JUMP_OUTPUTS.items():
+            for error in out.keys() & errors:
+                change = np.max([np.abs(other[name] - out[name]) for name in names], axis=0)
+                # A value that the jump takes away may be off by all of it.
+                whole = JUMP_M if error == "d_error" else float(np.abs(jump).max())
+                parts[error] = parts.get(error, 0) + np.nan_to_num(change, nan=whole)
+    return out | {error: np.hypot(out[error], part) for error, part in parts.items()}

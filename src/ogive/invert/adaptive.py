@@ -4,25 +4,28 @@
 """
 
 from dataclasses import dataclass, field
+from functools import partial
 
 import numpy as np
 
 from ..core._inputs.arguments import read_fields
 from ..core._velocity.error_parts import DRIFT
 from ..core.grid import YEAR_DAYS
-from ._guide import combine_seasons
+from ._guide import Complex, combine_seasons
 from ._observations import Method, Observations, Options, Screened, Screening, Variable
 from ._series import (
     COMMON,
+    JUMP_VARIABLES,
     Float,
     Outputs,
+    add_jump_errors,
     collect_common,
     collect_waves,
     describe_seasons,
     pixel_variable,
     window_variable,
 )
-from ._series_fit.block import fit_block
+from ._series_fit.block import Fits, apply_jumps, fit_block
 from ._series_fit.model import ENOUGH, JULIAN_YEAR, MIN_PAIRS, Settings
 from ._series_fit.results import PERIODS, SUMMARY, Windows
 from ._water import exclude_open_water
@@ -169,7 +172,8 @@ def adaptive(
     8.22
     """
     out, _ = fit_series(observations, edges, options, screening)
-    return {name: out[name].astype(variable.dtype) for name, variable in VARIABLES.items()}
+    variables = VARIABLES | JUMP_VARIABLES
+    return {name: out[name].astype(variable.dtype) for name, variable in variables.items() if name in out}
 
 
 def fit_series(
@@ -189,9 +193,18 @@ def fit_series(
     windows = Windows(spans, is_defined[:n_windows], float(options.min_count), np.nan, *known, only_sparse)
     screened = screen_pixels(observations.arrays, rules_of(screening, observations))
     fits = fit_block(observations, screened, settings_of(options, screening), windows)
+    elapsed = np.where(is_defined[n_windows:, None], np.diff(since) / YEAR_DAYS, np.nan)
+    collect = partial(_collect_outputs, screened=screened, options=options, elapsed=elapsed, guide=observations.season)
+    return add_jump_errors(collect(fits), map(collect, apply_jumps(fits)), observations.jumps), screened
 
+
+def _collect_outputs(
+    fits: Fits, screened: Screened, options: AdaptiveOptions, elapsed: Float, guide: Complex
+) -> Outputs:
+    """Return the outputs of `fit_series`, given the years (W, 1) to each window's end and the seasons of a guide."""
+    n_windows = len(elapsed)
     out = collect_common(fits, screened, options.min_pairs)
-    years = np.where(is_defined[n_windows:, None] & np.isfinite(out["vx"]), np.diff(since) / YEAR_DAYS, np.nan)
+    years = np.where(np.isfinite(out["vx"]), elapsed, np.nan)
     (vx, x_variance), (vy, y_variance) = fits.means[..., n_windows:].transpose(1, 2, 3, 0)
     out |= {"dx": vx * years, "dy": vy * years, "d_error": np.sqrt((x_variance + y_variance) / 2) * years}
     out |= dict(zip(SUMMARY, fits.summary.T)) | dict(zip(PERIODS, (fits.periods[:, 0] + fits.periods[:, 1]).T / 2))
@@ -199,8 +212,7 @@ def fit_series(
         out[name] = np.where(fits.n_distinct >= ENOUGH, out[name], np.nan)
     out["v_drift_error"] = np.nan_to_num(out["v_drift_error"])
     has_season = (out["kappa"] < options.surge) & (np.diff(fits.extent)[:, 0] >= options.season_years * JULIAN_YEAR)
-    out |= describe_seasons(combine_seasons(collect_waves(fits, has_season), observations.season))
-    return out, screened
+    return out | describe_seasons(combine_seasons(collect_waves(fits, has_season), guide))
 
 
 def _is_paced(options: AdaptiveOptions) -> bool:

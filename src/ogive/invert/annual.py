@@ -23,8 +23,17 @@ from ._annual_fit.itslive import Dates, itslive_pixels, waves
 from ._guide import sum_in_order
 from ._numerics.structs import Annual, Years
 from ._observations import MISSING, REFERENCE_GROUP, Method, Observations, Options, Screening, Variable
-from ._series import COMMON, Float, Outputs, collect_common, collect_waves, describe_seasons, pixel_variable
-from ._series_fit.block import Fits, fit_block
+from ._series import (
+    COMMON,
+    Float,
+    Outputs,
+    add_jump_errors,
+    collect_common,
+    collect_waves,
+    describe_seasons,
+    pixel_variable,
+)
+from ._series_fit.block import Fits, apply_jumps, fit_block
 from ._series_fit.model import ENOUGH, JULIAN_YEAR, MIN_PAIRS, MONTH_DAYS
 from ._series_fit.results import Windows
 from ._water import exclude_open_water
@@ -243,13 +252,20 @@ def _fit_robust(
     settings = settings_of(AdaptiveOptions(min_pairs=options.min_pairs), screening)
     screened = screen_pixels(observations.arrays, rules_of(screening, observations))
     fits = seasonal = fit_block(observations, screened, settings, windows)
-    out = collect_common(fits, screened, options.min_pairs)
+    has_value = np.isfinite(fits.means[:, 0, 0, : len(years.inside)].T)
     if options.climatology is not None and not years.chosen.all():
         chosen = replace(observations, vx=np.where(years.chosen[:, None], observations.vx, np.nan))
         seasonal = fit_block(chosen, screen_pixels(chosen.arrays, rules_of(screening, chosen)), settings, windows)
     has_season = (seasonal.n_distinct >= ENOUGH) & (np.diff(seasonal.extent)[:, 0] >= JULIAN_YEAR - MONTH_DAYS)
-    is_used = np.isfinite(out["vx"]) & years.wanted[:, None] & (fits.n_distinct >= ENOUGH)
-    out |= describe_seasons(collect_waves(seasonal, has_season)) | _fit_line(fits, (first, last), years, is_used)
+    is_used = has_value & years.wanted[:, None] & (fits.n_distinct >= ENOUGH)
+
+    def describe(of_years: Fits, of_season: Fits) -> Outputs:
+        seasons = describe_seasons(collect_waves(of_season, has_season))
+        line = _fit_line(of_years, (first, last), years, is_used)
+        return collect_common(of_years, screened, options.min_pairs) | seasons | line
+
+    moved = map(describe, apply_jumps(fits), apply_jumps(seasonal))
+    out = add_jump_errors(describe(fits, seasonal), moved, observations.jumps)
     used, asked = ((mask & years.chosen).sum(axis=1) for mask in (fits.is_good, screened.reasons & MISSING == 0))
     out["count0"] = np.where(fits.n_distinct >= ENOUGH, used, np.nan)
     out["outlier_percent"] = 100 * (1 - out["count0"] / np.where(asked > 0, asked, np.nan))

@@ -15,6 +15,7 @@ each kind of sensor. A pair is good, d = y_j - y_i + noise, or stuck near zero, 
     classes     each pair, judged by what all other pairs predict for it
     passes      these three in turn, while longer and longer pairs enter
     read        any sum of displacements with its error, from the one covariance
+    jumps       how far these sums move if the ice jumps between two geometries of the images
     block       all cells of a block
 
 Ice keeps its direction, so what moves across the flow shows how large the errors are. No cell depends on another.

@@ -1,5 +1,6 @@
 """The fit of all cells of a block, from plain arrays to plain arrays."""
 
+from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -10,6 +11,7 @@ from .._numerics.median import make_full
 from .._numerics.structs import JIT
 from .._observations import LONG_BASELINE, Arrays, Observations, Screened
 from .cell import ImageNetwork, build_cell, collect_pairs, describe_network
+from .jumps import collect_jumps, whiten_jumps
 from .model import ENOUGH, Cell, Settings
 from .passes import fit_cell
 from .read import measure_roughness, open_reader
@@ -51,6 +53,19 @@ class Fits(NamedTuple):
     is_good: NDArray[np.bool_]
     """(P, N) of the pairs that repeat each other, only the first."""
     n_rejected: NDArray[np.int64]
+    mean_moves: NDArray[np.float32]
+    season_moves: NDArray[np.float64]
+    """(P, 2, J, F) and (P, 2, J, 2): what each jump adds to the mean velocities, and to cosine and sine."""
+
+
+def apply_jumps(fits: Fits) -> Iterator[Fits]:
+    """Yield the fits as they would be if the pairs held one jump more, for each jump."""
+    for jump in range(fits.mean_moves.shape[2]):
+        means = fits.means.copy()
+        means[:, :, 0] += fits.mean_moves[:, :, jump]
+        season = fits.season.copy()
+        season[:, :, :2] += fits.season_moves[:, :, jump]
+        yield fits._replace(means=means, season=season)
 
 
 def fit_block(observations: Observations, screened: Screened, settings: Settings, windows: Windows) -> Fits:
@@ -70,6 +85,8 @@ def fit_block(observations: Observations, screened: Screened, settings: Settings
         np.zeros(n, np.int64),
         np.zeros((n, n_pairs), np.bool_),
         np.zeros(n, np.int64),
+        np.zeros((n, 2, len(observations.jumps), len(windows.spans)), np.float32),
+        np.zeros((n, 2, len(observations.jumps), 2)),
     )
     # What the neighbours found counts as much as what is expected anywhere.
     guided = np.sqrt(observations.kappa / _USUAL_KAPPA_RATIO * settings.kappa)
@@ -121,7 +138,8 @@ def _fit_cells(
             n_entered += reason == 0
         screened.entered[pixel], drift = n_entered, np.nan
         if windows.is_defined.size and (n_entered < ENOUGH or not windows.only_sparse):
-            drift = _read_cell(cell, windows, settings.min_pairs, fits, pixel)
+            jumps = collect_jumps(network, merged, pairs.size)
+            drift = _read_cell(cell, windows, settings.min_pairs, jumps, fits, pixel)
         summarize(cell, settings.slowest, drift, fits.summary[pixel])
 
 
@@ -137,7 +155,7 @@ def _find_longest(cell: Cell, long: float) -> float:
 
 
 @njit(**JIT)
-def _read_cell(cell: Cell, windows: Windows, min_pairs: int, fits: Fits, pixel: int) -> float:
+def _read_cell(cell: Cell, windows: Windows, min_pairs: int, jumps: Any, fits: Fits, pixel: int) -> float:
     """Read a fitted cell, and return its drift. Spans beyond the windows are read if any window has a value."""
     n_windows, has_value, start = windows.is_defined.size, fits.has_value[pixel], cell.state[0].start
     count_pairs(cell, windows, min_pairs, fits.n_good[pixel], has_value)
@@ -149,10 +167,13 @@ def _read_cell(cell: Cell, windows: Windows, min_pairs: int, fits: Fits, pixel: 
     cell.state[0].steady += windows.common**2
     (x_factor, x), (y_factor, y) = solve(cell, 0, complex(1.0, 0.0)), solve(cell, 1, complex(0.0, 1.0))
     rough = measure_roughness(cell, x, y)
-    readers = open_reader(cell, x_factor, x, start.real, rough), open_reader(cell, y_factor, y, start.imag, rough)
+    readers = (
+        open_reader(cell, x_factor, x, start.real, rough, whiten_jumps(cell, 0, x_factor, jumps)),
+        open_reader(cell, y_factor, y, start.imag, rough, whiten_jumps(cell, 1, y_factor, jumps)),
+    )
     drift = np.sqrt((measure_drift(cell, readers[0]) ** 2 + measure_drift(cell, readers[1]) ** 2) / 2)
     for c, reader in enumerate(readers):
-        usual = read_spans(cell, reader, windows, has_value, drift, fits.means[pixel, c])
+        usual = read_spans(cell, reader, windows, has_value, drift, fits.means[pixel, c], fits.mean_moves[pixel, c])
         read_periods(cell, reader, windows.spans, has_value[:n_windows], drift, usual, fits.periods[pixel, c])
-        read_season(cell, reader, fits.season[pixel, c])
+        read_season(cell, reader, fits.season[pixel, c], fits.season_moves[pixel, c])
     return float(np.hypot(drift, windows.drift))

@@ -46,6 +46,8 @@ class ImageNetwork(NamedTuple):
     system: Any
     """The kind of each group: 0 for radar, 1 for Sentinel-2, 2 for other optical sensors."""
     n_kinds: int
+    jumps: Any
+    """(J, N) as in `Observations`."""
 
 
 def describe_network(o: Observations) -> ImageNetwork:
@@ -68,6 +70,7 @@ def describe_network(o: Observations) -> ImageNetwork:
         group[order],
         np.array([0 if name in RADARS else 1 if name == REFERENCE_GROUP else 2 for name in o.groups]),
         len(o.sources) * len(o.groups) * n_lengths,
+        np.array(o.jumps, np.float32, order="C").reshape(len(o.jumps), len(days)),
     )
 
 

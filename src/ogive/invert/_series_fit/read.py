@@ -34,6 +34,8 @@ class Reader(NamedTuple):
     """The velocity to which the solution is relative [m/day]."""
     rough: Any
     """1 sigma of the position near each knot, beyond that of the fit [m]."""
+    jumps: Any
+    """From `whiten_jumps`; empty without jumps."""
     panel: Any
     values: Any
     rest: Any
@@ -44,11 +46,11 @@ class Reader(NamedTuple):
 
 
 @njit(**JIT)
-def open_reader(cell: Cell, factor: Skyline, solution: Any, velocity: float, rough: Any) -> Reader:
+def open_reader(cell: Cell, factor: Skyline, solution: Any, velocity: float, rough: Any, jumps: Any) -> Reader:
     """Return a reader with an empty panel."""
     panel = make_aligned(solution.size + 2 * cell.knots.size * TILE)
     values, rest, shading = make_full(TILE, 0.0), make_full(TILE, 0.0), make_full(TILE, 0.0)
-    return Reader(factor, solution, velocity, rough, panel, values, rest, shading, make_full(N_ICE_SHAPES, 0.0))
+    return Reader(factor, solution, velocity, rough, jumps, panel, values, rest, shading, make_full(N_ICE_SHAPES, 0.0))
 
 
 @njit(**JIT)
@@ -134,7 +136,7 @@ def _widen(cell: Cell) -> float:
 @njit(**JIT)
 def measure_seen_flow(cell: Cell, factor: Skyline, solution: Any, velocity: float) -> tuple[float, float]:
     """Return the mean velocity on the days of the good pairs, weighted as they are, and its 1 sigma."""
-    reader = open_reader(cell, factor, solution, velocity, make_full(cell.knots.size, 0.0))
+    reader = open_reader(cell, factor, solution, velocity, make_full(cell.knots.size, 0.0), solution[:0])
     weights, total = make_full(cell.images.size, 0.0), 0.0
     for pair in cell.pairs:
         weight = pair.weight * pair.days / (pair.stated[0] + pair.stated[1])

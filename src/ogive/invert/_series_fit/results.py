@@ -9,6 +9,7 @@ from ...core.grid import YEAR_DAYS
 from .._numerics.median import make_full
 from .._numerics.skyline import TILE
 from .._numerics.structs import JIT
+from .jumps import measure_responses
 from .model import ENOUGH, EVENT, JULIAN_YEAR, LEAST_SEEN, MONTH_DAYS, WALK, Cell
 from .read import Reader, add_span, finish, measure_covariance, reset
 
@@ -113,9 +114,10 @@ def _split_variance(reader: Reader, column: int, days: float, drift: float) -> t
 
 
 @njit(**JIT)
-def read_spans(cell: Cell, reader: Reader, windows: Windows, wanted: Any, drift: float, out: Any) -> float:
+def read_spans(cell: Cell, reader: Reader, windows: Windows, wanted: Any, drift: float, out: Any, moves: Any) -> float:
     """Fill (2, F) with the mean velocities of the wanted spans and their variances, in meter/year.
 
+    `moves` (J, F) gets their responses to the jumps.
     Returns the geometric mean of the windows' variances without the drift [m/day].
     """
     chosen, total, n_windows, f = make_full(TILE, 0), 0.0, 0, 0
@@ -129,7 +131,10 @@ def read_spans(cell: Cell, reader: Reader, windows: Windows, wanted: Any, drift:
                 chosen[n], n = f, n + 1
             f += 1
         finish(cell, reader)
+        responses = measure_responses(reader.jumps, reader.panel, reader.solution.size)
         for k in range(n):
+            for jump in range(moves.shape[0]):
+                moves[jump, chosen[k]] = responses[jump * TILE + k] * YEAR_DAYS
             days = windows.spans[chosen[k], 1] - windows.spans[chosen[k], 0]
             noise, shading = _split_variance(reader, k, days, drift)
             shading += (np.sinc(days / JULIAN_YEAR) * windows.drift) ** 2
@@ -185,8 +190,11 @@ def _add_windows(cell: Cell, reader: Reader, column: int, spans: Any, has_value:
 
 
 @njit(**JIT)
-def read_season(cell: Cell, reader: Reader, out: Any) -> None:
-    """Fill in the cosine and the sine of the yearly wave [m/day], and their variances and covariance."""
+def read_season(cell: Cell, reader: Reader, out: Any, moves: Any) -> None:
+    """Fill in the cosine and the sine of the yearly wave [m/day], and their variances and covariance.
+
+    `moves` (J, 2) gets the responses of both to the jumps.
+    """
     reset(reader)
     for k in range(2):
         reader.panel[(cell.state[0].border + 1 + k) * TILE + k] = 1.0
@@ -194,6 +202,10 @@ def read_season(cell: Cell, reader: Reader, out: Any) -> None:
     out[0], out[1] = reader.values[0], reader.values[1]
     for k in range(3):
         out[2 + k] = measure_covariance(cell, reader, k // 2, (k + 1) // 2, True)
+    responses = measure_responses(reader.jumps, reader.panel, reader.solution.size)
+    for jump in range(moves.shape[0]):
+        for k in range(2):
+            moves[jump, k] = responses[jump * TILE + k]
 
 
 @njit(**JIT)
