@@ -2,7 +2,7 @@
 
 An estimator is a pure function on arrays (`Estimator`); `invert` gives it labels, windows and laziness. A block of
 the result is a block of the spatial chunks with all pairs of it, cut where they would take too much memory.
-One estimator call per block fills all variables.
+One estimator call fills all variables. Where threads are idle, they call it on parts of a block's cells.
 """
 
 from ._apply_map import apply_mean_map

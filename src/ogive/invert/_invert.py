@@ -3,6 +3,7 @@
 import json
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
+from math import ceil
 from typing import Any, Literal, NamedTuple, cast
 
 import dask.array as da
@@ -18,6 +19,7 @@ from ..core import grid
 from ..core._attrs import IMAGE_DATES, TIME
 from ..core._chunks import split_spatial_chunks
 from ..core._datasets import standard_input
+from ..core._runtime.cores import map_cells, use_cores
 from ..core._velocity.baselines import Baselines, baselines_of
 from ..core._velocity.error_parts import STUCK
 from ..core.blocks import BlockCost, BlockJob, JobContext, get_output
@@ -178,7 +180,8 @@ def invert(
         estimator = replace(estimator, estimate=JumpEstimator(estimator.estimate, jumps), variables=variables)
     setup = InversionSetup(estimator, pairs, to_epoch_days(bounds), options, screening, paces)
     job, inputs = InversionJob(setup, baselines, cut=cut, names=tuple(arrays)), list(arrays.values())
-    data: dict[str, Any] = _map_blocks(job, inputs) if lazy else job(*(array.values for array in inputs))
+    with use_cores():
+        data: dict[str, Any] = _map_blocks(job, inputs) if lazy else job(*(array.values for array in inputs))
     series = _label_outputs(data, estimator, bounds, velocity)
     parameters = {
         "every": every if isinstance(every, str) else [[str(b) for b in bound] for bound in bounds],
@@ -327,8 +330,33 @@ def _invert_block(
     inputs: dict[str, NDArray[Any]], setup: InversionSetup, baselines: Baselines | None, cut: tuple[int, ...]
 ) -> dict[str, NDArray[Any]]:
     """Compute all variables of one block from its inputs by name: (N, y, x), or (y, x) for those from a map."""
+    shape = inputs["vx"].shape[1:]
+
+    def invert_part(cells: slice) -> dict[str, NDArray[Any]]:
+        part = {name: _select_cells(values, shape, cells) for name, values in inputs.items()}
+        return _invert_cells(part, setup, baselines, cut)
+
+    parts = map_cells(invert_part, np.isfinite(inputs["vx"]).sum(0).ravel())
+    joined = {name: np.concatenate([part.pop(name) for part in parts], axis=-1) for name in list(parts[0])}
+    return {name: values.reshape(*values.shape[:-1], *shape) for name, values in joined.items()}
+
+
+def _select_cells(values: NDArray[Any], shape: tuple[int, ...], cells: slice) -> NDArray[Any]:
+    """Return consecutive cells of maps of this shape as one row; any other array is the same for all cells."""
+    if values.shape[-2:] != shape:
+        return values
+    first_row, first_column = divmod(cells.start, shape[1])
+    rows = values[..., first_row : ceil(cells.stop / shape[1]), :]
+    row = rows.reshape(*values.shape[:-2], 1, -1)
+    return row[..., first_column : first_column + cells.stop - cells.start]
+
+
+def _invert_cells(
+    inputs: dict[str, NDArray[Any]], setup: InversionSetup, baselines: Baselines | None, cut: tuple[int, ...]
+) -> dict[str, NDArray[Any]]:
+    """Compute all variables of some cells, (W, P) and (P,), from inputs like those of a block."""
     method, pairs, edges, options, screening, paces = setup
-    (n_pairs, height, width), has_flags = inputs["vx"].shape, "flag" in inputs
+    n_pairs, has_flags = len(inputs["vx"]), "flag" in inputs
     velocities: dict[str, Any] = {name: flatten_pixels(inputs[name]) for name in _VECTORS}
     guide: dict[str, Any] = {name: inputs[name].ravel() for name in _GUIDE if name in inputs}
     smoothing = [flatten_pixels(inputs[name]) for name in _SMOOTHING if name in inputs]
@@ -354,9 +382,7 @@ def _invert_block(
         applies = flags.has(inputs["flag"], reason).any(0).ravel() & (out["n_pairs"] == 0)
         out["flag"] = np.where(applies, reason, out["flag"])
     return {
-        name: out[name].astype(dtype, copy=False).reshape(*out[name].shape[:-1], height, width)
-        for name, (_, dtype, _) in method.variables.items()
-        if name in out
+        name: out[name].astype(dtype, copy=False) for name, (_, dtype, _) in method.variables.items() if name in out
     }
 
 

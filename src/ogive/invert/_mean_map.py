@@ -23,6 +23,7 @@ from ..core import grid
 from ..core._attrs import RATE, map_attributes
 from ..core._chunks import merge_time_chunks, reduce_in_batches
 from ..core._datasets import standard_input
+from ..core._runtime.cores import use_cores
 from ..core._velocity import not_asked
 from ..core._velocity.baselines import baselines_of
 from ..core._velocity.corrections import GLACIER, OFFSET, drop_vectors, undo_corrections
@@ -160,6 +161,7 @@ def _read_carried_ice(velocity: xr.Dataset) -> xr.DataArray | None:
     return xr.DataArray(numbers > 0, coords | {OUTLINE: (("y", "x"), numbers)}, ("y", "x"))
 
 
+@use_cores()
 def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
     fields, t1, t2 = read_pair_fields(velocity)
     outline = number_outlines(ice, velocity)

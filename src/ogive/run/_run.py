@@ -71,7 +71,7 @@ from ._steps.overwrite import clear_results
 from ._steps.quiet import suppress_log
 from ._steps.scenes import list_matched_scenes, select_items
 from ._steps.series import plan_series
-from ._steps.sharing import compute_here, copy_settings_files
+from ._steps.sharing import compute_here, copy_settings_files, limit_threads
 from ._steps.stable import (
     check_masks,
     examine_ground,
@@ -429,7 +429,8 @@ def open_corrected(config: RunConfig) -> xr.Dataset:
 def client_of(config: RunConfig, client: Any = None) -> Iterator[Any]:
     """Yield `client` if given; otherwise connect to the cluster of the run file, and close that client on exit."""
     use_as_is = client is not None or not config.cluster
-    with nullcontext(client) if use_as_is else connect(str(config.cluster), workers=config.workers) as active_client:
+    connection = nullcontext(client) if use_as_is else connect(str(config.cluster), workers=config.workers)
+    with connection as active_client, limit_threads(config):
         yield active_client
 
 

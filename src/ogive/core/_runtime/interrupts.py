@@ -10,6 +10,7 @@ from contextvars import ContextVar
 _POLL_S = 0.1
 _is_abandoned: ContextVar[Callable[[], bool]] = ContextVar("ogive_is_abandoned", default=lambda: False)
 _exiting = threading.Event()
+_thread = threading.local()
 # Python joins the threads of all pools, such as Dask's, before it calls the functions of `atexit`.
 threading._register_atexit(_exiting.set)  # type: ignore[attr-defined]
 
@@ -22,9 +23,14 @@ def pause(seconds: float) -> None:
     """Sleep; raise Abandoned as soon as this thread's task is abandoned or the program exits."""
     end = time.monotonic() + seconds
     while (left_s := end - time.monotonic()) > 0:
-        if _exiting.is_set() or _is_abandoned.get()():
-            raise Abandoned
+        stop_if_abandoned()
         time.sleep(min(left_s, _POLL_S))
+
+
+def stop_if_abandoned() -> None:
+    """Raise Abandoned if this thread's task is abandoned or the program exits."""
+    if _exiting.is_set() or _is_abandoned.get()():
+        raise Abandoned
 
 
 @contextmanager
@@ -37,11 +43,28 @@ def abandon_when(condition: Callable[[], bool]) -> Iterator[None]:
         _is_abandoned.reset(token)
 
 
+class Pool(ThreadPoolExecutor):
+    """A thread pool that its threads know, so that they can hand work to each other."""
+
+    def __init__(self, threads: int, has_left: threading.Event) -> None:
+        super().__init__(threads, initializer=self._enter, initargs=(has_left,))
+        self.threads = threads
+
+    def _enter(self, has_left: threading.Event) -> None:
+        _thread.pool = self
+        _is_abandoned.set(has_left.is_set)
+
+
+def get_own_pool() -> Pool | None:
+    """Return the pool to which this thread belongs, if any."""
+    return getattr(_thread, "pool", None)
+
+
 @contextmanager
-def interruptible_pool(threads: int) -> Iterator[ThreadPoolExecutor]:
+def interruptible_pool(threads: int) -> Iterator[Pool]:
     """Yield a thread pool; on leaving, queued tasks are dropped and running ones end at their next pause."""
     has_left = threading.Event()
-    pool = ThreadPoolExecutor(threads, initializer=lambda: _is_abandoned.set(has_left.is_set))
+    pool = Pool(threads, has_left)
     try:
         yield pool
     finally:

@@ -8,6 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ... import flags
+from ...core._runtime.cores import map_cells
 from ...core._velocity.baselines import Baselines, find_decorrelated
 from ...core._velocity.error_parts import list_outer_parts, subtract_parts
 from ...core.grid import YEAR_DAYS
@@ -54,13 +55,18 @@ class CellFitter:
     def __call__(self, layers: Layers, prior: Float) -> Float:
         """Return the fit (cells, `N_FIELDS`) for a prior (cells, `model.N_PRIOR`); NaN where a cell has no vector."""
         out = np.full((len(prior), N_FIELDS), np.nan)
-        seen = np.flatnonzero(np.isfinite(layers["vx"]).any(0))
+        n_vectors = np.isfinite(layers["vx"]).sum(0)
         size = max(1, _BATCH_VECTORS // max(len(self.offsets), 1))
-        for at in (seen[start : start + size] for start in range(0, seen.size, size)):
-            batch = {name: values[:, at] for name, values in layers.items()}
-            vectors = self.read_vectors(batch)
-            out[at, :SMOOTHING_X], classes = cells.fit_cells(*vectors, self.pairs, prior[at], self.pixel)
-            out[at, SMOOTHING_X:] = self._average_smoothing(batch, vectors, classes[0] > 0.5)
+
+        def fit_part(part: slice) -> None:
+            seen = part.start + np.flatnonzero(n_vectors[part])
+            for at in (seen[start : start + size] for start in range(0, seen.size, size)):
+                batch = {name: values[:, at] for name, values in layers.items()}
+                vectors = self.read_vectors(batch)
+                out[at, :SMOOTHING_X], classes = cells.fit_cells(*vectors, self.pairs, prior[at], self.pixel)
+                out[at, SMOOTHING_X:] = self._average_smoothing(batch, vectors, classes[0] > 0.5)
+
+        map_cells(fit_part, n_vectors)
         return out
 
     def read_vectors(self, layers: Layers) -> Vectors:

@@ -9,6 +9,7 @@ from numpy.typing import NDArray
 
 from ... import flags
 from ...clean._correlation import Correlation
+from ...core._runtime.cores import map_cells
 from ...core._velocity.speed import speed
 from .._pace.curve import Pace
 from . import cells, model
@@ -96,6 +97,16 @@ def is_short(pairs: Pairs) -> NDArray[np.bool_]:
 
 def fit_alone(vectors: Vectors, pairs: Pairs, rows: NDArray[Any], pixel: float) -> tuple[Float, Real]:
     """Make both passes without neighbours, for cells with these rows in `Pairs.gained`; see `cells.fit_cells`."""
+
+    def fit_part(part: slice) -> tuple[Float, Real]:
+        variances = np.ascontiguousarray(vectors.variances[:, part])
+        return _fit_twice(Vectors(vectors.flow[part], variances), pairs, rows[part], pixel)
+
+    results, classes = zip(*map_cells(fit_part, np.isfinite(vectors.flow).sum(1)), strict=True)
+    return np.concatenate(results), np.concatenate(classes, axis=1)
+
+
+def _fit_twice(vectors: Vectors, pairs: Pairs, rows: NDArray[Any], pixel: float) -> tuple[Float, Real]:
     prior = cells.make_prior(rows)
     short = cells.fit_cells(np.where(is_short(pairs), vectors.flow, np.nan), vectors.variances, pairs, prior, pixel)[0]
     prior[:, [model.START_X, model.START_Y]] = short[:, [model.VX, model.VY]]

@@ -24,6 +24,7 @@ from ...store._lost import is_intact
 from ..config import MAP, RunConfig
 from .ice import find_outlines, rasterize_ice
 from .records import hash_content
+from .sharing import limit_threads
 from .stable import load_ground
 
 _INPUTS = "inputs_checksum"
@@ -34,7 +35,8 @@ _USUAL_MONTH_SHARE = 0.5
 
 def estimate_run_map(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
     """Return the mean map of these pairs, with the outlines of the run."""
-    return mean_map(velocity, ice=_mask_all_ice(config, velocity))
+    with limit_threads(config):
+        return mean_map(velocity, ice=_mask_all_ice(config, velocity))
 
 
 def write_map(config: RunConfig, velocity: xr.Dataset, *, watch: Any = None, **options: Any) -> xr.Dataset:

@@ -13,6 +13,7 @@ from typing import Any
 
 import dask.config
 import xarray as xr
+from dask.system import CPU_COUNT
 
 from ...core import options
 from ...core._advice import advise
@@ -95,6 +96,11 @@ def compute_here(config: RunConfig) -> AbstractContextManager[Any]:
     source = config.search.source
     may_be_local = config.elevation.wanted or not (is_url(source) or source in endpoints())
     return dask.config.set(scheduler="threads") if is_url(config.output) and may_be_local else nullcontext()
+
+
+def limit_threads(config: RunConfig) -> AbstractContextManager[Any]:
+    """Return a context in which Dask, maps and series use no more threads of this machine than the run has workers."""
+    return nullcontext() if config.workers is None else dask.config.set(num_workers=min(config.workers, CPU_COUNT))
 
 
 def _is_seen(client: Any, *files: str) -> bool:

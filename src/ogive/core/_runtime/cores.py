@@ -1,0 +1,109 @@
+"""Spread the independent cells of one block over threads that would otherwise be idle.
+
+The threads are those of `write`, or those that `use_cores` opens for a computation in memory. Every other thread, such
+as one of a Dask worker, computes its cells alone. So no more threads ever work than were asked for.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar, copy_context
+from itertools import pairwise
+from multiprocessing import parent_process
+from threading import current_thread, main_thread
+from typing import Any, TypeVar
+
+import dask.config
+import numpy as np
+from dask.system import CPU_COUNT
+from numpy.typing import NDArray
+
+from .interrupts import Pool, get_own_pool, interruptible_pool, stop_if_abandoned
+
+Result = TypeVar("Result")
+
+_PARTS_PER_THREAD = 8
+"""Threads then end within an eighth of their work of each other."""
+_MIN_CELLS = 128
+"""Cells with data in a part. With fewer, the Python around the compiled fits would take more than a tenth."""
+_EMPTY_SHARE = 0.05
+"""Work for a cell without data, over that for the cell with the most."""
+_SERIAL_SCHEDULERS = ("sync", "synchronous", "single-threaded")
+_opened_pool: ContextVar[Pool | None] = ContextVar("ogive_opened_pool", default=None)
+
+
+@contextmanager
+def use_cores() -> Iterator[None]:
+    """Let `map_cells` use as many threads as Dask would, if the main thread of a program calls this."""
+    is_main = current_thread() is main_thread() and parent_process() is None
+    is_serial = dask.config.get("scheduler", None) in _SERIAL_SCHEDULERS
+    threads = dask.config.get("num_workers", None) or CPU_COUNT
+    if not is_main or is_serial or threads == 1:
+        yield
+        return
+    with interruptible_pool(threads) as pool:
+        token = _opened_pool.set(pool)
+        try:
+            yield
+        finally:
+            _opened_pool.reset(token)
+
+
+def map_cells(function: Callable[[slice], Result], n_vectors: NDArray[Any]) -> list[Result]:
+    """Call a function on consecutive parts of the cells, and return its results in their order.
+
+    Parameters
+    ----------
+    function : callable
+        Takes a slice of the cells. No cell may depend on another.
+    n_vectors : (cells,) int
+        The work of a cell is taken to grow with these.
+
+    Examples
+    --------
+    >>> map_cells(lambda cells: cells, np.ones(1000))
+    [slice(0, 1000, None)]
+    """
+    own_pool = get_own_pool()
+    pool = own_pool or _opened_pool.get()
+    parts = cut_cells(n_vectors, 1 if pool is None else pool.threads)
+    if pool is None or len(parts) == 1:
+        return [function(parts[0])]
+    if own_pool is not None:
+        return _share_parts(function, parts, own_pool)
+    futures = [pool.submit(copy_context().run, function, part) for part in parts]
+    return [future.result() for future in futures]
+
+
+def cut_cells(n_vectors: NDArray[Any], threads: int) -> list[slice]:
+    """Cut cells with so many vectors into consecutive parts of equal work.
+
+    Examples
+    --------
+    >>> [(part.start, part.stop) for part in cut_cells(np.repeat([0, 20, 0], [500, 300, 200]), threads=2)]
+    [(0, 642), (642, 1000)]
+    """
+    n_parts = min(_PARTS_PER_THREAD * threads, int(np.count_nonzero(n_vectors)) // _MIN_CELLS)
+    if threads == 1 or n_parts < 2:
+        return [slice(0, len(n_vectors))]
+    work = np.cumsum(n_vectors + _EMPTY_SHARE * n_vectors.max())
+    cuts = np.searchsorted(work, work[-1] * np.arange(1, n_parts) / n_parts, side="right")
+    return [slice(start, stop) for start, stop in pairwise(sorted({0, *cuts.tolist(), len(work)}))]
+
+
+def _share_parts(function: Callable[[slice], Result], parts: Sequence[slice], pool: Pool) -> list[Result]:
+    """Offer parts to the other threads of this thread's pool, and compute those that none has begun, from the last."""
+    try:
+        futures = [pool.submit(copy_context().run, function, part) for part in parts]
+    except RuntimeError:  # the pool was shut down
+        stop_if_abandoned()
+        raise
+    own: dict[int, Result] = {}
+    try:
+        for k in reversed(range(len(parts))):
+            if futures[k].cancel():
+                stop_if_abandoned()
+                own[k] = function(parts[k])
+    finally:
+        for future in futures:
+            future.cancel()
+    return [own[k] if k in own else future.result() for k, future in enumerate(futures)]
