@@ -4,6 +4,8 @@ A plain loop is vectorised only after checks of all its pointers, gets a remaind
 nothing in registers from one row to the next. A loop over `Lanes` is the machine code that it looks like, and compiles
 sooner. `+ - * /`, `&` and comparisons work lane by lane; scalars are broadcast.
 
+The operations use only instructions that LLVM has for every processor.
+
 `load` and `store` take any contiguous array as flat and check no bounds: make arrays with `allocate_padded`.
 """
 
@@ -24,6 +26,8 @@ from numpy.typing import DTypeLike, NDArray
 
 from .target import WIDTH as WIDTH
 
+Vector = Any
+"""`Lanes`, in the annotations of compiled functions."""
 VECTOR = 8
 ONE, TWO, FOUR, EIGHT = ((0.0,) * count for count in (1, 2, 4, VECTOR))
 """Tuples that ask for vectors of a fixed number of lanes on any processor: the compiler knows a tuple's length."""
@@ -90,7 +94,13 @@ class _Model(models.PrimitiveModel):
 
 
 _SINGLE, _DOUBLE, _TRUTH = Lanes(types.float32), Lanes(types.float64), Lanes(types.boolean)
-_INT = ir.IntType(32)
+_INT, _LONG = ir.IntType(32), ir.IntType(64)
+_LANE_BITS = 4
+_PACKED_LANES = [
+    sum(k << _LANE_BITS * place for place, k in enumerate(k for k in range(VECTOR) if chosen >> k & 1))
+    for chosen in range(2**VECTOR)
+]
+"""For each choice among eight lanes, the numbers of the chosen ones, from the lowest bits on."""
 
 
 class _Call:
@@ -108,18 +118,25 @@ class _Call:
             return value
         if isinstance(given, Lanes):
             return (self.builder.fpext if kind.dtype == types.float64 else self.builder.fptrunc)(value, vector)
-        single = self.context.cast(self.builder, value, given, kind.dtype)
-        return self.pick_lanes(self.builder.insert_element(vector(None), single, _INT(0)), [0] * kind.count)
+        return self.repeat(self.context.cast(self.builder, value, given, kind.dtype), kind.count)
 
     def pick_lanes(self, vector: Any, lanes: Any) -> Any:
         """A vector of some lanes of another."""
-        return self.builder.shuffle_vector(vector, vector, ir.VectorType(_INT, len(lanes))(list(lanes)))
+        return self.shuffle(vector, vector, lanes)
 
-    def address(self, count: int = WIDTH) -> Any:
-        """Return the address of a vector: the first argument is the array, the second the position."""
-        data = self.context.data_model_manager[self.kinds[0]].get(self.builder, self.values[0], "data")
-        at = self.context.cast(self.builder, self.values[1], self.kinds[1], types.intp)
-        vector = ir.VectorType(self.context.get_data_type(self.kinds[0].dtype), count)
+    def shuffle(self, first: Any, second: Any, lanes: Any) -> Any:
+        """A vector of some lanes of two others; those of the second are counted on from the first."""
+        return self.builder.shuffle_vector(first, second, ir.VectorType(_INT, len(lanes))(list(lanes)))
+
+    def repeat(self, number: Any, count: int) -> Any:
+        """A vector with one number in all its lanes."""
+        return self.pick_lanes(self.builder.insert_element(ir.VectorType(number.type, 1)(None), number, _INT(0)), [0] * count)
+
+    def address(self, count: int = WIDTH, k: int = 0) -> Any:
+        """Return the address of a vector: argument k is the array, the next one the position."""
+        data = self.context.data_model_manager[self.kinds[k]].get(self.builder, self.values[k], "data")
+        at = self.context.cast(self.builder, self.values[k + 1], self.kinds[k + 1], types.intp)
+        vector = ir.VectorType(self.context.get_data_type(self.kinds[k].dtype), count)
         return self.builder.bitcast(self.builder.gep(data, [at]), vector.as_pointer())
 
     def intrinsic(self, name: str) -> Any:
@@ -197,15 +214,15 @@ def load(call: _Call) -> Any:
     return call.builder.load(call.address(call.result.count), align=4)
 
 
-@_operation(lambda array, at: Lanes(array.dtype) if array.layout == "C" else None)
+@_operation(lambda array, at, lanes=(0,) * WIDTH: Lanes(array.dtype, len(lanes)) if array.layout == "C" else None)
 def load_broadcast(call: _Call) -> Any:
-    """`load_broadcast(array, at)`: the value at that position, in all lanes."""
-    return call.pick_lanes(call.builder.load(call.address(1), align=4), [0] * WIDTH)
+    """`load_broadcast(array, at)`: the value at that position, in all lanes; their number is as in `load`."""
+    return call.pick_lanes(call.builder.load(call.address(1), align=4), [0] * call.result.count)
 
 
-@_operation(lambda mask, at: _SINGLE if mask.layout == "C" and mask.dtype == types.boolean else None)
+@_operation(lambda mask, at: _SINGLE if mask.layout == "C" and mask.dtype in (types.boolean, types.uint8) else None)
 def weights(call: _Call) -> Any:
-    """`weights(mask, at)`: as `load`, 1 for True and 0 for False."""
+    """`weights(mask, at)`: as `load`, of bytes; 1 for True and 0 for False."""
     return call.builder.uitofp(call.builder.load(call.address(), align=1), call.context.get_value_type(_SINGLE))
 
 
@@ -223,6 +240,69 @@ def add_to(call: _Call) -> Any:
     address = call.address(call.kinds[2].count)
     call.builder.store(call.builder.fadd(call.builder.load(address, align=4), call.values[2]), address, align=4)
     return call.context.get_dummy_value()
+
+
+@_operation(lambda array, at, values, condition: types.int64 if array.layout == "C" else None)
+def store_chosen(call: _Call) -> Any:
+    """`store_chosen(array, at, values, condition)`: store the lanes in which it holds side by side, and count them.
+
+    What lies behind them is overwritten, up to a whole vector from `at`. LLVM's own instruction for this branches at
+    every lane unless the processor has AVX-512. Here a table says which lanes to take, which AVX2 does at once.
+    """
+    builder, values = call.builder, call.vector(2, Lanes(call.kinds[0].dtype))
+    table = cgutils.create_constant_array(_INT, _PACKED_LANES)
+    table = call.context.insert_unique_const(builder.module, "ogive_packed_lanes", table)
+    shifts = ir.VectorType(_INT, VECTOR)([_LANE_BITS * k for k in range(VECTOR)])
+    first, count = builder.bitcast(call.address(), values.type.element.as_pointer()), _LONG(0)
+    for start in range(0, WIDTH, VECTOR):
+        lanes = range(start, start + VECTOR)
+        part = packed = call.pick_lanes(values, lanes)
+        chosen = builder.zext(builder.bitcast(call.pick_lanes(call.values[3], lanes), ir.IntType(VECTOR)), _LONG)
+        code = call.repeat(builder.load(builder.gep(table, [_LONG(0), chosen])), VECTOR)
+        order = builder.and_(builder.lshr(code, shifts), call.repeat(_INT(VECTOR - 1), VECTOR))
+        for k in map(_INT, range(VECTOR)):
+            packed = builder.insert_element(packed, builder.extract_element(part, builder.extract_element(order, k)), k)
+        builder.store(packed, builder.bitcast(builder.gep(first, [count]), packed.type.as_pointer()), align=4)
+        count = builder.add(count, builder.ctpop(chosen))
+    return count
+
+
+@_operation(lambda array, at, rows, columns, pitch: types.none if array.dtype == types.int64 else None)
+def store_positions(call: _Call) -> Any:
+    """`store_positions(array, at, rows, columns, pitch)`: store `rows * pitch + columns`, of whole numbers, as int64."""
+    builder, narrow, wide = call.builder, ir.VectorType(_INT, WIDTH), ir.VectorType(_LONG, WIDTH)
+    rows, columns = (builder.sext(builder.fptosi(values, narrow), wide) for values in call.values[2:4])
+    pitch = call.context.cast(builder, call.values[4], call.kinds[4], types.int32)
+    starts = builder.mul(rows, builder.sext(call.repeat(pitch, WIDTH), wide))
+    builder.store(builder.add(starts, columns), call.address(), align=8)
+    return call.context.get_dummy_value()
+
+
+@_operation(lambda array, at, positions, first: types.UniTuple(_SINGLE, 4) if array.dtype == types.float32 else None)
+def gather_four(call: _Call) -> Any:
+    """`gather_four(array, at, positions, first)`: four vectors; vector k has `array[at + positions[first + lane] + k]`.
+
+    Each lane's four neighbours are loaded together, and the loads are transposed four by four.
+    """
+    builder, four = call.builder, ir.VectorType(ir.FloatType(), 4)
+    start = builder.bitcast(call.address(), four.element.as_pointer())
+    positions = builder.bitcast(call.address(k=2), _LONG.as_pointer())
+
+    def load_lanes(lanes: range) -> Any:
+        if len(lanes) == 1:
+            position = builder.load(builder.gep(positions, [_LONG(lanes[0])]))
+            return builder.load(builder.bitcast(builder.gep(start, [position]), four.as_pointer()), align=4)
+        half = len(lanes) // 2
+        return call.shuffle(load_lanes(lanes[:half]), load_lanes(lanes[half:]), range(4 * len(lanes)))
+
+    def interleave(first: Any, second: Any, pattern: tuple[int, ...]) -> Any:
+        lanes = [group + k % 4 + k // 4 * WIDTH for group in range(0, WIDTH, 4) for k in pattern]
+        return call.shuffle(first, second, lanes)
+
+    a, b, c, d = (load_lanes(range(k, WIDTH, 4)) for k in range(4))
+    halves = [(interleave(a, b, pattern), interleave(c, d, pattern)) for pattern in ((0, 4, 1, 5), (2, 6, 3, 7))]
+    vectors = [interleave(*two, pattern) for two in halves for pattern in ((0, 1, 4, 5), (2, 3, 6, 7))]
+    return call.context.make_tuple(builder, call.result, vectors)
 
 
 @_operation(lambda numbers: Lanes(types.float64, len(numbers)))
@@ -308,9 +388,9 @@ def lane(call: _Call) -> Any:
     return call.builder.extract_element(*call.values)
 
 
-@_operation(lambda array, marker: types.UniTuple(Lanes(array.dtype), len(marker)))
+@_operation(lambda array, marker, lanes=(0,) * WIDTH: types.UniTuple(Lanes(array.dtype, len(lanes)), len(marker)))
 def zero_vectors(call: _Call) -> Any:
-    """`zero_vectors(array, FOUR)`: a tuple of so many vectors of 0, in the precision of an array."""
+    """`zero_vectors(array, FOUR)`: a tuple of so many vectors of 0, in the precision of an array; lanes as in `load`."""
     return call.context.get_value_type(call.result)(None)
 
 

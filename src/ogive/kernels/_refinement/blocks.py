@@ -214,20 +214,20 @@ def _sample(images: Any, counts: Any, corner: Any, dy: Any, dx: Any, out: Any) -
     ):
         return False
     down, right = dy - oy, dx - ox
-    ty, tx, sy, sx, at = taps(down), taps(right), _slope_taps(down), _slope_taps(right), (y - 1) * line + x - 1
+    ty, tx, sy, sx, at = taps(down), taps(right), slope_taps(down), slope_taps(right), (y - 1) * line + x - 1
     (a, p), (b, q) = _filter_row(second, at, tx, sx), _filter_row(second, at + line, tx, sx)
     c, r = _filter_row(second, at + 2 * line, tx, sx)
     for k in range(BLOCK):
         d, s = _filter_row(second, at + (k + 3) * line, tx, sx)
-        store(out, k * BLOCK, _weigh(ty, (a, b, c, d)))
-        store(out, (BLOCK + k) * BLOCK, _weigh(sy, (a, b, c, d)))
-        store(out, (2 * BLOCK + k) * BLOCK, _weigh(ty, (p, q, r, s)))
+        store(out, k * BLOCK, weigh_four(ty, (a, b, c, d)))
+        store(out, (BLOCK + k) * BLOCK, weigh_four(sy, (a, b, c, d)))
+        store(out, (2 * BLOCK + k) * BLOCK, weigh_four(ty, (p, q, r, s)))
         a, b, c, p, q, r = b, c, d, q, r, s
     return True
 
 
 @njit(**LEAN, forceinline=True)
-def _slope_taps(t: Any) -> Any:
+def slope_taps(t: Any) -> Any:
     """Return the derivatives of `taps`."""
     r = 1 - t
     return -0.5 * r * r, t * (1.5 * t - 2), r * (2 - 1.5 * r), 0.5 * t * t
@@ -236,11 +236,12 @@ def _slope_taps(t: Any) -> Any:
 @njit(**LEAN, forceinline=True)
 def _filter_row(second: Any, at: Any, value_taps: Any, slope_taps: Any) -> Any:
     four = _load(second, at), _load(second, at + 1), _load(second, at + 2), _load(second, at + 3)
-    return _weigh(value_taps, four), _weigh(slope_taps, four)
+    return weigh_four(value_taps, four), weigh_four(slope_taps, four)
 
 
 @njit(**LEAN, forceinline=True)
-def _weigh(w: Any, values: Any) -> Any:
+def weigh_four(w: Any, values: Any) -> Any:
+    """Return the sum of four values, each times its weight."""
     return multiply_add(w[0], values[0], w[1] * values[1]) + multiply_add(w[2], values[2], w[3] * values[3])
 
 

@@ -2,27 +2,61 @@
 
 Its displacement is a parabola along each axis of the strip, so the value in the middle is neither the mean over a
 curved profile, nor that of a window that the margin has cut off on one side. Whole pixels are searched with the inner
-half of the strip; Gauss-Newton steps with the gradients of image 1 then fit all terms.
-
-Both steps use only the pixels that tell most: the half with the largest values, or gradients, holds nine tenths of the
-information. They are chosen in image 1 alone, so the choice favours no displacement.
+half of the strip (`search`); Gauss-Newton steps with the gradients of image 1 then fit all terms.
 """
 
 import math
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
-from ...core._jit.simd import FOUR, LEAN, WIDTH, floor, load, multiply_add, single, store, total
+from ...core._jit.simd import (
+    LEAN,
+    WIDTH,
+    allocate_padded,
+    floor,
+    gather_four,
+    load,
+    multiply_add,
+    single,
+    store,
+    store_positions,
+    total,
+)
+from .._refinement.blocks import slope_taps, weigh_four
+from .._refinement.icgn import taps
+from .pixels import (
+    ACROSS,
+    ALONG,
+    LISTED,
+    OWN,
+    SLOPE_ACROSS,
+    SLOPE_ALONG,
+    Images,
+    Strip,
+    Table,
+    X,
+    Y,
+    allocate_table,
+    keep_steep_pixels,
+    list_pixels,
+    select_template,
+)
+from .search import RANGE, SIDE, Trial, find_peak, sum_products
+
+Float = NDArray[np.float64]
 
 TERMS = 5
 """Terms of each component: 1, n, n², a and a², where n runs across the strip and a along it, both from -1 to 1."""
 UNKNOWNS = 2 * TERMS
-WEIGHT, CORE, MIDDLE, OWN, OWN_ALONG, OWN_ACROSS, DOWN, RIGHT, MOVED, RESIDUAL, TEMPLATE, TEMPLATE_N, BASIS = range(13)
-JACOBIAN = BASIS + TERMS
-"""Rows of the table that has a column for each pixel of a strip."""
+SHEAR_TERM, STRETCH_TERM = 1, 3
+"""The terms n and a."""
+ONES, WEIGHT, CORE, MIDDLE, DOWN, RIGHT, MOVED, MOVED_SLOPE, RESIDUAL, JACOBIAN = range(LISTED, LISTED + 10)
+"""Further rows of the table of pixels: 1; the weights of the fit, of its middle 3 px across, and of its middle third
+along; the fractions of the displacement [px]; texture 2 there, and its derivative along the strip; what the fit leaves;
+and the first of the `UNKNOWNS` rows of derivatives."""
 DY, DX, VARIANCE_ALONG, VARIANCE_ACROSS, CORR, CORR_ALONG, CORR_CORE, PEAK_RATIO, PIXELS, FINENESS, LAST_STEP = range(
     11
 )
@@ -31,62 +65,63 @@ MISFIT, MISFIT_VARIANCE, RESULTS = range(LAST_STEP + 1, LAST_STEP + 4)
 derivatives along the strip, which medial moraines and the margin itself do not have. `FINENESS` is the
 squared gradient per squared value, as the geometric mean of its principal directions. `MISFIT` is the RMS difference
 between the parabola and the motion of the middle third, along the strip [px]."""
-RANGE = 8
-"""The widest search covers -8 ... 7 px around its centre."""
 REACH = 24
 """No pixel is read farther than this from the centre of a search [px]."""
+MAX_MOTION_PX = REACH - RANGE - 3
+"""The most that the fit may move a pixel: what the search and the taps of the spline leave of `REACH`."""
 CLEAR_PEAK = 0.5
 """A correlation that ends the search."""
 MIN_PEAK_SIGMAS = 3.3
 """Lower peaks are not refined: the best of some hundred unrelated displacements reaches that."""
 MAX_STEPS, CONVERGED_PX = 6, 0.03
-_PHASE_BITS = 9
-_PHASES = 2**_PHASE_BITS
-"""Positions between two pixels at which the weights of the spline are tabulated."""
-_SPLINE = np.array([[1, 4, 1, 0], [-3, 0, 3, 0], [3, -6, 3, 0], [-1, 3, -3, 1]]) / 6
-_TAPS = np.ascontiguousarray(
-    [
-        np.polynomial.polynomial.polyval(np.arange(_PHASES) / _PHASES, np.polynomial.polynomial.polyder(_SPLINE, k)).T
-        for k in (0, 1)
-    ],
-    np.float32,
-)
-"""(2, phases, 4): weights of a cubic B-spline, and of its derivative."""
+SHAPE_STEP_WEIGHT = 0.25
+"""The share of a step of any term but the constant ones that counts against `CONVERGED_PX`."""
+MIN_GAIN = 0.4
+"""Steps are divided by the share of texture 1 that texture 2 shows, but by no less than this."""
 
 
 class Work(NamedTuple):
     """The arrays in which a strip is matched."""
 
-    table: NDArray[np.float32]
-    at: NDArray[np.int64]
-    """Flat positions in the images: of the pixels of the fit, of the template, and of the displaced template."""
-    surface: NDArray[np.float32]
-    inverse: NDArray[np.float64]
-    values: NDArray[np.float64]
+    pixels: Table
+    template: Table
+    positions: NDArray[np.int64]
+    """Flat positions of the displaced pixels in the images."""
+    surface: Table
+    inverse: Float
+    """The inverse of the damped normal matrix."""
+    terms: Float
     """The terms along the strip, then across it [px]."""
-    pull: NDArray[np.float64]
-    taps: NDArray[np.float32]
+    pull: Float
+    """The right-hand side of the normal equations."""
 
 
 def allocate_work(half_width: float, half_length: float, pairs: int) -> Work:
     """Return the arrays for strips of this size [px]."""
-    pixels = (math.ceil((half_width + 1) * (half_length + 1) * 4 * pairs / WIDTH) + 2) * WIDTH
-    table, surface = np.zeros((JACOBIAN + UNKNOWNS, pixels), np.float32), np.zeros((2 * RANGE, 2 * RANGE), np.float32)
-    at, inverse = np.zeros((3, pixels), np.int64), np.zeros((UNKNOWNS, UNKNOWNS))
-    return Work(table, at, surface, inverse, np.zeros(UNKNOWNS), np.zeros(UNKNOWNS), _TAPS)
+    pixels = allocate_table(JACOBIAN + UNKNOWNS, half_width, half_length, pairs)
+    pixels[ONES] = 1
+    return Work(
+        pixels=pixels,
+        template=allocate_table(OWN + 1, half_width, half_length, pairs),
+        positions=allocate_padded(pixels.shape[1], np.int64),
+        surface=allocate_padded((SIDE, SIDE)),
+        inverse=np.zeros((UNKNOWNS, UNKNOWNS)),
+        terms=np.zeros(UNKNOWNS),
+        pull=np.zeros(UNKNOWNS),
+    )
 
 
 @njit(**LEAN)
-def match_strips(images: Any, strips: Any, trials: Any, size: Any, damping: Any, work: Any, out: Any) -> Any:
+def match_strips(
+    images: Images, strips: Float, trials: Float, size: tuple[float, float], damping: Float, work: Work, out: Float
+) -> None:
     """Match strips, and write the results to `out` (strips, RESULTS); rows without a peak are left as they are.
 
     Parameters
     ----------
-    images : tuple
-        The side of each pixel (1 rock, 2 ice, 0 masked), texture 1, its two gradients, texture 2, and its spline.
-        The pairs of a stack lie below each other; the last entry is the number of pixels of each.
+    images : Images
     strips : (strips, 8) float64
-        Middle y, x [px]; tangent y, x; curvature behind and ahead [1/px]; side; share of the full length.
+        The fields of each `Strip`.
     trials : (strips, any, 4) float64
         Searches, in that order: centre dy, dx [px], NaN to skip it; shear [px/px]; range, 4 or 8 px.
     size : (float, float)
@@ -95,233 +130,187 @@ def match_strips(images: Any, strips: Any, trials: Any, size: Any, damping: Any,
         Added to the diagonal of the normal matrix.
     work : Work
     """
+    half_width, half_length = size
     for k in range(len(strips)):
-        ty, tx = strips[k, 2], strips[k, 3]
-        count = _list_pixels(images, strips[k], size, work.table, work.at[0])
-        used, energy = _select_template(work.table, work.at, count)
-        best = least = MIN_PEAK_SIGMAS / math.sqrt(energy)
+        fields, result = strips[k], out[k]
+        strip = Strip(fields[0], fields[1], fields[2], fields[3], fields[4], fields[5], fields[6], fields[7])
+        count = list_pixels(images, strip, half_width, half_length * strip.length_fraction, work.pixels)
+        used, squares = select_template(work.pixels, count, work.template)
+        best = least = MIN_PEAK_SIGMAS / math.sqrt(squares)
+        best_shear = 0.0
         for m in range(trials.shape[1]):
-            trial = trials[k, m]
-            if best < CLEAR_PEAK and not math.isnan(trial[0]):
-                shear = trial[2] * size[0]
-                peak, rival, dy, dx = _search(images[4], work, used, trial, shear * ty, shear * tx)
+            if best < CLEAR_PEAK and not math.isnan(trials[k, m, 0]):
+                dy, dx, reach = int(trials[k, m, 0]), int(trials[k, m, 1]), int(trials[k, m, 3])
+                shear = trials[k, m, 2] * half_width
+                trial = Trial(dy, dx, shear * strip.tangent_y, shear * strip.tangent_x, reach)
+                sum_products(images.second, work.template, used, trial, work.positions, work.surface)
+                peak = find_peak(work.surface, trial)
                 # Both textures have the same contrast everywhere, so one number turns all sums into correlations.
-                if peak / energy > best:
-                    best, work.values[:] = peak / energy, 0.0
-                    out[k, DY], out[k, DX], out[k, PEAK_RATIO], work.values[1] = dy, dx, rival / peak, shear
+                if peak.height / squares > best:
+                    best, best_shear = peak.height / squares, shear
+                    result[DY], result[DX] = peak.dy, peak.dx
+                    result[PEAK_RATIO] = peak.rival / peak.height
         if best > least:
-            count = _select_gradients(work.table, work.at[0], count)
-            _invert_normal_matrix(work.table, count, damping, work.inverse)
-            _refine(images[5], work, count, ty, tx, damping, out[k])
+            for i in range(UNKNOWNS):
+                work.terms[i] = best_shear if i == SHEAR_TERM else 0.0
+            count = keep_steep_pixels(work.pixels, count, work.pixels[RESIDUAL])
+            _weigh_pixels(work.pixels, count)
+            _invert_normal_matrix(work.pixels, count, damping, work.inverse)
+            _refine(images.spline, strip, work, count, damping, result)
 
 
 @njit(**LEAN)
-def _list_pixels(images: Any, strip: Any, size: Any, table: Any, at: Any) -> Any:
-    """Fill the table with the pixels of a strip, and return their number."""
-    (side, image, gy, gx), half_width, half_length, count = images[:4], size[0], size[1] * strip[7], 0
-    ty, tx, line, own_side = np.float32(strip[2]), np.float32(strip[3]), image.shape[1], int(strip[6])
-    # Walk along the image axis that is nearer to the strip, and cross the strip along the other one.
-    major, minor, sign, forward, sideways = (ty, tx, 1, line, 1) if abs(ty) > abs(tx) else (tx, ty, -1, 1, line)
-    start, half, scale = int(strip[0]) * line + int(strip[1]), strip[0] % 1, sign * major / half_width
-    for u in range(math.ceil(half - half_length * abs(major)), math.ceil(half + half_length * abs(major))):
-        a = (u - half) / major
-        # The centre line leaves its tangent by curvature * a² / 2, which is 1 / major times as far along the image
-        # axis.
-        middle = half + a * minor + sign * strip[5 if a > 0 else 4] * a * a / (2 * major)
-        for pair in range(0, image.size, images[6]):
-            for v in range(math.ceil(middle - 1 / abs(scale)), math.ceil(middle + 1 / abs(scale))):
-                p, q = np.uint64(count), np.uint64(pair + start + u * forward + v * sideways)
-                down, right = gy.flat[q], gx.flat[q]
-                at[p], table[OWN, p] = q, image.flat[q]
-                table[OWN_ALONG, p], table[OWN_ACROSS, p] = ty * down + tx * right, ty * right - tx * down
-                table[BASIS + 1, p], table[BASIS + 3, p] = (v - middle) * scale, a / half_length
-                # No branch: a pixel of the other side is overwritten by the next one.
-                count += side.flat[q] == own_side
-    return count
+def _weigh_pixels(pixels: Table, count: int) -> None:
+    """Fill the rows of the weights and of the Jacobian."""
+    pitch = pixels.shape[1]
+    for p in range(0, count, WIDTH):
+        n, a = load(pixels, ACROSS * pitch + p), load(pixels, ALONG * pitch + p)
+        n2, a2 = n * n, a * a
+        narrow, short = 1 - n2, 1 - a2
+        near = narrow * narrow * short
+        bell = (short * short) * (short * short)
+        store(pixels, WEIGHT * pitch + p, narrow * (1 - a2 * a2))
+        store(pixels, CORE * pitch + p, (near * near) * (near * near))
+        store(pixels, MIDDLE * pitch + p, narrow * (bell * bell) * (bell * bell))
+        for component in range(2):
+            slope = load(pixels, (SLOPE_ALONG + component) * pitch + p)
+            at = (JACOBIAN + component * TERMS) * pitch + p
+            store(pixels, at, slope)
+            store(pixels, at + pitch, slope * n)
+            store(pixels, at + 2 * pitch, slope * n2)
+            store(pixels, at + 3 * pitch, slope * a)
+            store(pixels, at + 4 * pitch, slope * a2)
 
 
 @njit(**LEAN)
-def _select_template(table: Any, at: Any, count: Any) -> Any:
-    """Copy the bright and dark pixels of the inner half of the strip; return their number and their sum of squares."""
-    used, energy = 0, 0.0
-    for p in range(np.uint64(count)):
-        own, n, q = table[OWN, p], table[BASIS + 1, p], np.uint64(used)
-        table[TEMPLATE, q], table[TEMPLATE_N, q], at[1, q] = own, n, at[0, p]
-        used += (abs(n) < 0.5) & (abs(own) > 0.7)
-    for p in range(np.uint64(used)):
-        energy += table[TEMPLATE, p] ** 2
-    return used, energy
-
-
-@njit(**LEAN)
-def _search(image: Any, work: Any, used: Any, trial: Any, shear_y: Any, shear_x: Any) -> Any:
-    """Return the highest sum of products with the sheared template, the second peak, and dy, dx of the first."""
-    line, reach, surface, shifted = image.shape[1], int(trial[3]), work.surface, work.at[2]
-    for p in range(np.uint64(used)):
-        # The shear is rounded to whole pixels, so the search needs no interpolation.
-        dy, dx = trial[0] + shear_y * work.table[TEMPLATE_N, p], trial[1] + shear_x * work.table[TEMPLATE_N, p]
-        shifted[p] = work.at[1, p] + (math.floor(dy + 0.5) - reach) * line + math.floor(dx + 0.5) - reach
-    for top in range(0, 2 * reach, 4):
-        for left in range(0, 2 * reach, WIDTH):
-            # Each load of a template pixel serves four rows of displacements.
-            a = b = c = d = single(0)
-            for p in range(np.uint64(used)):
-                own, q = single(work.table[TEMPLATE, p]), shifted[p] + top * line + left
-                a, b = multiply_add(own, load(image, q), a), multiply_add(own, load(image, q + line), b)
-                c, d = multiply_add(own, load(image, q + 2 * line), c), multiply_add(own, load(image, q + 3 * line), d)
-            for m, sums in enumerate((a, b, c, d)):
-                store(surface[top + m], left, sums)
-    peak, rival, y, x = 0.0, 0.0, reach, reach
-    for i in range(1, 2 * reach - 1):
-        for j in range(1, 2 * reach - 1):
-            if surface[i, j] > peak:
-                peak, y, x = surface[i, j], i, j
-    for i in range(2 * reach):
-        for j in range(2 * reach):
-            # The peak's own flanks are no rival.
-            if surface[i, j] > rival and (i - y) ** 2 + (j - x) ** 2 > 5:
-                rival = surface[i, j]
-    above, below, before, after = surface[y - 1, x], surface[y + 1, x], surface[y, x - 1], surface[y, x + 1]
-    if max(above, below, before, after) >= peak:  # on the rim of the search
-        return 0.0, 0.0, 0.0, 0.0
-    # The vertex of a parabola along each axis is enough as a start for `_refine`.
-    down, right = (below - above) / (2 * peak - above - below), (after - before) / (2 * peak - before - after)
-    return peak, rival, trial[0] + y - reach + down / 2, trial[1] + x - reach + right / 2
-
-
-@njit(**LEAN)
-def _select_gradients(table: Any, at: Any, count: Any) -> Any:
-    """Keep the pixels with steep gradients, and weigh them; return their number, padded to two vectors."""
-    mean, kept = 0.0, 0
-    for p in range(np.uint64(count)):
-        steepness = table[OWN_ALONG, p] ** 2 + np.float32(0.25) * table[OWN_ACROSS, p] ** 2
-        table[RESIDUAL, p] = steepness * (np.float32(1) - table[BASIS + 1, p] ** 2)
-        mean += table[RESIDUAL, p]
-    for p in range(np.uint64(count)):
-        at[np.uint64(kept)] = at[p]
-        for row in (OWN, OWN_ALONG, OWN_ACROSS, BASIS + 1, BASIS + 3):
-            table[row, np.uint64(kept)] = table[row, p]
-        kept += table[RESIDUAL, p] * count > mean / 2
-    while kept % (2 * WIDTH):  # pixels on the edge of the strip have no weight
-        at[kept], table[BASIS + 1, kept], table[BASIS + 3, kept] = at[0], 1, 0
-        kept += 1
-    for p in range(0, kept, WIDTH):
-        across, along = load(table[BASIS + 1], p), load(table[BASIS + 3], p)
-        n2, a2 = across * across, along * along
-        near = (1 - n2) * (1 - n2) * (1 - a2)
-        store(table[BASIS], p, single(1))
-        store(table[BASIS + 2], p, n2)
-        store(table[BASIS + 4], p, a2)
-        store(table[WEIGHT], p, (1 - n2) * (1 - a2 * a2))
-        store(table[CORE], p, near * near * near * near)
-        bell = (1 - a2) * (1 - a2) * (1 - a2) * (1 - a2)
-        store(table[MIDDLE], p, (1 - n2) * bell * bell * bell * bell)
-    return kept
-
-
-@njit(**LEAN)
-def _dot(weight: Any, one: Any, other: Any, count: Any) -> Any:
+def _dot(pixels: Table, count: int, weight: int, one: int, other: int) -> float:
+    """Return the weighted sum of the products of two rows."""
+    pitch = pixels.shape[1]
     even = odd = single(0)
     for p in range(0, count, 2 * WIDTH):
-        even = multiply_add(load(weight, p) * load(one, p), load(other, p), even)
-        odd = multiply_add(load(weight, p + WIDTH) * load(one, p + WIDTH), load(other, p + WIDTH), odd)
-    return np.float64(total(even + odd))
+        w, a, b = weight * pitch + p, one * pitch + p, other * pitch + p
+        even = multiply_add(load(pixels, w) * load(pixels, a), load(pixels, b), even)
+        odd = multiply_add(load(pixels, w + WIDTH) * load(pixels, a + WIDTH), load(pixels, b + WIDTH), odd)
+    return float(total(even + odd))
 
 
 @njit(**LEAN)
-def _correlate(weight: Any, one: Any, other: Any, count: Any) -> Any:
-    squares = _dot(weight, one, one, count) * _dot(weight, other, other, count)
-    return _dot(weight, one, other, count) / math.sqrt(squares)
+def _correlate(pixels: Table, count: int, weight: int, one: int, other: int) -> float:
+    """Return the weighted correlation of two rows."""
+    squares = _dot(pixels, count, weight, one, one) * _dot(pixels, count, weight, other, other)
+    return _dot(pixels, count, weight, one, other) / math.sqrt(squares)
 
 
 @njit(**LEAN)
-def _invert_normal_matrix(table: Any, count: Any, damping: Any, normal: Any) -> Any:
-    """Fill the Jacobian, and invert the damped normal matrix by Gauss-Jordan steps; it is positive definite."""
+def _invert_normal_matrix(pixels: Table, count: int, damping: Float, normal: Float) -> None:
+    """Make the damped normal matrix, and invert it in place by Gauss-Jordan steps; it is positive definite."""
     size = len(normal)
     for i in range(size):
-        for p in range(0, count, WIDTH):
-            store(table[JACOBIAN + i], p, load(table[OWN_ALONG + i // TERMS], p) * load(table[BASIS + i % TERMS], p))
         for j in range(i + 1):
-            normal[i, j] = normal[j, i] = _dot(table[WEIGHT], table[JACOBIAN + i], table[JACOBIAN + j], count)
+            normal[i, j] = normal[j, i] = _dot(pixels, count, WEIGHT, JACOBIAN + i, JACOBIAN + j)
         normal[i, i] += damping[i]
     for k in range(size):
-        pivot, normal[k, k] = 1 / normal[k, k], 1.0
+        scale = 1 / normal[k, k]
+        normal[k, k] = 1.0
         for j in range(UNKNOWNS):
-            normal[k, j] *= pivot
+            normal[k, j] *= scale
         for i in range(size):
             if i != k:
-                factor, normal[i, k] = normal[i, k], 0.0
+                factor = normal[i, k]
+                normal[i, k] = 0.0
                 for j in range(UNKNOWNS):
                     normal[i, j] -= factor * normal[k, j]
 
 
 @njit(**LEAN)
-def _sample(spline: Any, rows: Any, columns: Any, table: Any, at: Any, count: Any, out: Any) -> Any:
-    """Interpolate image 2 at the displaced pixels, with these weights of its rows and columns."""
-    line = spline.shape[1]
-    for p in range(np.uint64(count)):
-        y, x = int(table[DOWN, p]), int(table[RIGHT, p])
-        q, k = at[p] + ((y >> _PHASE_BITS) - 1) * line + (x >> _PHASE_BITS) - 1, y & (_PHASES - 1)
-        upper = load(spline, q, FOUR) * rows[k, 0] + load(spline, q + line, FOUR) * rows[k, 1]
-        lower = load(spline, q + 2 * line, FOUR) * rows[k, 2] + load(spline, q + 3 * line, FOUR) * rows[k, 3]
-        out[p] = total((upper + lower) * load(columns, 4 * (x & (_PHASES - 1)), FOUR))
+def _displace(strip: Strip, work: Work, count: int, line: int, dy: float, dx: float) -> None:
+    """Move the pixels by (dy, dx) and the terms: whole pixels go into `positions`, the rest into DOWN and RIGHT."""
+    pixels, terms, pitch = work.pixels, work.terms, work.pixels.shape[1]
+    for p in range(0, count, WIDTH):
+        n, a = load(pixels, ACROSS * pitch + p), load(pixels, ALONG * pitch + p)
+        along = terms[0] + n * (terms[1] + n * terms[2]) + a * (terms[3] + a * terms[4])
+        across = terms[5] + n * (terms[6] + n * terms[7]) + a * (terms[8] + a * terms[9])
+        down = along * strip.tangent_y - across * strip.tangent_x + dy
+        right = along * strip.tangent_x + across * strip.tangent_y + dx
+        store(pixels, DOWN * pitch + p, down - floor(down))
+        store(pixels, RIGHT * pitch + p, right - floor(right))
+        y, x = load(pixels, Y * pitch + p) + floor(down), load(pixels, X * pitch + p) + floor(right)
+        store_positions(work.positions, p, y, x, line)
 
 
 @njit(**LEAN)
-def _refine(spline: Any, work: Any, count: Any, ty: Any, tx: Any, damping: Any, out: Any) -> Any:
+def _sample(spline: NDArray[np.float32], strip: Strip, work: Work, count: int) -> None:
+    """Interpolate texture 2 and its derivative along the strip at the displaced pixels."""
+    pixels, pitch, line = work.pixels, work.pixels.shape[1], spline.shape[1]
+    for p in range(0, count, WIDTH):
+        down, right = load(pixels, DOWN * pitch + p), load(pixels, RIGHT * pitch + p)
+        y_taps, y_slopes, x_taps, x_slopes = taps(down), slope_taps(down), taps(right), slope_taps(right)
+        value = slope_y = slope_x = single(0)
+        for k in range(4):
+            four = gather_four(spline, (k - 1) * line - 1, work.positions, p)
+            row = weigh_four(x_taps, four)
+            value = multiply_add(y_taps[k], row, value)
+            slope_y = multiply_add(y_slopes[k], row, slope_y)
+            slope_x = multiply_add(y_taps[k], weigh_four(x_slopes, four), slope_x)
+        store(pixels, MOVED * pitch + p, value)
+        store(pixels, MOVED_SLOPE * pitch + p, slope_y * strip.tangent_y + slope_x * strip.tangent_x)
+
+
+@njit(**LEAN)
+def _refine(spline: NDArray[np.float32], strip: Strip, work: Work, count: int, damping: Float, out: Float) -> None:
     """Fit the terms from the displacement in `out`; a fit that runs away leaves the correlations NaN."""
-    table, at, values, value_taps, slope_taps = work.table, work.at[0], work.values, work.taps[0], work.taps[1]
-    weight, own, moved, residual = table[WEIGHT], table[OWN], table[MOVED], table[RESIDUAL]
-    energy, change, gain = _dot(weight, own, own, count), 0.0, 1.0
+    pixels, terms, pitch = work.pixels, work.terms, work.pixels.shape[1]
+    squares = _dot(pixels, count, WEIGHT, OWN, OWN)
+    change, gain = 0.0, 1.0
     for _ in range(MAX_STEPS):
+        _displace(strip, work, count, spline.shape[1], out[DY], out[DX])
+        _sample(spline, strip, work, count)
+        gain = _dot(pixels, count, WEIGHT, OWN, MOVED) / squares
         for p in range(0, count, WIDTH):
-            along = across = single(0)
-            for i in range(TERMS):
-                basis = load(table[BASIS + i], p)
-                along, across = along + basis * values[i], across + basis * values[TERMS + i]
-            # Rotate to the image axes, in fixed point: the high bits give the pixel, and the low bits select the taps.
-            store(table[DOWN], p, floor((along * ty - across * tx + out[DY]) * _PHASES + 0.5))
-            store(table[RIGHT], p, floor((along * tx + across * ty + out[DX]) * _PHASES + 0.5))
-        _sample(spline, value_taps, value_taps, table, at, count, moved)
-        gain = _dot(weight, own, moved, count) / energy
-        for p in range(0, count, WIDTH):
-            store(residual, p, load(own, p) * gain - load(moved, p))
+            store(pixels, RESIDUAL * pitch + p, load(pixels, OWN * pitch + p) * gain - load(pixels, MOVED * pitch + p))
         # Noise in the gradients of image 1 inflates the normal matrix: only what both images share pulls.
-        for i in range(len(values)):
-            work.pull[i] = _dot(weight, table[JACOBIAN + i], residual, count) / max(gain, 0.4) - damping[i] * values[i]
+        gain = max(gain, MIN_GAIN)
+        for i in range(len(terms)):
+            work.pull[i] = _dot(pixels, count, WEIGHT, JACOBIAN + i, RESIDUAL) / gain - damping[i] * terms[i]
         change = extent = 0.0
-        for i in range(len(values)):
+        for i in range(len(terms)):
             step = 0.0
             for j in range(UNKNOWNS):
                 step += work.inverse[i, j] * work.pull[j]
-            values[i] += step
-            change, extent = max(change, abs(step) * (0.25 if i % TERMS else 1.0)), extent + abs(values[i])
+            terms[i] += step
+            change = max(change, abs(step) * (SHAPE_STEP_WEIGHT if i % TERMS else 1.0))
+            extent += abs(terms[i])
         # No basis function exceeds 1, so `extent` bounds every pixel's motion. This keeps `_sample`, which checks no
         # bounds, within `REACH`; NaN fails too.
-        if not extent < REACH - RANGE - 3:
+        if not extent < MAX_MOTION_PX:
             return
         if change < CONVERGED_PX:
             break
     # In the middle of the strip only the two constant terms remain.
-    out[DY] += values[0] * ty - values[TERMS] * tx
-    out[DX] += values[0] * tx + values[TERMS] * ty
-    out[VARIANCE_ALONG], out[VARIANCE_ACROSS] = work.inverse[0, 0], work.inverse[TERMS, TERMS]
-    out[CORR], out[LAST_STEP] = _correlate(weight, own, moved, count), change
-    out[PIXELS] = _dot(weight, table[BASIS], table[BASIS], count)
-    a, b = table[OWN_ALONG], table[OWN_ACROSS]
+    out[DY] += terms[0] * strip.tangent_y - terms[TERMS] * strip.tangent_x
+    out[DX] += terms[0] * strip.tangent_x + terms[TERMS] * strip.tangent_y
+    out[VARIANCE_ALONG] = work.inverse[0, 0]
+    out[VARIANCE_ACROSS] = work.inverse[TERMS, TERMS]
+    out[LAST_STEP] = change
+    _measure_quality(pixels, count, gain, damping[0], out)
+
+
+@njit(**LEAN)
+def _measure_quality(pixels: Table, count: int, gain: float, damping: float, out: Float) -> None:
+    """Write the correlations, the misfit and the fineness of a fitted strip."""
+    out[PIXELS] = _dot(pixels, count, WEIGHT, ONES, ONES)
+    out[CORR] = _correlate(pixels, count, WEIGHT, OWN, MOVED)
+    # Stripes along the flow match at any speed, but vanish in the derivative along it.
+    out[CORR_ALONG] = _correlate(pixels, count, WEIGHT, SLOPE_ALONG, MOVED_SLOPE)
+    out[CORR_CORE] = _correlate(pixels, count, CORE, SLOPE_ALONG, MOVED_SLOPE)
     # One more step along the strip, for its middle alone: the term 1 finds a peak of the speed, and the term a a jump.
     explained = 0.0
-    for term in (JACOBIAN, JACOBIAN + 3):
-        squares = _dot(table[MIDDLE], table[term], table[term], count) + damping[0]
-        explained += _dot(table[MIDDLE], table[term], residual, count) ** 2 / squares
-    out[MISFIT_VARIANCE] = 1 / (_dot(table[MIDDLE], a, a, count) + damping[0])
-    out[MISFIT] = math.sqrt(explained * out[MISFIT_VARIANCE]) / max(gain, 0.4)
-    determinant = _dot(weight, a, a, count) * _dot(weight, b, b, count) - _dot(weight, a, b, count) ** 2
-    out[FINENESS] = math.sqrt(determinant) / energy
-    # The derivative of image 2 along the strip. Stripes along the flow match at any speed, but vanish in it.
-    _sample(spline, slope_taps, value_taps, table, at, count, moved)
-    _sample(spline, value_taps, slope_taps, table, at, count, residual)
-    for p in range(0, count, WIDTH):
-        store(moved, p, load(moved, p) * ty + load(residual, p) * tx)
-    out[CORR_ALONG] = _correlate(weight, table[OWN_ALONG], moved, count)
-    out[CORR_CORE] = _correlate(table[CORE], table[OWN_ALONG], moved, count)
+    for term in (JACOBIAN, JACOBIAN + STRETCH_TERM):
+        pull = _dot(pixels, count, MIDDLE, term, RESIDUAL)
+        explained += pull * pull / (_dot(pixels, count, MIDDLE, term, term) + damping)
+    out[MISFIT_VARIANCE] = 1 / (_dot(pixels, count, MIDDLE, SLOPE_ALONG, SLOPE_ALONG) + damping)
+    out[MISFIT] = math.sqrt(explained * out[MISFIT_VARIANCE]) / gain
+    along = _dot(pixels, count, WEIGHT, SLOPE_ALONG, SLOPE_ALONG)
+    across = _dot(pixels, count, WEIGHT, SLOPE_ACROSS, SLOPE_ACROSS)
+    mixed = _dot(pixels, count, WEIGHT, SLOPE_ALONG, SLOPE_ACROSS)
+    out[FINENESS] = math.sqrt(along * across - mixed * mixed) / _dot(pixels, count, WEIGHT, OWN, OWN)

@@ -13,6 +13,8 @@ from .._multipass.lattice import Cells, Field, Image, cut
 from .._refinement import scene
 from . import fit
 from .margins import Index, Real, find_tangents, measure_coherence, shift_cells
+from .pixels import Images
+from .search import RANGE
 
 Float = NDArray[np.float64]
 
@@ -75,7 +77,7 @@ class Strips:
 
         first, second = (join([pair[k].pixels for pair in pairs]) for k in (0, 1))
         side = join([job.pair[0].texture.outline.sides] * len(pairs)) * join([pair[0].valid for pair in pairs])
-        self._images = side, first, *scene.gradients(first), second, scene.spline(second), math.prod(shape)
+        self._images = Images(side, first, *scene.gradients(first), second, scene.spline(second), shape[0])
 
     def match(self, cells: Cells, size: tuple[float, float]) -> None:
         """Match strips of one size at these cells, halve those that are too long, and keep the shortest that pass."""
@@ -106,7 +108,7 @@ class Strips:
         self.results[:, *at] = results
 
     def _lay(self, at: Index) -> Float:
-        """Return strips as `fit.match_strips` takes them; they bend towards the direction half a chip further on."""
+        """Return the fields of a `pixels.Strip` for each cell; they bend towards the direction half a chip further on."""
         lattice, (ty, tx), bends = self._job.lattice, find_tangents(self._direction[:, *at]), []
         for k in (-2 * self._job.plan.stride, 2 * self._job.plan.stride):
             y, x = find_tangents(self._direction[:, *shift_cells(at, k * ty, k * tx)])
@@ -123,10 +125,10 @@ class Strips:
         own = np.nan_to_num(own)
         centres = np.rint(np.array([own, *beside, own + FARTHER_PX * tangent, own - FARTHER_PX * tangent]))
         for k in range(1, len(centres)):
-            centres[k][:, (np.abs(centres[:k] - centres[k]).max(1) <= fit.RANGE // 2).any(0)] = np.nan
+            centres[k][:, (np.abs(centres[:k] - centres[k]).max(1) <= RANGE // 2).any(0)] = np.nan
         shear = SHEAR / self._scale
-        searches = [(centres[0], 0.0, fit.RANGE // 2), *((centres[0], s, fit.RANGE) for s in (0.0, shear, -shear))]
-        searches += [(centre, 0.0, fit.RANGE) for centre in centres[1:]]
+        searches = [(centres[0], 0.0, RANGE // 2), *((centres[0], s, RANGE) for s in (0.0, shear, -shear))]
+        searches += [(centre, 0.0, RANGE) for centre in centres[1:]]
         return np.array([np.broadcast_arrays(*centre, *rest) for centre, *rest in searches]).transpose(2, 0, 1)
 
 
