@@ -214,10 +214,10 @@ def load(call: _Call) -> Any:
     return call.builder.load(call.address(call.result.count), align=4)
 
 
-@_operation(lambda array, at, lanes=(0,) * WIDTH: Lanes(array.dtype, len(lanes)) if array.layout == "C" else None)
+@_operation(lambda array, at: Lanes(array.dtype) if array.layout == "C" else None)
 def load_broadcast(call: _Call) -> Any:
-    """`load_broadcast(array, at)`: the value at that position, in all lanes; their number is as in `load`."""
-    return call.pick_lanes(call.builder.load(call.address(1), align=4), [0] * call.result.count)
+    """`load_broadcast(array, at)`: the value at that position, in all lanes."""
+    return call.pick_lanes(call.builder.load(call.address(1), align=4), [0] * WIDTH)
 
 
 @_operation(lambda mask, at: _SINGLE if mask.layout == "C" and mask.dtype in (types.boolean, types.uint8) else None)
@@ -248,6 +248,7 @@ def store_chosen(call: _Call) -> Any:
 
     What lies behind them is overwritten, up to a whole vector from `at`. LLVM's own instruction for this branches at
     every lane unless the processor has AVX-512. Here a table says which lanes to take, which AVX2 does at once.
+    That needs the condition to be made in the same turn of a loop: write one call for each row, and no loop over rows.
     """
     builder, values = call.builder, call.vector(2, Lanes(call.kinds[0].dtype))
     table = cgutils.create_constant_array(_INT, _PACKED_LANES)
@@ -388,9 +389,9 @@ def lane(call: _Call) -> Any:
     return call.builder.extract_element(*call.values)
 
 
-@_operation(lambda array, marker, lanes=(0,) * WIDTH: types.UniTuple(Lanes(array.dtype, len(lanes)), len(marker)))
+@_operation(lambda array, marker: types.UniTuple(Lanes(array.dtype), len(marker)))
 def zero_vectors(call: _Call) -> Any:
-    """`zero_vectors(array, FOUR)`: a tuple of so many vectors of 0, in the precision of an array; lanes as in `load`."""
+    """`zero_vectors(array, FOUR)`: a tuple of so many vectors of 0, in the precision of an array."""
     return call.context.get_value_type(call.result)(None)
 
 

@@ -15,6 +15,7 @@ from ...core._jit.cache import njit
 from ...core._jit.simd import (
     LEAN,
     WIDTH,
+    Vector,
     allocate_padded,
     floor,
     gather_four,
@@ -24,6 +25,7 @@ from ...core._jit.simd import (
     store,
     store_positions,
     total,
+    zero_vectors,
 )
 from .._refinement.blocks import slope_taps, weigh_four
 from .._refinement.icgn import taps
@@ -47,16 +49,21 @@ from .pixels import (
 from .search import RANGE, SIDE, Trial, find_peak, sum_products
 
 Float = NDArray[np.float64]
+Three = tuple[Vector, Vector, Vector]
+Five = tuple[Vector, Vector, Vector, Vector, Vector]
 
-TERMS = 5
-"""Terms of each component: 1, n, n², a and a², where n runs across the strip and a along it, both from -1 to 1."""
+POWERS = ((0, 0), (1, 0), (2, 0), (0, 1), (0, 2))
+"""The terms of each component, as powers of n and a: n runs across the strip and a along it, both from -1 to 1."""
+TERMS = len(POWERS)
 UNKNOWNS = 2 * TERMS
-SHEAR_TERM, STRETCH_TERM = 1, 3
-"""The terms n and a."""
-ONES, WEIGHT, CORE, MIDDLE, DOWN, RIGHT, MOVED, MOVED_SLOPE, RESIDUAL, JACOBIAN = range(LISTED, LISTED + 10)
-"""Further rows of the table of pixels: 1; the weights of the fit, of its middle 3 px across, and of its middle third
-along; the fractions of the displacement [px]; texture 2 there, and its derivative along the strip; what the fit leaves;
-and the first of the `UNKNOWNS` rows of derivatives."""
+SHEAR_TERM = POWERS.index((1, 0))
+_MOMENT_POWERS = (*POWERS, (3, 0), (4, 0), (0, 3), (0, 4), (1, 1), (1, 2), (2, 1), (2, 2))
+"""The products of two terms, in the order of `_sum_moments`."""
+_MOMENT_OF = np.array([[_MOMENT_POWERS.index((n + m, a + b)) for m, b in POWERS] for n, a in POWERS])
+"""The place of the product of each two terms among these."""
+WEIGHT, DOWN, RIGHT, MOVED, MOVED_SLOPE, RESIDUAL, ROWS = range(LISTED, LISTED + 7)
+"""Further rows of the table of pixels, and the number of all: the weight in the fit; the fractions of the displacement
+[px]; texture 2 there, and its derivative along the strip; and what the fit leaves."""
 DY, DX, VARIANCE_ALONG, VARIANCE_ACROSS, CORR, CORR_ALONG, CORR_CORE, PEAK_RATIO, PIXELS, FINENESS, LAST_STEP = range(
     11
 )
@@ -88,6 +95,8 @@ class Work(NamedTuple):
     positions: NDArray[np.int64]
     """Flat positions of the displaced pixels in the images."""
     surface: Table
+    moments: Float
+    """(3, moments): of the squared derivative along the strip, of the product of both, and of the square across."""
     inverse: Float
     """The inverse of the damped normal matrix."""
     terms: Float
@@ -98,13 +107,13 @@ class Work(NamedTuple):
 
 def allocate_work(half_width: float, half_length: float, pairs: int) -> Work:
     """Return the arrays for strips of this size [px]."""
-    pixels = allocate_table(JACOBIAN + UNKNOWNS, half_width, half_length, pairs)
-    pixels[ONES] = 1
+    pixels = allocate_table(ROWS, half_width, half_length, pairs)
     return Work(
         pixels=pixels,
         template=allocate_table(OWN + 1, half_width, half_length, pairs),
         positions=allocate_padded(pixels.shape[1], np.int64),
         surface=allocate_padded((SIDE, SIDE)),
+        moments=np.zeros((3, len(_MOMENT_POWERS))),
         inverse=np.zeros((UNKNOWNS, UNKNOWNS)),
         terms=np.zeros(UNKNOWNS),
         pull=np.zeros(UNKNOWNS),
@@ -155,59 +164,58 @@ def match_strips(
                 work.terms[i] = best_shear if i == SHEAR_TERM else 0.0
             count = keep_steep_pixels(work.pixels, count, work.pixels[RESIDUAL])
             _weigh_pixels(work.pixels, count)
-            _invert_normal_matrix(work.pixels, count, damping, work.inverse)
+            for m in range(len(work.moments)):
+                _sum_moments(work.pixels, count, SLOPE_ALONG + m // 2, SLOPE_ALONG + (m + 1) // 2, work.moments[m])
+            _invert_normal_matrix(work.moments, damping, work.inverse)
             _refine(images.spline, strip, work, count, damping, result)
 
 
 @njit(**LEAN)
 def _weigh_pixels(pixels: Table, count: int) -> None:
-    """Fill the rows of the weights and of the Jacobian."""
+    """Fill the row of the weights, which fall to zero at the edges of the strip."""
     pitch = pixels.shape[1]
     for p in range(0, count, WIDTH):
         n, a = load(pixels, ACROSS * pitch + p), load(pixels, ALONG * pitch + p)
+        store(pixels, WEIGHT * pitch + p, (1 - n * n) * (1 - (a * a) * (a * a)))
+
+
+@njit(**LEAN, forceinline=True)
+def _add_products(sums: Five, value: Vector, n: Vector, a: Vector) -> Five:
+    """Add the products of a value with each of the `POWERS` to their sums."""
+    return (
+        sums[0] + value,
+        multiply_add(value, n, sums[1]),
+        multiply_add(value, n * n, sums[2]),
+        multiply_add(value, a, sums[3]),
+        multiply_add(value, a * a, sums[4]),
+    )
+
+
+@njit(**LEAN)
+def _sum_moments(pixels: Table, count: int, one: int, other: int, out: Float) -> None:
+    """Write the weighted sums of the product of two rows, times each of the `_MOMENT_POWERS`."""
+    pitch, low = pixels.shape[1], zero_vectors(pixels, POWERS)
+    n3 = n4 = a3 = a4 = n_a = n_a2 = n2_a = n2_a2 = single(0)
+    for p in range(0, count, WIDTH):
+        n, a = load(pixels, ACROSS * pitch + p), load(pixels, ALONG * pitch + p)
+        value = load(pixels, WEIGHT * pitch + p) * load(pixels, one * pitch + p) * load(pixels, other * pitch + p)
+        low = _add_products(low, value, n, a)
         n2, a2 = n * n, a * a
-        narrow, short = 1 - n2, 1 - a2
-        near = narrow * narrow * short
-        bell = (short * short) * (short * short)
-        store(pixels, WEIGHT * pitch + p, narrow * (1 - a2 * a2))
-        store(pixels, CORE * pitch + p, (near * near) * (near * near))
-        store(pixels, MIDDLE * pitch + p, narrow * (bell * bell) * (bell * bell))
-        for component in range(2):
-            slope = load(pixels, (SLOPE_ALONG + component) * pitch + p)
-            at = (JACOBIAN + component * TERMS) * pitch + p
-            store(pixels, at, slope)
-            store(pixels, at + pitch, slope * n)
-            store(pixels, at + 2 * pitch, slope * n2)
-            store(pixels, at + 3 * pitch, slope * a)
-            store(pixels, at + 4 * pitch, slope * a2)
+        n3, n4 = multiply_add(value * n2, n, n3), multiply_add(value * n2, n2, n4)
+        a3, a4 = multiply_add(value * a2, a, a3), multiply_add(value * a2, a2, a4)
+        n_a, n_a2 = multiply_add(value * n, a, n_a), multiply_add(value * n, a2, n_a2)
+        n2_a, n2_a2 = multiply_add(value * n2, a, n2_a), multiply_add(value * n2, a2, n2_a2)
+    for k, sums in enumerate((*low, n3, n4, a3, a4, n_a, n_a2, n2_a, n2_a2)):
+        out[k] = total(sums)
 
 
 @njit(**LEAN)
-def _dot(pixels: Table, count: int, weight: int, one: int, other: int) -> float:
-    """Return the weighted sum of the products of two rows."""
-    pitch = pixels.shape[1]
-    even = odd = single(0)
-    for p in range(0, count, 2 * WIDTH):
-        w, a, b = weight * pitch + p, one * pitch + p, other * pitch + p
-        even = multiply_add(load(pixels, w) * load(pixels, a), load(pixels, b), even)
-        odd = multiply_add(load(pixels, w + WIDTH) * load(pixels, a + WIDTH), load(pixels, b + WIDTH), odd)
-    return float(total(even + odd))
-
-
-@njit(**LEAN)
-def _correlate(pixels: Table, count: int, weight: int, one: int, other: int) -> float:
-    """Return the weighted correlation of two rows."""
-    squares = _dot(pixels, count, weight, one, one) * _dot(pixels, count, weight, other, other)
-    return _dot(pixels, count, weight, one, other) / math.sqrt(squares)
-
-
-@njit(**LEAN)
-def _invert_normal_matrix(pixels: Table, count: int, damping: Float, normal: Float) -> None:
+def _invert_normal_matrix(moments: Float, damping: Float, normal: Float) -> None:
     """Make the damped normal matrix, and invert it in place by Gauss-Jordan steps; it is positive definite."""
     size = len(normal)
-    for i in range(size):
-        for j in range(i + 1):
-            normal[i, j] = normal[j, i] = _dot(pixels, count, WEIGHT, JACOBIAN + i, JACOBIAN + j)
+    for i in range(UNKNOWNS):
+        for j in range(UNKNOWNS):
+            normal[i, j] = moments[i // TERMS + j // TERMS, _MOMENT_OF[i % TERMS, j % TERMS]]
         normal[i, i] += damping[i]
     for k in range(size):
         scale = 1 / normal[k, k]
@@ -239,39 +247,61 @@ def _displace(strip: Strip, work: Work, count: int, line: int, dy: float, dx: fl
 
 
 @njit(**LEAN)
-def _sample(spline: NDArray[np.float32], strip: Strip, work: Work, count: int) -> None:
-    """Interpolate texture 2 and its derivative along the strip at the displaced pixels."""
+def _sample(spline: NDArray[np.float32], strip: Strip, work: Work, count: int, with_slope: bool) -> None:
+    """Interpolate texture 2 at the displaced pixels, and if asked for its derivative along the strip."""
     pixels, pitch, line = work.pixels, work.pixels.shape[1], spline.shape[1]
     for p in range(0, count, WIDTH):
         down, right = load(pixels, DOWN * pitch + p), load(pixels, RIGHT * pitch + p)
-        y_taps, y_slopes, x_taps, x_slopes = taps(down), slope_taps(down), taps(right), slope_taps(right)
-        value = slope_y = slope_x = single(0)
-        for k in range(4):
-            four = gather_four(spline, (k - 1) * line - 1, work.positions, p)
-            row = weigh_four(x_taps, four)
-            value = multiply_add(y_taps[k], row, value)
-            slope_y = multiply_add(y_slopes[k], row, slope_y)
-            slope_x = multiply_add(y_taps[k], weigh_four(x_slopes, four), slope_x)
-        store(pixels, MOVED * pitch + p, value)
-        store(pixels, MOVED_SLOPE * pitch + p, slope_y * strip.tangent_y + slope_x * strip.tangent_x)
+        y_taps, x_taps = taps(down), taps(right)
+        a = gather_four(spline, -line - 1, work.positions, p)
+        b = gather_four(spline, -1, work.positions, p)
+        c = gather_four(spline, line - 1, work.positions, p)
+        d = gather_four(spline, 2 * line - 1, work.positions, p)
+        rows = weigh_four(x_taps, a), weigh_four(x_taps, b), weigh_four(x_taps, c), weigh_four(x_taps, d)
+        store(pixels, MOVED * pitch + p, weigh_four(y_taps, rows))
+        if with_slope:
+            slope_y = weigh_four(slope_taps(down), rows)
+            x_taps = slope_taps(right)
+            rows = weigh_four(x_taps, a), weigh_four(x_taps, b), weigh_four(x_taps, c), weigh_four(x_taps, d)
+            slope_x = weigh_four(y_taps, rows)
+            store(pixels, MOVED_SLOPE * pitch + p, slope_y * strip.tangent_y + slope_x * strip.tangent_x)
+
+
+@njit(**LEAN)
+def _measure_pull(pixels: Table, count: int, pull: Float) -> float:
+    """Fill the row of residuals, and write their sums with the derivative by each term to `pull`; return the gain."""
+    pitch = pixels.shape[1]
+    squares = products = single(0)
+    for p in range(0, count, WIDTH):
+        own = load(pixels, OWN * pitch + p)
+        weighted = load(pixels, WEIGHT * pitch + p) * own
+        squares = multiply_add(weighted, own, squares)
+        products = multiply_add(weighted, load(pixels, MOVED * pitch + p), products)
+    gain = float(total(products) / total(squares))
+    along = across = zero_vectors(pixels, POWERS)
+    for p in range(0, count, WIDTH):
+        n, a = load(pixels, ACROSS * pitch + p), load(pixels, ALONG * pitch + p)
+        residual = load(pixels, OWN * pitch + p) * gain - load(pixels, MOVED * pitch + p)
+        store(pixels, RESIDUAL * pitch + p, residual)
+        weighted = load(pixels, WEIGHT * pitch + p) * residual
+        along = _add_products(along, weighted * load(pixels, SLOPE_ALONG * pitch + p), n, a)
+        across = _add_products(across, weighted * load(pixels, SLOPE_ACROSS * pitch + p), n, a)
+    for k, sums in enumerate(along + across):
+        pull[k] = total(sums)
+    return gain
 
 
 @njit(**LEAN)
 def _refine(spline: NDArray[np.float32], strip: Strip, work: Work, count: int, damping: Float, out: Float) -> None:
     """Fit the terms from the displacement in `out`; a fit that runs away leaves the correlations NaN."""
-    pixels, terms, pitch = work.pixels, work.terms, work.pixels.shape[1]
-    squares = _dot(pixels, count, WEIGHT, OWN, OWN)
-    change, gain = 0.0, 1.0
+    terms, change, gain = work.terms, 0.0, 1.0
     for _ in range(MAX_STEPS):
         _displace(strip, work, count, spline.shape[1], out[DY], out[DX])
-        _sample(spline, strip, work, count)
-        gain = _dot(pixels, count, WEIGHT, OWN, MOVED) / squares
-        for p in range(0, count, WIDTH):
-            store(pixels, RESIDUAL * pitch + p, load(pixels, OWN * pitch + p) * gain - load(pixels, MOVED * pitch + p))
+        _sample(spline, strip, work, count, False)
         # Noise in the gradients of image 1 inflates the normal matrix: only what both images share pulls.
-        gain = max(gain, MIN_GAIN)
+        gain = max(_measure_pull(work.pixels, count, work.pull), MIN_GAIN)
         for i in range(len(terms)):
-            work.pull[i] = _dot(pixels, count, WEIGHT, JACOBIAN + i, RESIDUAL) / gain - damping[i] * terms[i]
+            work.pull[i] = work.pull[i] / gain - damping[i] * terms[i]
         change = extent = 0.0
         for i in range(len(terms)):
             step = 0.0
@@ -292,25 +322,63 @@ def _refine(spline: NDArray[np.float32], strip: Strip, work: Work, count: int, d
     out[VARIANCE_ALONG] = work.inverse[0, 0]
     out[VARIANCE_ACROSS] = work.inverse[TERMS, TERMS]
     out[LAST_STEP] = change
-    _measure_quality(pixels, count, gain, damping[0], out)
+    _sample(spline, strip, work, count, True)
+    _measure_correlations(work.pixels, count, work.moments, out)
+    _measure_misfit(work.pixels, count, gain, damping[0], out)
 
 
 @njit(**LEAN)
-def _measure_quality(pixels: Table, count: int, gain: float, damping: float, out: Float) -> None:
-    """Write the correlations, the misfit and the fineness of a fitted strip."""
-    out[PIXELS] = _dot(pixels, count, WEIGHT, ONES, ONES)
-    out[CORR] = _correlate(pixels, count, WEIGHT, OWN, MOVED)
-    # Stripes along the flow match at any speed, but vanish in the derivative along it.
-    out[CORR_ALONG] = _correlate(pixels, count, WEIGHT, SLOPE_ALONG, MOVED_SLOPE)
-    out[CORR_CORE] = _correlate(pixels, count, CORE, SLOPE_ALONG, MOVED_SLOPE)
-    # One more step along the strip, for its middle alone: the term 1 finds a peak of the speed, and the term a a jump.
-    explained = 0.0
-    for term in (JACOBIAN, JACOBIAN + STRETCH_TERM):
-        pull = _dot(pixels, count, MIDDLE, term, RESIDUAL)
-        explained += pull * pull / (_dot(pixels, count, MIDDLE, term, term) + damping)
-    out[MISFIT_VARIANCE] = 1 / (_dot(pixels, count, MIDDLE, SLOPE_ALONG, SLOPE_ALONG) + damping)
-    out[MISFIT] = math.sqrt(explained * out[MISFIT_VARIANCE]) / gain
-    along = _dot(pixels, count, WEIGHT, SLOPE_ALONG, SLOPE_ALONG)
-    across = _dot(pixels, count, WEIGHT, SLOPE_ACROSS, SLOPE_ACROSS)
-    mixed = _dot(pixels, count, WEIGHT, SLOPE_ALONG, SLOPE_ACROSS)
-    out[FINENESS] = math.sqrt(along * across - mixed * mixed) / _dot(pixels, count, WEIGHT, OWN, OWN)
+def _measure_correlations(pixels: Table, count: int, moments: Float, out: Float) -> None:
+    """Write the correlations, the weight and the fineness of a fitted strip."""
+    pitch, weights = pixels.shape[1], single(0)
+    values = slopes = core_slopes = (single(0), single(0), single(0))
+    for p in range(0, count, WIDTH):
+        n, a = load(pixels, ACROSS * pitch + p), load(pixels, ALONG * pitch + p)
+        weight = load(pixels, WEIGHT * pitch + p)
+        weights += weight
+        values = _add_pair(values, weight, load(pixels, OWN * pitch + p), load(pixels, MOVED * pitch + p))
+        # Stripes along the flow match at any speed, but vanish in the derivative along it.
+        slope, moved_slope = load(pixels, SLOPE_ALONG * pitch + p), load(pixels, MOVED_SLOPE * pitch + p)
+        slopes = _add_pair(slopes, weight, slope, moved_slope)
+        near = (1 - n * n) * (1 - n * n) * (1 - a * a)
+        core_slopes = _add_pair(core_slopes, (near * near) * (near * near), slope, moved_slope)
+    out[PIXELS] = total(weights)
+    out[CORR] = _correlate(values)
+    out[CORR_ALONG] = _correlate(slopes)
+    out[CORR_CORE] = _correlate(core_slopes)
+    out[FINENESS] = math.sqrt(moments[0, 0] * moments[2, 0] - moments[1, 0] * moments[1, 0]) / total(values[0])
+
+
+@njit(**LEAN)
+def _measure_misfit(pixels: Table, count: int, gain: float, damping: float, out: Float) -> None:
+    """Write the misfit: one more step along the strip, for its middle alone.
+
+    The term 1 finds a peak of the speed, and the term a a jump.
+    """
+    pitch = pixels.shape[1]
+    peak = jump = (single(0), single(0), single(0))
+    for p in range(0, count, WIDTH):
+        n, a = load(pixels, ACROSS * pitch + p), load(pixels, ALONG * pitch + p)
+        short = (1 - a * a) * (1 - a * a)
+        bell = short * short
+        weight = (1 - n * n) * (bell * bell) * (bell * bell)
+        slope, residual = load(pixels, SLOPE_ALONG * pitch + p), load(pixels, RESIDUAL * pitch + p)
+        peak = _add_pair(peak, weight, slope, residual)
+        jump = _add_pair(jump, weight, slope * a, residual)
+    variance = 1 / (total(peak[0]) + damping)
+    peak_pull, jump_pull = total(peak[1]), total(jump[1])
+    explained = peak_pull * peak_pull * variance + jump_pull * jump_pull / (total(jump[0]) + damping)
+    out[MISFIT_VARIANCE] = variance
+    out[MISFIT] = math.sqrt(explained * variance) / gain
+
+
+@njit(**LEAN, forceinline=True)
+def _add_pair(sums: Three, weight: Vector, one: Vector, other: Vector) -> Three:
+    """Add the weighted square of one value, its product with another, and the square of that to their sums."""
+    return sums[0] + weight * one * one, sums[1] + weight * one * other, sums[2] + weight * other * other
+
+
+@njit(**LEAN, forceinline=True)
+def _correlate(sums: Three) -> float:
+    """Return the correlation from the sums of `_add_pair`."""
+    return float(total(sums[1]) / math.sqrt(total(sums[0]) * total(sums[2])))

@@ -39,7 +39,7 @@ ACROSS_STEEPNESS = 0.25
 """The weight of the squared derivative across the strip in a pixel's steepness: the ice moves along it."""
 MIN_STEEPNESS = 0.5
 """The least steepness of a pixel of the fit, per the mean of the strip."""
-_SPARE_VECTORS = 4
+_SPARE_VECTORS = 2
 """Room behind the last pixel of a table."""
 _FAR = 1e6
 """Beyond every pixel of a strip [px]."""
@@ -128,11 +128,10 @@ def list_pixels(images: Images, strip: Strip, half_width: float, half_length: fl
 
 @njit(**LEAN)
 def _pad(pixels: Table, count: int) -> None:
-    """Add two vectors of pixels without weight: they lie on the edge of the strip, at the place of its first pixel."""
+    """Add a vector of pixels without weight: they lie on the edge of the strip, at the place of its first pixel."""
     for row in range(LISTED):
         value = pixels[row, 0] if row <= X else np.float32(row == ACROSS)
         store(pixels, row * pixels.shape[1] + count, single(value))
-        store(pixels, row * pixels.shape[1] + count + WIDTH, single(value))
 
 
 @njit(**LEAN)
@@ -143,16 +142,16 @@ def select_template(pixels: Table, count: int, template: Table) -> tuple[int, fl
         own, across = load(pixels, OWN * pitch + p), load(pixels, ACROSS * pitch + p)
         is_chosen = (absolute(across) < TEMPLATE_HALF_WIDTH) & (absolute(own) > MIN_TEMPLATE_VALUE)
         squares += where(is_chosen, own * own, 0)
-        chosen = 0
-        for row in range(OWN + 1):
-            chosen = store_chosen(template, row * pitch + used, load(pixels, row * pitch + p), is_chosen)
-        used += chosen
+        store_chosen(template, Y * pitch + used, load(pixels, Y * pitch + p), is_chosen)
+        store_chosen(template, X * pitch + used, load(pixels, X * pitch + p), is_chosen)
+        store_chosen(template, ACROSS * pitch + used, across, is_chosen)
+        used += store_chosen(template, OWN * pitch + used, own, is_chosen)
     return int(used), total(squares)
 
 
 @njit(**LEAN)
 def keep_steep_pixels(pixels: Table, count: int, steepness: NDArray[np.float32]) -> int:
-    """Keep the pixels with steep gradients; return their number, padded to two vectors. `steepness` is a spare row."""
+    """Keep the pixels with steep gradients; return their number. `steepness` is a spare row."""
     pitch, kept, summed = pixels.shape[1], np.int64(0), single(0)
     for p in range(0, count, WIDTH):
         slope_along, slope_across = load(pixels, SLOPE_ALONG * pitch + p), load(pixels, SLOPE_ACROSS * pitch + p)
@@ -162,9 +161,13 @@ def keep_steep_pixels(pixels: Table, count: int, steepness: NDArray[np.float32])
         summed += values
     least = MIN_STEEPNESS * total(summed) / count
     for p in range(0, count, WIDTH):
-        is_steep, chosen = load(steepness, p) > least, 0
-        for row in range(LISTED):
-            chosen = store_chosen(pixels, row * pitch + kept, load(pixels, row * pitch + p), is_steep)
-        kept += chosen
+        is_steep = load(steepness, p) > least
+        store_chosen(pixels, Y * pitch + kept, load(pixels, Y * pitch + p), is_steep)
+        store_chosen(pixels, X * pitch + kept, load(pixels, X * pitch + p), is_steep)
+        store_chosen(pixels, ACROSS * pitch + kept, load(pixels, ACROSS * pitch + p), is_steep)
+        store_chosen(pixels, ALONG * pitch + kept, load(pixels, ALONG * pitch + p), is_steep)
+        store_chosen(pixels, SLOPE_ALONG * pitch + kept, load(pixels, SLOPE_ALONG * pitch + p), is_steep)
+        store_chosen(pixels, SLOPE_ACROSS * pitch + kept, load(pixels, SLOPE_ACROSS * pitch + p), is_steep)
+        kept += store_chosen(pixels, OWN * pitch + kept, load(pixels, OWN * pitch + p), is_steep)
     _pad(pixels, kept)
-    return int((kept + 2 * WIDTH - 1) & -(2 * WIDTH))
+    return int(kept)

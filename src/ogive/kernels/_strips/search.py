@@ -70,12 +70,12 @@ def sum_products(
         x = load(template, X * pitch + p) + floor(across * trial.shear_x + 0.5)
         store_positions(positions, p, y, x, line)
     for top in range(0, 2 * trial.reach, VECTOR):
-        for left in range(0, 2 * trial.reach, VECTOR):
-            # The sums of 8 x 8 displacements stay in registers.
+        for left in range(0, 2 * trial.reach, WIDTH):
+            # The sums of eight rows of displacements stay in registers.
             corner = (trial.dy - trial.reach + top) * line + trial.dx - trial.reach + left
-            sums = zero_vectors(image, EIGHT, EIGHT)
+            sums = zero_vectors(image, EIGHT)
             for p in range(count):
-                own = load_broadcast(template, OWN * pitch + p, EIGHT)
+                own = load_broadcast(template, OWN * pitch + p)
                 sums = filter_columns(image, corner + positions[np.uint64(p)], line, (own,), sums)
             for k in range(VECTOR):
                 store(surface, (top + k) * SIDE + left, sums[k])
