@@ -19,7 +19,7 @@ from ._correlation.geometry import Geometry, bounding_box, check_window
 from ._correlation.tables import zero_invalid
 from ._gpu import ncc
 from ._gpu.device import Device
-from ._multipass import guide, passes
+from ._multipass import guide, passes, short_search
 from ._multipass.job import Job, ScenePyramid, widen_area
 from ._multipass.lattice import Engine, Image, Lattice
 from ._multipass.plan import Plan
@@ -243,6 +243,8 @@ class Multipass(KernelBase):
         suits = all(ncc.suits(Geometry((chip,), self._plan.cell, 0, 0)) for chip in self.chips)
         if self.backend == "cupy" or (self.backend == "auto" and suits and ncc.available()):
             return partial(ncc.match, fine=None, device=self._device())
+        if self._plan.shortcuts and self.backend != "reference":
+            return short_search.match
         return partial(_ncc_cpu.match, fine=None, slow=self.backend == "reference")
 
     def _device(self) -> Device | None:

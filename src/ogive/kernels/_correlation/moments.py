@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 import numpy as np
-from numpy.typing import NDArray
+from numpy.typing import DTypeLike, NDArray
 
 from ...core._jit.cache import njit
 from ...core._jit.simd import (
@@ -18,6 +18,7 @@ from ...core._jit.simd import (
     allocate_padded,
     double,
     ensure_padded,
+    like,
     load,
     multiply_add,
     numbers,
@@ -49,16 +50,19 @@ class Table(NamedTuple):
     """Room for one vector of columns and their sums: (2, rows, 2, WIDTH)."""
 
 
-def allocate_table(image: NDArray[np.float32], chips: Sequence[int]) -> Table:
-    """Return a table without values; the image must have padding behind it (`allocate_padded`)."""
+def allocate_table(image: NDArray[np.float32], chips: Sequence[int], precision: DTypeLike = np.float64) -> Table:
+    """Return a table without values; the image must have padding behind it (`allocate_padded`).
+
+    Sums of the `precision` float32 are enough for an image whose mean is near 0.
+    """
     (height, width), widest = image.shape, max(chips)
     tiles = -(-height // TILE_ROWS), -(-width // TILE_COLUMNS)
     return Table(
         image,
         allocate_padded((len(chips), 2, height, round_to_vectors(width)), blank=False),
         np.zeros((len(chips), *tiles), np.bool_),
-        allocate_padded((TILE_ROWS + 1, 2, round_to_vectors(TILE_COLUMNS + widest)), np.float64),
-        allocate_padded((2, TILE_ROWS + widest, 2, WIDTH), np.float64),
+        allocate_padded((TILE_ROWS + 1, 2, round_to_vectors(TILE_COLUMNS + widest)), precision),
+        allocate_padded((2, TILE_ROWS + widest, 2, WIDTH), precision),
     )
 
 
@@ -97,7 +101,7 @@ def _fill_tile(table: Any, index: Any, chip: Any, top: Any, left: Any) -> Any:
     summed, pair = line.size // 2, 2 * WIDTH
     for x in range(0, across + chip - 1, WIDTH):
         for y in range(rows + chip - 1):
-            pixels = double(load(image, (top + y) * width + left + x))
+            pixels = like(line, load(image, (top + y) * width + left + x))
             store(line, y * pair, pixels)
             store(line, y * pair + WIDTH, pixels * pixels)
         _sum_runs(line, np.int64(0), summed, np.int64(pair), chip, rows * pair)
