@@ -1,7 +1,7 @@
 """Reading a cube block by block: the layout of blocks, and the window of a scene that each one reads with its halo."""
 
 import operator
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -188,18 +188,25 @@ def begin_reading(source: Any, scenes: Iterable[int], blocks: Blocks, y: int, x:
 
 
 def read_window(
-    source: Callable[..., Window], scene: int, blocks: Blocks, y: int, x: int, unreadable: str = "fail"
+    source: Callable[..., Window],
+    scene: int,
+    blocks: Blocks,
+    y: int,
+    x: int,
+    unreadable: str = "fail",
+    spans: Sequence[Span] | None = None,
 ) -> Window | None:
     """Read a scene's window of tile (y, x), through the cache of its region.
 
     With `unreadable="flag"`, a scene that can never be read gives None and is recorded for the block's ledger row.
+    `spans` are the rows and columns of a window that has less of the halo beyond the image.
     """
     # Without other batches, only the neighbours need any of these pixels again: those under the halos of both.
     shared = 2 * blocks.halo if len(blocks.chunks[0]) == 1 else None
     margins = _region_margins(blocks, y, x)
     with cache_policy.region_scope(margins, shared_border_px=shared, is_needed=_region_need(blocks, y, x)):
         try:
-            return source(scene, blocks.window(0, y), blocks.window(1, x))
+            return source(scene, *(spans or (blocks.window(0, y), blocks.window(1, x))))
         except ReadError as error:
             if unreadable == "fail" or not error.permanent:
                 raise

@@ -20,10 +20,10 @@ from ._correlation.tables import zero_invalid
 from ._gpu import ncc
 from ._gpu.device import Device
 from ._multipass import guide, passes, short_search
-from ._multipass.job import Job, ScenePyramid, widen_area
+from ._multipass.job import NO_TRIM, Job, ScenePyramid, Trim, widen_area
 from ._multipass.lattice import Engine, Image, Lattice
 from ._multipass.plan import Plan
-from ._strips.margins import read_outline
+from ._strips.margins import SURROUNDINGS_PX, read_outline
 from ._strips.match import average_chips, match_margins, reach_of_strips
 from .ncc import NCC
 
@@ -136,8 +136,22 @@ class Multipass(KernelBase):
 
     def halo(self) -> int:
         """Return the pixels needed beyond the output cells: for the search, and the neighbours that each pass uses."""
-        pixels = self._plan.pixels + self.max_shift + max(enhance.get(n).halo for n in (self.enhance, "high_pass"))
+        pixels = self._plan.pixels + self.max_shift + self._filter_halo
         return -(-pixels // self.step) * self.step
+
+    def halo_beyond_image(self) -> int:
+        """Return the pixels of the halo that a window needs beyond the edge of the image, where all are masked.
+
+        Examples
+        --------
+        >>> Multipass().halo(), Multipass().halo_beyond_image()
+        (648, 176)
+        """
+        plan = self._plan
+        cells = (plan.beyond_image + 1) * plan.cell + self._around_lattice
+        # An image may end within a cell.
+        pixels = self.step + max(cells, guide.reach_of(self.chips[0]), self.chips[-1] + 1, self._filter_halo)
+        return min(self.halo(), -(-pixels // self.step) * self.step)
 
     def edge_distance(self) -> int:
         """Return the width of the largest chip [px]: most of the halo is search range, which a match need not use."""
@@ -148,20 +162,34 @@ class Multipass(KernelBase):
         return self.prepare(image, valid, origin)
 
     def prepare(
-        self, image: NDArray[np.float32], valid: NDArray[np.bool_], origin: tuple[int, int] = (0, 0)
+        self,
+        image: NDArray[np.float32],
+        valid: NDArray[np.bool_],
+        origin: tuple[int, int] = (0, 0),
+        *,
+        trim: Trim = NO_TRIM,
     ) -> ScenePyramid:
         """Filter and reduce one window (h, w), whose first pixel is (y, x) = `origin` of its cube.
+
+        The window may lack a part of its halo: `trim` is ((above, below), (left, right)) [px], in whole cells. If
+        `halo_beyond_image` masked pixels remain on these sides, that changes no bit.
 
         Raises
         ------
         ParameterError
             The window is smaller than one cell with its halo.
         """
-        check_window(image, self.halo(), self.step, f"chip {self.chip} and max_shift {self.max_shift}")
+        shape = [n + sum(sides) for n, sides in zip(image.shape[-2:], trim, strict=True)]
+        check_window(
+            np.broadcast_to(np.float32(0), shape),
+            self.halo(),
+            self.step,
+            f"chip {self.chip} and max_shift {self.max_shift}",
+        )
         highpassed = _apply_filter("high_pass", image, valid)
         filtered = highpassed if self.enhance == "high_pass" else _apply_filter(self.enhance, image, valid)
         rim = max(0, self.halo() - reach_of_strips(self._plan, self.max_shift))
-        return ScenePyramid(filtered, highpassed, guide.reduce_window(highpassed, origin), rim)
+        return ScenePyramid(filtered, highpassed, guide.reduce_window(highpassed, origin), rim, trim=trim)
 
     def match(
         self,
@@ -185,7 +213,7 @@ class Multipass(KernelBase):
     ) -> Displacements:
         """Return the displacements common to pairs of similar baselines: strips match all at once, chips one by one."""
         first, plan = pairs[0][0], self._plan
-        lattice, output = self._lay_cells([pair[0].image.valid for pair in pairs])
+        lattice, output = self._lay_cells([pair[0].image.valid for pair in pairs], first.trim)
         area = widen_area(first.area, lattice, plan)
         jobs = [Job(self._engine(), pair, lattice, plan, output, wanted, area) for pair in pairs]
         replaced = None
@@ -223,17 +251,31 @@ class Multipass(KernelBase):
     def _plan(self) -> Plan:
         return Plan(self.chips, self.step, self.shortcuts and self.enhance == "high_pass")
 
-    def _lay_cells(self, masks: Sequence[Any]) -> tuple[Lattice, tuple[slice, slice]]:
+    @property
+    def _filter_halo(self) -> int:
+        return max(enhance.get(name).halo for name in (self.enhance, "high_pass"))
+
+    @property
+    def _around_lattice(self) -> int:
+        """Pixels of the window that must lie around the working cells."""
+        return max(self.chips[-1], SURROUNDINGS_PX) // 2
+
+    def _lay_cells(self, masks: Sequence[Any], trim: Trim) -> tuple[Lattice, tuple[slice, slice]]:
         """Return the working cells for the masks of some first images, and the cells of the output among them."""
-        plan, halo, axes = self._plan, self.halo(), []
+        plan, axes = self._plan, []
         stride = self.step // plan.cell
-        for axis, count in enumerate(self.cells(masks[0])):
+        # One of the working cells within an output cell has the same centre.
+        inset = (self.step - plan.cell) // 2
+        for axis, length in enumerate(masks[0].shape):
+            halos = [self.halo() - lacking for lacking in trim[axis]]
+            count = (length - sum(halos)) // self.step
             has_pixels = np.any([valid.any(1 - axis) for valid in masks], axis=0)
-            sides = has_pixels[:halo], has_pixels[halo + count * self.step :]
-            # The lattice ends one cell beyond those that are searched.
-            before, after = (1 + (plan.searched if side.any() else plan.beyond_image) for side in sides)
-            # One of the working cells within an output cell has the same centre.
-            first = halo + (self.step - plan.cell) // 2 - before * plan.cell
+            sides = has_pixels[: halos[0]], has_pixels[halos[0] + count * self.step :]
+            # The lattice ends one cell beyond those that are searched, or with the window.
+            needed = [1 + (plan.searched if side.any() else plan.beyond_image) for side in sides]
+            fitting = [(halo + inset - self._around_lattice) // plan.cell for halo in halos]
+            before, after = map(min, needed, fitting)
+            first = halos[0] + inset - before * plan.cell
             stop = before + (count - 1) * stride + 1
             axes.append((first, stop + after, slice(before, stop, stride)))
         (top, ny, rows), (left, nx, columns) = axes

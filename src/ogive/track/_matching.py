@@ -2,13 +2,15 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from .. import flags
+from ..cube._window_reader import Blocks, Span
 from ..kernels import Kernel, Multipass
+from ..kernels._multipass.job import NO_TRIM, Trim
 from ..kernels._strips.texture import Outline, add_texture
 
 Measured = dict[tuple[int, int, int | None], NDArray[np.bool_]]
@@ -39,6 +41,38 @@ class Prior:
         """Return the displacements of one pair for the cells from (y, x) on, with the margin [px]."""
         rows, columns = (slice(k, k + n + 2 * self.margin) for k, n in zip((y, x), shape, strict=True))
         return np.asarray(self.rate[:, rows, columns] * self.factors[pair], np.float32)
+
+
+class Extent(NamedTuple):
+    """The window that a block allocates."""
+
+    spans: tuple[Span, Span]
+    """Its rows and columns, which may leave the image."""
+    trim: Trim
+
+    def crop(self, array: NDArray[Any], pixel: int = 1) -> NDArray[Any]:
+        """Return this part of an array (..., y, x) that has the full halo, and elements of so many pixels."""
+        sides = zip(array.shape[-2:], self.trim, strict=True)
+        rows, columns = (slice(before // pixel, n - after // pixel) for n, (before, after) in sides)
+        return np.ascontiguousarray(array[..., rows, columns])
+
+
+def find_extent(kernel: Kernel, blocks: Blocks, y: int, x: int) -> Extent:
+    """Return the window of tile (y, x), less the part of the halo of `Multipass` that lies far beyond the image.
+
+    Examples
+    --------
+    >>> find_extent(Multipass(), Blocks((100, 300), pairs=1, tile=100, batch=1, step=8, halo=648), 0, 0)
+    Extent(spans=((-176, 976), (-176, 1448)), trim=((472, 472), (472, 0)))
+    """
+    (top, bottom), (left, right) = blocks.window(0, y), blocks.window(1, x)
+    if type(kernel) is not Multipass:
+        return Extent(((top, bottom), (left, right)), NO_TRIM)
+    beyond = kernel.halo_beyond_image()
+    height, width = (n * blocks.step for n in blocks.cells)
+    rows = max(top, -beyond), min(bottom, height + beyond)
+    columns = max(left, -beyond), min(right, width + beyond)
+    return Extent((rows, columns), ((rows[0] - top, bottom - rows[1]), (columns[0] - left, right - columns[1])))
 
 
 def match(

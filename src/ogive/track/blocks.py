@@ -55,7 +55,7 @@ from ..kernels._strips.texture import Outline, add_texture
 from ._gpu import CARD_FRACTION, why_no_card
 from ._gpu import on_gpu as on_gpu
 from ._ice import IceMask
-from ._matching import Measured, drop_measured_cells, match, restrict
+from ._matching import Extent, Measured, drop_measured_cells, find_extent, match, restrict
 from ._matching import Prior as Prior
 from ._matching import compile_kernel as compile_kernel
 from ._own_pixels import OwnPixels
@@ -343,13 +343,17 @@ class MatchJob(BlockJob):
         begin_reading(self.source, last_use, blocks, y, x)
         prepared: dict[int, Any] = {}
         measured: Measured = {}
-        outline = None if self.ice is None else Outline(self.ice.read_window(*windows))
-        area = None if wanted is None or self.wanted is None else self.wanted.cells(y, x, blocks.halo // blocks.step)
+        extent, area = find_extent(kernel, blocks, y, x), None
+        outline = None if self.ice is None else Outline(self.ice.read_window(*extent.spans))
+        if wanted is not None and self.wanted is not None:
+            area = extent.crop(self.wanted.cells(y, x, blocks.halo // blocks.step), blocks.step)
         for k, group in enumerate(groups):
             # 1. Read and prepare the scenes that no earlier pair has used.
             for scene in map(int, group.flat):
                 if scene not in prepared:
-                    prepared[scene] = restrict(kernel, self._prepare(scene, blocks, y, x, pixels, outline), area)
+                    prepared[scene] = restrict(
+                        kernel, self._prepare(scene, blocks, tile, extent, pixels, outline), area
+                    )
             # 2. Match the pair, or the stack of pairs.
             layer = int(layers[k])
             guide: Any = None if self.ranges is None else int(self.ranges[layer])
@@ -368,17 +372,26 @@ class MatchJob(BlockJob):
         return out
 
     def _prepare(
-        self, scene: int, blocks: Blocks, y: int, x: int, pixels: Sequence[NDArray[Any]], outline: Outline | None
+        self,
+        scene: int,
+        blocks: Blocks,
+        tile: tuple[int, int],
+        extent: Extent,
+        pixels: Sequence[NDArray[Any]],
+        outline: Outline | None,
     ) -> Any:
-        """Read a scene's window of tile (y, x) and prepare it for matching; None if it is unreadable."""
+        """Read a scene's window of a tile and prepare it for matching; None if it is unreadable."""
         window: Window | None
         if self.source is None:
-            window = np.ascontiguousarray(pixels[0][scene]), np.ascontiguousarray(pixels[1][scene])
-        elif (window := read_window(self.source, scene, blocks, y, x, self.unreadable)) is None:
+            window = extent.crop(pixels[0][scene]), extent.crop(pixels[1][scene])
+        elif (window := read_window(self.source, scene, blocks, *tile, self.unreadable, extent.spans)) is None:
             return None
-        origin = blocks.window(0, y)[0], blocks.window(1, x)[0]
+        origin = extent.spans[0][0], extent.spans[1][0]
         valid = quality.usable(window[1])
-        prepared = _kernel_method(self.kernel, "prepare_at")(window[0], valid, origin)
+        if type(self.kernel) is Multipass:
+            prepared = self.kernel.prepare(window[0], valid, origin, trim=extent.trim)
+        else:
+            prepared = _kernel_method(self.kernel, "prepare_at")(window[0], valid, origin)
         return prepared if outline is None else add_texture(prepared, window[0], valid, outline)
 
     def groups(self, context: JobContext) -> list[NDArray[np.int64]]:

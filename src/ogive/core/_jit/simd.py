@@ -130,7 +130,9 @@ class _Call:
 
     def repeat(self, number: Any, count: int) -> Any:
         """A vector with one number in all its lanes."""
-        return self.pick_lanes(self.builder.insert_element(ir.VectorType(number.type, 1)(None), number, _INT(0)), [0] * count)
+        return self.pick_lanes(
+            self.builder.insert_element(ir.VectorType(number.type, 1)(None), number, _INT(0)), [0] * count
+        )
 
     def address(self, count: int = WIDTH, k: int = 0) -> Any:
         """Return the address of a vector: argument k is the array, the next one the position."""

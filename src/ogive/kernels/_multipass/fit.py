@@ -25,16 +25,21 @@ def fit(pair: Sequence[Image], lattice: Lattice, field: Field, width: int) -> ND
 def _fit(first: Any, second: Any, field: Any, lattice: Any, out: Any) -> Any:
     """Correlate the middle of each cell.
 
-    Filtered images have a mean of 0, so masked pixels, which are 0, lower any vector's correlation alike.
+    Filtered images have a mean of 0, so masked pixels, which are 0, lower any vector's correlation alike. So do those
+    beyond the window: where it lacks a part of its halo, it still ends with more masked pixels than a chip is wide.
     """
-    (corner_y, corner_x, step, width), line = lattice, first.shape[1]
+    (corner_y, corner_x, step, width), (height, line) = lattice, first.shape
     for i in range(out.shape[0]):
         for j in range(out.shape[1]):
             if math.isnan(field[0, i, j]):
                 continue
             down, right = math.floor(field[0, i, j]), math.floor(field[1, i, j])
             a, b = single(field[0, i, j] - down), single(field[1, i, j] - right)
-            start, shift = (corner_y + i * step) * line + corner_x + j * step, down * line + right
+            y, x = corner_y + i * step, corner_x + j * step
+            if not (0 <= y + down < height - width and 0 <= x + right < line - width):
+                out[i, j] = 0.0
+                continue
+            start, shift = y * line + x, down * line + right
             both = one = two = 0.0
             for m in range(0, width, WIDTH):
                 products = squares_1 = squares_2 = single(0)

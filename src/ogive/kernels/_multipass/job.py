@@ -16,6 +16,10 @@ from .lattice import (
 )
 from .plan import Plan
 
+Trim = tuple[tuple[int, int], tuple[int, int]]
+"""The pixels of its halo that a window lacks, beyond the image: above and below, left and right; whole cells."""
+NO_TRIM: Trim = ((0, 0), (0, 0))
+
 
 class ScenePyramid(NamedTuple):
     """A scene window, prepared: filtered as asked, high-passed, and reduced."""
@@ -24,11 +28,12 @@ class ScenePyramid(NamedTuple):
     highpassed: Image
     levels: tuple[_guide.Level, ...]
     rim: int
-    """The pixels along the edge of the window on which no strip depends."""
+    """The pixels along the edge of the full halo on which no strip depends."""
     texture: Any = None
     """A `_strips.texture.Texture`, if margins are matched in strips."""
     area: Cells | None = None
     """The output cells of the whole window that are wanted in any block; by default all."""
+    trim: Trim = NO_TRIM
 
 
 class Job(NamedTuple):

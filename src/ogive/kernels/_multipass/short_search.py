@@ -184,7 +184,9 @@ def _search_groups(chips: Chips, groups: Groups, cache: Cache, own: Columns, mov
             plain, squares = sum_chip_pixels(chips.first, y, x, chips.width, own)
             mean, inverse = normalise(plain, squares, chips.width)
             there = (y + dy) * moved.values.shape[3] + x + dx
-            _normalise_sums(cache.chip, dx - window.left, pitch, mean, inverse, moved.values, there, size, cache.surface)
+            _normalise_sums(
+                cache.chip, dx - window.left, pitch, mean, inverse, moved.values, there, size, cache.surface
+            )
             read_peak(cache.surface, size, (dy, dx), peaks[k])
         start = groups.ends[group]
 

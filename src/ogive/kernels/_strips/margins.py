@@ -24,6 +24,8 @@ Index = tuple[Any, ...]
 MIN_WIDTH_PX = 7
 """The narrowest ice that is matched: an outline is seldom right to a pixel, and the pixels on both margins are
 mixed."""
+SURROUNDINGS_PX = 4 * MIN_WIDTH_PX
+"""The side of the square in which the share of ice tells its width."""
 MIN_MISFIT_PX, MIN_MISFIT_SIGMAS = 0.1, 3.5
 """A cell is suspect if its own pixels move differently from its chip by these limits: the scatter of real rock, and its
 noise."""
@@ -80,7 +82,7 @@ def read_outline(outline: Outline, lattice: Lattice, plan: Plan) -> Outlined:
 
         is_ice, crossed = share(2) >= 0.5, {chip: share(chip) % 1 > 0 for chip in plan.chips}
         # Such ice may pass between the middles of the cells. The corner of wider ice has more of it nearby.
-        most_nearby = ndimage.maximum_filter(share(4 * MIN_WIDTH_PX), 2 * plan.stride + 1)
+        most_nearby = ndimage.maximum_filter(share(SURROUNDINGS_PX), 2 * plan.stride + 1)
         too_narrow = (share(plan.cell) > 0) & (most_nearby < 1 / 4)
         direction = _measure_direction(share(plan.cell * plan.stride)[None], plan.stride)
         outline.cache[lattice] = Outlined(is_ice, share(6) == 1, crossed, too_narrow, direction)

@@ -59,7 +59,8 @@ def add_texture(
 ) -> ScenePyramid:
     """Add the high-passed image, divided by its local contrast, so that no pixel of rock outweighs one of ice."""
     texture = allocate_padded(image.shape)
-    inner = tuple(slice(window.rim, n - window.rim) for n in image.shape)
+    rims = np.maximum(window.rim - np.array(window.trim), 0)
+    inner = tuple(slice(before, n - after) for n, (before, after) in zip(image.shape, rims, strict=True))
     image, valid = image[inner], valid[inner]
     if valid.any():
         box = bounding_box(valid)
