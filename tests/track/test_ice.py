@@ -145,3 +145,26 @@ def test_ice_needs_multipass_and_the_grid_of_the_images(valley):
         og.track(cube, pairs, og.NCC(), ice=ice)
     with pytest.raises(GridError):
         og.track(cube, pairs, KERNEL, ice=og.masks.as_mask(ice, cube)[::8, ::8])
+
+
+@pytest.mark.parametrize(
+    "settings", [{}, {"step": 4}, *long({"step": 32}, {"chip": 16}, {"chip": (21, 41), "step": 7})]
+)
+@pytest.mark.parametrize("shift", [-45, 45])
+def test_the_halo_that_is_left_out_beyond_the_image_changes_no_bit(valley, settings, shift, monkeypatch):
+    """The ice leaves the image, and the wanted cells end near its edge."""
+    (cube, ice), kernel = valley, og.Multipass(max_shift=64, **settings)
+    images = cube["image"].values.copy()
+    images[1:] = np.roll(images[1:], (shift, shift), (1, 2))
+    cube = cube.assign(image=cube["image"].copy(data=images))
+    where = np.pad(np.ones([n // kernel.step - 2 for n in ice.shape], bool), 1)
+
+    def track(source):
+        pairs = og.make_pairs(source).iloc[:1]
+        return [og.track(source, pairs, kernel, ice=ice, where=cells).compute() for cells in (None, where)]
+
+    trimmed = [*track(cube), *track(cube.chunk())]
+    assert kernel.halo_beyond_image() < kernel.halo()
+    assert trimmed[0]["vx"].notnull().mean() > 0.2
+    monkeypatch.setattr(og.Multipass, "halo_beyond_image", og.Multipass.halo)
+    assert all(one.equals(other) for one, other in zip(trimmed, 2 * track(cube), strict=True))

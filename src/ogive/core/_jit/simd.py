@@ -222,6 +222,15 @@ def load_broadcast(call: _Call) -> Any:
     return call.pick_lanes(call.builder.load(call.address(1), align=4), [0] * WIDTH)
 
 
+@_operation(lambda array, at, pitch, marker: types.UniTuple(Lanes(array.dtype), len(marker)))
+def broadcast_column(call: _Call) -> Any:
+    """`broadcast_column(array, at, pitch, FOUR)`: a tuple of `load_broadcast` at so many positions, `pitch` apart."""
+    builder, pitch, first = call.builder, call.values[2], call.address(1)
+    addresses = [builder.gep(first, [builder.mul(pitch, pitch.type(k))]) for k in range(len(call.result))]
+    vectors = [call.pick_lanes(builder.load(address, align=4), [0] * WIDTH) for address in addresses]
+    return call.context.make_tuple(builder, call.result, vectors)
+
+
 @_operation(lambda mask, at: _SINGLE if mask.layout == "C" and mask.dtype in (types.boolean, types.uint8) else None)
 def weights(call: _Call) -> Any:
     """`weights(mask, at)`: as `load`, of bytes; 1 for True and 0 for False."""
@@ -250,7 +259,7 @@ def store_chosen(call: _Call) -> Any:
 
     What lies behind them is overwritten, up to a whole vector from `at`. LLVM's own instruction for this branches at
     every lane unless the processor has AVX-512. Here a table says which lanes to take, which AVX2 does at once.
-    That needs the condition to be made in the same turn of a loop: write one call for each row, and no loop over rows.
+    The compiler sees that only if the condition changes in the innermost loop: write one call for each row.
     """
     builder, values = call.builder, call.vector(2, Lanes(call.kinds[0].dtype))
     table = cgutils.create_constant_array(_INT, _PACKED_LANES)
@@ -272,7 +281,7 @@ def store_chosen(call: _Call) -> Any:
 
 @_operation(lambda array, at, rows, columns, pitch: types.none if array.dtype == types.int64 else None)
 def store_positions(call: _Call) -> Any:
-    """`store_positions(array, at, rows, columns, pitch)`: store `rows * pitch + columns`, of whole numbers, as int64."""
+    """`store_positions(array, at, rows, columns, pitch)`: store `rows * pitch + columns`, all whole, as int64."""
     builder, narrow, wide = call.builder, ir.VectorType(_INT, WIDTH), ir.VectorType(_LONG, WIDTH)
     rows, columns = (builder.sext(builder.fptosi(values, narrow), wide) for values in call.values[2:4])
     pitch = call.context.cast(builder, call.values[4], call.kinds[4], types.int32)

@@ -1,8 +1,8 @@
 """Mean and deviation of chips, in the form that NCC needs: `(mean * sqrt(n), 1 / sqrt(sum of squared deviations))`.
 
 Image 2 needs them at every pixel that is searched, so they stand in a `Table` that is filled tile by tile on demand.
-Image 1 needs them at the cells alone (`sum_chip_pixels`). Masked pixels count as 0. Sums are made in float64, in an
-order that is the same for every chip, and nothing is subtracted: a bright neighbour leaves no rounding behind.
+Image 1 needs them at the cells alone (`sum_chip_pixels`). Masked pixels count as 0. Sums are made in float64 by
+default, in the same order for every chip, and nothing is subtracted: a bright neighbour leaves no rounding behind.
 """
 
 from collections.abc import Sequence
@@ -44,9 +44,9 @@ class Table(NamedTuple):
     """(widths, 2, rows, pitch). The inverse deviation is 0 where a chip is flat."""
     made: NDArray[np.bool_]
     """(widths, tiles down, tiles across)."""
-    columns: NDArray[np.float64]
+    columns: NDArray[np.floating]
     """Room for the sums down the chips of a tile: (TILE_ROWS + 1, 2, pitch)."""
-    line: NDArray[np.float64]
+    line: NDArray[np.floating]
     """Room for one vector of columns and their sums: (2, rows, 2, WIDTH)."""
 
 

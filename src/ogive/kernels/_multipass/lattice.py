@@ -1,4 +1,4 @@
-"""Searching and refining some cells of a window: the engines of NCC, given only the pixels that those cells need."""
+"""Searching and refining some cells of a window, with only the pixels that those cells need."""
 
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
@@ -19,7 +19,7 @@ Cells = NDArray[np.bool_]
 Field = NDArray[np.float32]
 """Displacements (2, ny, nx): dy and dx [px], NaN where there is none."""
 Engine = Callable[[Sequence[tuple[SearchScene, SearchScene]], Sequence[Pass], Rules], Displacements]
-"""The search of whole pixels on the CPU or on a GPU."""
+"""The search of whole pixels: `short_search`, or an engine of NCC on the CPU or on a GPU."""
 QUALITY = ("corr", "snr", "peak_ratio", "valid_fraction")
 
 

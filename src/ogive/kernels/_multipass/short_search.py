@@ -2,7 +2,7 @@
 
 It gives the peaks of NCC's engine (`_ncc_cpu`), up to rounding. Without masks one sum of products is enough, and with a
 mean near 0 the moments of chips need only float32. As there, images are multiplied block by block; a column of a chip
-is a sum of blocks, and a chip a sum of columns. The order of a sum depends on its chip alone, so no tiling changes a bit.
+is a sum of blocks, and a chip a sum of columns. A sum's order depends on its chip alone, so no tiling changes a bit.
 """
 
 from collections.abc import Sequence
@@ -15,15 +15,17 @@ from ... import flags
 from ...core._jit.cache import njit
 from ...core._jit.simd import (
     EIGHT,
+    FOUR,
     LEAN,
+    ONE,
     VECTOR,
     WIDTH,
     Vector,
     allocate_padded,
+    broadcast_column,
     ensure_padded,
     filter_columns,
     load,
-    load_broadcast,
     numbers,
     round_to_vectors,
     single,
@@ -195,7 +197,7 @@ def _search_groups(chips: Chips, groups: Groups, cache: Cache, own: Columns, mov
 def _normalise_sums(
     sums: Floats, at: int, pitch: int, mean: Vector, inverse: Vector, table: Floats, there: int, size: int, out: Floats
 ) -> None:
-    """Turn the sums from `at` on into correlations, with the moments of chip 1 and those in the table from `there` on."""
+    """Turn the sums from `at` on into correlations, with the moments of chip 1 and the table's from `there` on."""
     line, plane, out_pitch = table.shape[3], table.shape[2] * table.shape[3], pitch_of(size)
     for u in range(0, out_pitch, WIDTH):
         is_inside = numbers() < size - u
@@ -225,7 +227,7 @@ def _sum_column(chips: Chips, cache: Cache, window: ShiftRange, group: int, top:
 
 @njit(**LEAN, forceinline=True)
 def _add_up(values: Floats, at: int, gap: int, first: int, depth: int, count: int, out: Floats, to: int) -> None:
-    """Add `count` values, rounded up to a chunk, of a ring of `depth` terms that lie `gap` apart, from term `first` on."""
+    """Add up a ring of `depth` terms that lie `gap` apart, from term `first` on: `count` values, in whole chunks."""
     for chunk in range(0, count, _CHUNK):
         sums, ring = zero_vectors(values, EIGHT), first
         for _ in range(depth):
@@ -270,15 +272,19 @@ def _multiply_band(
 ) -> None:
     """Write the sums of one vector of displacements across, and of as many down as the tuple `rows` is long."""
     (height, width), line = shape, first.shape[1]
-    sums, whole = zero_vectors(first, rows), height & -4
-    # Each row of image 2 is loaded once for four rows of the block.
-    for v in range(0, whole, 4):
+    sums, v = zero_vectors(first, rows), 0
+    # Each row of image 2 is loaded once for several rows of the block. Only AVX-512 has the registers for eight.
+    while WIDTH > VECTOR and v + len(EIGHT) <= height:
         for k in range(v * line, v * line + width):
-            upper = load_broadcast(first, at + k), load_broadcast(first, at + k + line)
-            lower = load_broadcast(first, at + k + 2 * line), load_broadcast(first, at + k + 3 * line)
-            sums = filter_columns(second, there + k, line, upper + lower, sums)
-    for v in range(whole, height):
+            sums = filter_columns(second, there + k, line, broadcast_column(first, at + k, line, EIGHT), sums)
+        v += len(EIGHT)
+    while v + len(FOUR) <= height:
         for k in range(v * line, v * line + width):
-            sums = filter_columns(second, there + k, line, (load_broadcast(first, at + k),), sums)
+            sums = filter_columns(second, there + k, line, broadcast_column(first, at + k, line, FOUR), sums)
+        v += len(FOUR)
+    while v < height:
+        for k in range(v * line, v * line + width):
+            sums = filter_columns(second, there + k, line, broadcast_column(first, at + k, line, ONE), sums)
+        v += 1
     for k in range(len(sums)):
         store(out, to + k * pitch, sums[k])

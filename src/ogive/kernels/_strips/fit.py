@@ -230,14 +230,27 @@ def _invert_normal_matrix(moments: Float, damping: Float, normal: Float) -> None
                     normal[i, j] -= factor * normal[k, j]
 
 
+@njit(**LEAN, forceinline=True)
+def _read_terms(terms: Float, k: int) -> Five:
+    """Return the terms of one component, from the k-th on, each in all lanes."""
+    return single(terms[k]), single(terms[k + 1]), single(terms[k + 2]), single(terms[k + 3]), single(terms[k + 4])
+
+
+@njit(**LEAN, forceinline=True)
+def _evaluate(terms: Five, n: Vector, a: Vector) -> Vector:
+    """Return the sum of the `POWERS`, each times its term."""
+    in_middle = multiply_add(n, multiply_add(n, terms[2], terms[1]), terms[0])
+    return multiply_add(a, multiply_add(a, terms[4], terms[3]), in_middle)
+
+
 @njit(**LEAN)
 def _displace(strip: Strip, work: Work, count: int, line: int, dy: float, dx: float) -> None:
     """Move the pixels by (dy, dx) and the terms: whole pixels go into `positions`, the rest into DOWN and RIGHT."""
-    pixels, terms, pitch = work.pixels, work.terms, work.pixels.shape[1]
+    pixels, pitch = work.pixels, work.pixels.shape[1]
+    terms_along, terms_across = _read_terms(work.terms, 0), _read_terms(work.terms, TERMS)
     for p in range(0, count, WIDTH):
         n, a = load(pixels, ACROSS * pitch + p), load(pixels, ALONG * pitch + p)
-        along = terms[0] + n * (terms[1] + n * terms[2]) + a * (terms[3] + a * terms[4])
-        across = terms[5] + n * (terms[6] + n * terms[7]) + a * (terms[8] + a * terms[9])
+        along, across = _evaluate(terms_along, n, a), _evaluate(terms_across, n, a)
         down = along * strip.tangent_y - across * strip.tangent_x + dy
         right = along * strip.tangent_x + across * strip.tangent_y + dx
         store(pixels, DOWN * pitch + p, down - floor(down))

@@ -1,4 +1,4 @@
-"""The pixels of one strip, as a table with a column for each, so that every later loop takes a vector of them at a time.
+"""The pixels of one strip, as a table with a column for each, so that every loop takes a vector of them at a time.
 
 Search and fit use only the pixels that tell most: the half with the largest values, or gradients, holds nine tenths of
 the information. They are chosen in image 1 alone, so the choice favours no displacement.

@@ -108,7 +108,7 @@ class Strips:
         self.results[:, *at] = results
 
     def _lay(self, at: Index) -> Float:
-        """Return the fields of a `pixels.Strip` for each cell; they bend towards the direction half a chip further on."""
+        """Return the fields of each `pixels.Strip`; they bend towards the direction half a chip further on."""
         lattice, (ty, tx), bends = self._job.lattice, find_tangents(self._direction[:, *at]), []
         for k in (-2 * self._job.plan.stride, 2 * self._job.plan.stride):
             y, x = find_tangents(self._direction[:, *shift_cells(at, k * ty, k * tx)])
