@@ -41,8 +41,10 @@ def test_peaks_are_those_of_the_reference(chip, step, limit, spread) -> None:
     )
     assert np.isfinite(expected.quality[0]).sum() > 15
     assert flags.has(found.flag[~wanted], flags.NO_DATA).all()
-    np.testing.assert_array_equal(found.flag, expected.flag)
-    np.testing.assert_allclose(found.field, expected.field, atol=1e-3)
+    # The quadric takes all correlations below 0.1 as equal, so under such a peak rounding decides its vertex.
+    has_vertex = ~(expected.quality[0] < 0.1)
+    np.testing.assert_array_equal(found.flag[has_vertex], expected.flag[has_vertex])
+    np.testing.assert_allclose(found.field[:, has_vertex], expected.field[:, has_vertex], atol=1e-3)
     np.testing.assert_allclose(found.quality, expected.quality, atol=1e-5, rtol=1e-4)
 
 
