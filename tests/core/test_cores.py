@@ -7,7 +7,7 @@ import dask
 import numpy as np
 import pytest
 
-from ogive.core._runtime.cores import cut_cells, map_cells, use_cores
+from ogive.core._runtime.cores import cut_cells, map_cells, share_pairs, use_cores
 from ogive.core._runtime.interrupts import Abandoned, interruptible_pool, pause
 
 CELLS = np.ones(4096, int)
@@ -66,3 +66,40 @@ def test_an_abandoned_block_begins_no_further_part():
         has_begun.wait(60)
     assert isinstance(block.exception(), Abandoned)
     assert len(begun) <= 2
+
+
+def share_in_pool(function, pairs, threads):
+    with interruptible_pool(threads) as pool:
+        pool.submit(share_pairs, function, range(pairs)).result()
+
+
+def test_an_idle_thread_takes_half_of_the_pairs_that_remain():
+    parts, is_helped = [], threading.Event()
+
+    def work(positions):
+        parts.append(part := [])
+        for k in positions:
+            part.append(k)
+            if len(parts) > 1:
+                is_helped.set()
+            if k == 1:
+                assert is_helped.wait(60)
+
+    share_in_pool(work, 11, threads=2)
+    assert parts == [[0, 1, 2, 3, 4, 5], [6, 7, 8, 9, 10]]
+
+
+@pytest.mark.parametrize(("pairs", "threads"), [(32, 1), (6, 4)])
+def test_pairs_stay_together_without_an_idle_thread_or_if_they_are_few(pairs, threads):
+    parts = []
+    share_in_pool(lambda positions: parts.append(list(positions)), pairs, threads)
+    assert parts == [list(range(pairs))]
+
+
+def test_the_error_of_a_pair_reaches_its_block():
+    def work(positions):
+        if 31 in list(positions):
+            raise OSError("pair 31")
+
+    with pytest.raises(OSError, match="pair 31"):
+        share_in_pool(work, 32, threads=3)

@@ -1,5 +1,6 @@
 """What crosses the network: previews at the same time and once, and each needed tile of a file once."""
 
+import threading
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -22,6 +23,7 @@ from ogive.run._defaults.choices import Choices
 from ogive.testing.ranges.overpasses import plan_scene
 from ogive.testing.render.items import make_item
 from ogive.testing.textures import fractal
+from ogive.track import blocks as track_blocks
 from support.servers import Faults, Server, remote_range_server
 
 GRID = GeoBox((1024, 1024), Affine(10, 0, 420000, 0, -10, 5150000), "EPSG:32632")
@@ -135,6 +137,29 @@ def test_only_tiles_near_wanted_cells_are_downloaded_and_each_once(scenes, tmp_p
     # Before the first block, the first pixel of the first scene is read, to see that the archive answers.
     assert counts[0].pop((0, 0)) <= 2
     assert {*counts[0].values(), *counts[1].values()} == {1}
+
+
+def test_threads_that_share_one_block_give_the_same_bits_from_one_download(scenes, tmp_path: Path, monkeypatch) -> None:
+    threads, match = set(), track_blocks.match
+
+    def note_thread(*arguments):
+        threads.add(threading.get_ident())
+        return match(*arguments)
+
+    def track(items):
+        cube = og.open_cube(items)
+        return og.track(cube, og.make_pairs(cube, days=(10, 110)), og.NCC(chip=32, step=32, search=6))
+
+    expected = track(scenes).compute()
+    monkeypatch.setattr(track_blocks, "match", note_thread)
+    with serve(scenes) as (remote, server):
+        velocity = track(remote)
+        path = og.write(velocity, tmp_path / "v.zarr", workers=2, progress=False)
+    cost = og.explain(velocity, workers=2)
+    assert (cost.blocks, cost.busy_threads, len(threads)) == (1, 2, 2)
+    assert expected["vx"].count() > 5000
+    xr.testing.assert_equal(og.open_velocity(path)[["vx", "vy", "flag"]].compute(), expected[["vx", "vy", "flag"]])
+    assert all(count_tiles(server, item) == Counter(np.ndindex(4, 4)) for item in scenes[1:])
 
 
 @pytest.mark.slow

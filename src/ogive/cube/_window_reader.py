@@ -12,6 +12,7 @@ from odc.geo.geobox import GeoBox
 from xarray.core.indexing import LazilyIndexedArray, OuterIndexer
 
 from ..core._inputs.urls import is_url
+from ..core._runtime.cores import MIN_PAIRS
 from ..core._runtime.unreadable import record_unreadable
 from ..core._tokenize.bytecode import object_state
 from ..errors import ReadError
@@ -202,7 +203,9 @@ def read_window(
     `spans` are the rows and columns of a window that has less of the halo beyond the image.
     """
     # Without other batches, only the neighbours need any of these pixels again: those under the halos of both.
-    shared = 2 * blocks.halo if len(blocks.chunks[0]) == 1 else None
+    # But a thread that takes over some of the pairs must not download their scenes again.
+    may_be_shared = blocks.pairs > 2 * MIN_PAIRS and is_remote(source)
+    shared = 2 * blocks.halo if len(blocks.chunks[0]) == 1 and not may_be_shared else None
     margins = _region_margins(blocks, y, x)
     with cache_policy.region_scope(margins, shared_border_px=shared, is_needed=_region_need(blocks, y, x)):
         try:

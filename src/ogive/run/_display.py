@@ -33,7 +33,7 @@ def format_cost(cost: Explanation) -> str:
     ' of 111 scenes: up to 2.5 GB to read, and 7.4 GB of memory for 4 threads'
     """
     scenes = format_count(cost.scenes or 0, "scene")
-    user = format_count(min(cost.threads[0], cost.blocks), "thread")
+    user = format_count(cost.busy_threads, "thread")
     if len(cost.threads) > 1:
         user = f"each of {len(cost.threads)} workers"
     memory = format_size(cost.worker_gigabytes)

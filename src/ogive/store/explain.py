@@ -91,6 +91,8 @@ class Explanation:
         `fastest` is then the largest difference from the prior.
     paid_gigabytes : float
         Estimated transfer from buckets whose reader pays.
+    parts : int
+        Threads of this process that can share the pairs of the blocks; 0 on a cluster, and for other jobs.
     """
 
     blocks: int
@@ -111,13 +113,19 @@ class Explanation:
     fastest: tuple[float, float] | None = None
     has_prior: bool = False
     paid_gigabytes: float = 0.0
+    parts: int = 0
+
+    @property
+    def busy_threads(self) -> int:
+        """Threads of a process that hold scenes at the same time."""
+        return min(max(self.blocks, self.parts), max(self.threads))
 
     @property
     def worker_gigabytes(self) -> float:
         """Upper bound of the memory of a process: `BASE`, a block for each of its threads, and its pixel cache."""
         replaces_pixels = self.blocks > self.region**2
         cache = (1 + HOLES * replaces_pixels) * self.kept_gigabytes + self.ahead_gigabytes
-        return BASE + min(self.blocks, max(self.threads)) * self.block_gigabytes + cache
+        return BASE + self.busy_threads * self.block_gigabytes + cache
 
     def _memory_advice(self) -> str:
         """Return advice if a process needs more memory than is allowed."""
@@ -213,8 +221,10 @@ def explain(ds: xr.Dataset, client: Any = None, *, workers: int | None = None, c
     costs = {context: context.job.cost(context) for context in contexts}
     upstream = {context: _find_upstream(context, contexts) for context in contexts}
     total = replace(_combine(ds, costs, upstream), allowed_gigabytes=_memory_limit(client))
-    threads = (workers or _fit_threads(total),) if client is None else tuple(client.nthreads().values()) or (1,)
-    total = replace(total, threads=threads)
+    if client is None:
+        total = replace(total, threads=(workers or _fit_threads(total),))
+    else:
+        total = replace(total, threads=tuple(client.nthreads().values()) or (1,), parts=0)
     if not any(upstream.values()):  # otherwise the blocks that are written are not those that read
         total = _with_regions(total, costs)
     if is_paid := [costs_money(asset.href, scene.sign) for _, scene, asset in find_scene_files(ds).values()]:
@@ -223,7 +233,8 @@ def explain(ds: xr.Dataset, client: Any = None, *, workers: int | None = None, c
         return total
     for context in contexts:
         context.job.warm_up(context)
-    return replace(total, minutes=_estimate_seconds(contexts[0]) / 60 / min(sum(threads), total.blocks))
+    threads = min(sum(total.threads), max(total.blocks, total.parts))
+    return replace(total, minutes=_estimate_seconds(contexts[0]) / 60 / threads)
 
 
 def assert_fits(ds: xr.Dataset, client: Any, workers: int | None = None) -> Explanation | None:
@@ -280,7 +291,7 @@ def _assert_client(client: Any) -> None:
 def _fit_threads(cost: Explanation) -> int:
     """Return a thread for each core, or as many as have room for their blocks; at least one."""
     room = _THREADS_SHARE * (cost.allowed_gigabytes or math.inf) - BASE
-    if min(cost.blocks, CPU_COUNT) * cost.block_gigabytes <= room:
+    if replace(cost, threads=(CPU_COUNT,)).busy_threads * cost.block_gigabytes <= room:
         return CPU_COUNT
     return max(int(room / cost.block_gigabytes), 1)
 

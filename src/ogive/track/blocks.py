@@ -16,7 +16,7 @@ With `where=`, a block reads only the window around its wanted cells, and `write
 
 import logging
 import math
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from typing import Any
@@ -29,6 +29,7 @@ from numpy.typing import NDArray
 
 from .. import flags
 from ..core._runtime.allocator import retain_freed_memory
+from ..core._runtime.cores import MIN_PAIRS, share_pairs
 from ..core.blocks import (
     BlockCost,
     BlockIndex,
@@ -341,34 +342,39 @@ class MatchJob(BlockJob):
         out = {name: np.empty((len(groups), *cells), dtype) for name, dtype in outputs(kernel).items()}
         near_edge = _find_edge_cells(blocks, y, x, _kernel_method(kernel, "edge_distance")())
         begin_reading(self.source, last_use, blocks, y, x)
-        prepared: dict[int, Any] = {}
-        measured: Measured = {}
         extent, area = find_extent(kernel, blocks, y, x), None
         outline = None if self.ice is None else Outline(self.ice.read_window(*extent.spans))
         if wanted is not None and self.wanted is not None:
             area = extent.crop(self.wanted.cells(y, x, blocks.halo // blocks.step), blocks.step)
-        for k, group in enumerate(groups):
-            # 1. Read and prepare the scenes that no earlier pair has used.
-            for scene in map(int, group.flat):
-                if scene not in prepared:
-                    prepared[scene] = restrict(
-                        kernel, self._prepare(scene, blocks, tile, extent, pixels, outline), area
-                    )
-            # 2. Match the pair, or the stack of pairs.
-            layer = int(layers[k])
-            guide: Any = None if self.ranges is None else int(self.ranges[layer])
-            if self.prior is not None:
-                guide = self.prior.window(layer, top, left, cells)
-            result = match(kernel, [(prepared[int(i)], prepared[int(j)]) for i, j in group[:, :2]], guide, wanted)
-            # 3. Store the outputs, and free the scenes that no later pair needs.
-            for name, values in out.items():
-                values[k] = _UNREADABLE.get(name, np.nan) if result is None else result[name]
-            if group.shape[1] > 2:
-                views = {name: values[k] for name, values in out.items()}
-                drop_measured_cells(views, group, kernel, prepared, guide, measured)
-            out["flag"][k][near_edge & flags.has(out["flag"][k], flags.NO_DATA)] |= flags.OUTSIDE
-            for scene in {int(scene) for scene in group.flat if last_use[int(scene)] == k}:
-                del prepared[scene]
+
+        def match_part(positions: Iterator[int]) -> None:
+            prepared: dict[int, Any] = {}
+            measured: Measured = {}
+            for k in positions:
+                group = groups[k]
+                # 1. Read and prepare the scenes that no earlier pair has used.
+                for scene in map(int, group.flat):
+                    if scene not in prepared:
+                        prepared[scene] = restrict(
+                            kernel, self._prepare(scene, blocks, tile, extent, pixels, outline), area
+                        )
+                # 2. Match the pair, or the stack of pairs.
+                layer = int(layers[k])
+                guide: Any = None if self.ranges is None else int(self.ranges[layer])
+                if self.prior is not None:
+                    guide = self.prior.window(layer, top, left, cells)
+                result = match(kernel, [(prepared[int(i)], prepared[int(j)]) for i, j in group[:, :2]], guide, wanted)
+                # 3. Store the outputs, and free the scenes that no later pair needs.
+                for name, values in out.items():
+                    values[k] = _UNREADABLE.get(name, np.nan) if result is None else result[name]
+                if group.shape[1] > 2:
+                    views = {name: values[k] for name, values in out.items()}
+                    drop_measured_cells(views, group, kernel, prepared, guide, measured)
+                out["flag"][k][near_edge & flags.has(out["flag"][k], flags.NO_DATA)] |= flags.OUTSIDE
+                for scene in {int(scene) for scene in group.flat if last_use[int(scene)] == k}:
+                    del prepared[scene]
+
+        share_pairs(match_part, range(len(groups)))
         return out
 
     def _prepare(
@@ -406,6 +412,8 @@ class MatchJob(BlockJob):
         pixels = pixels_read(blocks, 1) if self.wanted is None else sum(self.wanted.count_pixels(blocks).values())
         coarser = set((self.own_pixels or {}).values())
         layouts = [(blocks, self.kernel), *((own.scale_blocks(blocks), own.kernel) for own in coarser)]
+        tiles = blocks.count // len(blocks.chunks[0]) if self.wanted is None else len(self.wanted)
+        parts = tiles * sum(max(1, (size - 1) // MIN_PAIRS) for size in blocks.chunks[0])
         return BlockCost(
             blocks=None if self.wanted is None else len(self.wanted) * len(blocks.chunks[0]),
             memory_bytes=max(memory(size, groups, kernel, strips=self.ice is not None) for size, kernel in layouts),
@@ -413,7 +421,11 @@ class MatchJob(BlockJob):
             pairs=sum(len(group) for group in groups),
             scenes=np.unique(np.concatenate(groups)).size,
             amplification=pixels / (blocks.cells[0] * blocks.cells[1] * blocks.step**2),
-            details={"has_prior": self.prior is not None, **_extreme_pairs(context.dataset, self.kernel)},
+            details={
+                "parts": parts,
+                "has_prior": self.prior is not None,
+                **_extreme_pairs(context.dataset, self.kernel),
+            },
         )
 
     def typical_block(self, context: JobContext) -> tuple[BlockIndex, float] | None:

@@ -1,10 +1,11 @@
-"""Spread the independent cells of one block over threads that would otherwise be idle.
+"""Spread the independent cells or pairs of one block over threads that would otherwise be idle.
 
 The threads are those of `write`, or those that `use_cores` opens for a computation in memory. Every other thread, such
-as one of a Dask worker, computes its cells alone. So no more threads ever work than were asked for.
+as one of a Dask worker, computes its block alone. So no more threads ever work than were asked for.
 """
 
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import Future
 from contextlib import contextmanager
 from contextvars import ContextVar, copy_context
 from itertools import pairwise
@@ -27,6 +28,8 @@ _MIN_CELLS = 128
 """Cells with data in a part. With fewer, the Python around the compiled fits would take more than a tenth."""
 _EMPTY_SHARE = 0.05
 """Work for a cell without data, over that for the cell with the most."""
+MIN_PAIRS = 3
+"""Pairs in a part. Each part reads and prepares its scenes anew, which takes about as long as one pair."""
 _SERIAL_SCHEDULERS = ("sync", "synchronous", "single-threaded")
 _opened_pool: ContextVar[Pool | None] = ContextVar("ogive_opened_pool", default=None)
 
@@ -92,11 +95,7 @@ def cut_cells(n_vectors: NDArray[Any], threads: int) -> list[slice]:
 
 def _share_parts(function: Callable[[slice], Result], parts: Sequence[slice], pool: Pool) -> list[Result]:
     """Offer parts to the other threads of this thread's pool, and compute those that none has begun, from the last."""
-    try:
-        futures = [pool.submit(copy_context().run, function, part) for part in parts]
-    except RuntimeError:  # the pool was shut down
-        stop_if_abandoned()
-        raise
+    futures = [_offer(pool, function, part) for part in parts]
     own: dict[int, Result] = {}
     try:
         for k in reversed(range(len(parts))):
@@ -107,3 +106,47 @@ def _share_parts(function: Callable[[slice], Result], parts: Sequence[slice], po
         for future in futures:
             future.cancel()
     return [own[k] if k in own else future.result() for k, future in enumerate(futures)]
+
+
+def share_pairs(function: Callable[[Iterator[int]], None], pairs: range) -> None:
+    """Have a function work through the positions of pairs, and hand half of the rest to each thread that falls idle.
+
+    Unlike cells, pairs are not cut beforehand: neighbours share their scenes, so a cut only pays for an idle thread.
+
+    Examples
+    --------
+    >>> share_pairs(lambda positions: print(*positions), range(4))
+    0 1 2 3
+    """
+    pool = get_own_pool()
+    handed: list[tuple[range, Future[None]]] = []
+
+    def take_positions() -> Iterator[int]:
+        rest = pairs
+        while rest:
+            yield rest[0]
+            rest = rest[1:]
+            if pool is not None and len(rest) >= 2 * MIN_PAIRS and pool.has_idle_thread():
+                middle = (len(rest) + 1) // 2
+                handed.append((rest[middle:], _offer(pool, share_pairs, function, rest[middle:])))
+                rest = rest[:middle]
+
+    try:
+        function(take_positions())
+        for part, future in reversed(handed):
+            if future.cancel():
+                share_pairs(function, part)
+            else:
+                future.result()
+    finally:
+        for _, future in handed:
+            future.cancel()
+
+
+def _offer(pool: Pool, function: Callable[..., Result], *arguments: Any) -> Future[Result]:
+    """Queue a call in this thread's context."""
+    try:
+        return pool.submit(copy_context().run, function, *arguments)
+    except RuntimeError:  # the pool was shut down
+        stop_if_abandoned()
+        raise

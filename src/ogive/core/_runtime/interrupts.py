@@ -3,9 +3,10 @@
 import threading
 import time
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from contextvars import ContextVar
+from typing import Any
 
 _POLL_S = 0.1
 _is_abandoned: ContextVar[Callable[[], bool]] = ContextVar("ogive_is_abandoned", default=lambda: False)
@@ -49,6 +50,19 @@ class Pool(ThreadPoolExecutor):
     def __init__(self, threads: int, has_left: threading.Event) -> None:
         super().__init__(threads, initializer=self._enter, initargs=(has_left,))
         self.threads = threads
+        self._unfinished: set[object] = set()
+
+    def submit(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
+        """Queue a call."""
+        call = object()
+        self._unfinished.add(call)  # before it may begin
+        future = super().submit(function, *args, **kwargs)
+        future.add_done_callback(lambda _: self._unfinished.discard(call))
+        return future
+
+    def has_idle_thread(self) -> bool:
+        """Return True if another call would begin at once."""
+        return len(self._unfinished) < self.threads
 
     def _enter(self, has_left: threading.Event) -> None:
         _thread.pool = self

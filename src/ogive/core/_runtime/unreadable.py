@@ -37,7 +37,7 @@ def collect_unreadable() -> Iterator[list[dict[str, str]]]:
 def record_unreadable(error: ReadError) -> None:
     """Record an unreadable scene: in the list of the enclosing `collect_unreadable`, and once per scene in the log."""
     record = {"scene": error.scene, "url": error.url, "window": error.window, "error": str(error)}
-    if (records := _records.get()) is not None:
+    if (records := _records.get()) is not None and record not in records:
         records.append(record)
     log_unreadable(record)
 
