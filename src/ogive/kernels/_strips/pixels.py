@@ -87,7 +87,7 @@ def allocate_table(rows: int, half_width: float, half_length: float, pairs: int)
 @njit(**LEAN)
 def list_pixels(images: Images, strip: Strip, half_width: float, half_length: float, pixels: Table) -> int:
     """Fill the table with the pixels of a strip that lie on its own side, and return their number."""
-    line, pitch, count = images.first.shape[1], pixels.shape[1], np.int64(0)
+    line, pitch, count = images.first.shape[1], pixels.shape[1], 0
     ty, tx = strip.tangent_y, strip.tangent_x
     # u runs along the image axis that is nearer to the strip, and v crosses the strip along the other one. Vectors
     # lie along the rows of the image: across an upright strip, and along a lying one.
@@ -123,7 +123,7 @@ def list_pixels(images: Images, strip: Strip, half_width: float, half_length: fl
                 store_chosen(pixels, SLOPE_ACROSS * pitch + count, ty * right - tx * down, is_own)
                 count += store_chosen(pixels, OWN * pitch + count, load(images.first, at), is_own)
     _pad(pixels, count)
-    return int(count)
+    return count
 
 
 @njit(**LEAN)
@@ -137,7 +137,7 @@ def _pad(pixels: Table, count: int) -> None:
 @njit(**LEAN)
 def select_template(pixels: Table, count: int, template: Table) -> tuple[int, float]:
     """Copy the bright and dark pixels of the inner half of the strip; return their number and their sum of squares."""
-    pitch, used, squares = pixels.shape[1], np.int64(0), single(0)
+    pitch, used, squares = pixels.shape[1], 0, single(0)
     for p in range(0, count, WIDTH):
         own, across = load(pixels, OWN * pitch + p), load(pixels, ACROSS * pitch + p)
         is_chosen = (absolute(across) < TEMPLATE_HALF_WIDTH) & (absolute(own) > MIN_TEMPLATE_VALUE)
@@ -146,13 +146,13 @@ def select_template(pixels: Table, count: int, template: Table) -> tuple[int, fl
         store_chosen(template, X * pitch + used, load(pixels, X * pitch + p), is_chosen)
         store_chosen(template, ACROSS * pitch + used, across, is_chosen)
         used += store_chosen(template, OWN * pitch + used, own, is_chosen)
-    return int(used), total(squares)
+    return used, total(squares)
 
 
 @njit(**LEAN)
 def keep_steep_pixels(pixels: Table, count: int, steepness: NDArray[np.float32]) -> int:
     """Keep the pixels with steep gradients; return their number. `steepness` is a spare row."""
-    pitch, kept, summed = pixels.shape[1], np.int64(0), single(0)
+    pitch, kept, summed = pixels.shape[1], 0, single(0)
     for p in range(0, count, WIDTH):
         slope_along, slope_across = load(pixels, SLOPE_ALONG * pitch + p), load(pixels, SLOPE_ACROSS * pitch + p)
         across = load(pixels, ACROSS * pitch + p)
@@ -170,4 +170,4 @@ def keep_steep_pixels(pixels: Table, count: int, steepness: NDArray[np.float32])
         store_chosen(pixels, SLOPE_ACROSS * pitch + kept, load(pixels, SLOPE_ACROSS * pitch + p), is_steep)
         kept += store_chosen(pixels, OWN * pitch + kept, load(pixels, OWN * pitch + p), is_steep)
     _pad(pixels, kept)
-    return int(kept)
+    return kept
