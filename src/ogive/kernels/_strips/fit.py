@@ -83,6 +83,9 @@ MIN_PEAK_SIGMAS = 3.3
 MAX_STEPS, CONVERGED_PX = 6, 0.03
 SHAPE_STEP_WEIGHT = 0.25
 """The share of a step of any term but the constant ones that counts against `CONVERGED_PX`."""
+_PHASES = 512
+"""Positions between two pixels at which texture 2 is sampled. Stored matches were made with these, and a job that is
+resumed must go on alike."""
 MIN_GAIN = 0.4
 """Steps are divided by the share of texture 1 that texture 2 shows, but by no less than this."""
 
@@ -243,6 +246,12 @@ def _evaluate(terms: Five, n: Vector, a: Vector) -> Vector:
     return multiply_add(a, multiply_add(a, terms[4], terms[3]), in_middle)
 
 
+@njit(**LEAN, forceinline=True)
+def _round_to_phase(displacement: Vector) -> Vector:
+    """Round a displacement to the nearest of the `_PHASES` [px]."""
+    return floor(displacement * _PHASES + 0.5) * (1 / _PHASES)
+
+
 @njit(**LEAN)
 def _displace(strip: Strip, work: Work, count: int, line: int, dy: float, dx: float) -> None:
     """Move the pixels by (dy, dx) and the terms: whole pixels go into `positions`, the rest into DOWN and RIGHT."""
@@ -251,8 +260,8 @@ def _displace(strip: Strip, work: Work, count: int, line: int, dy: float, dx: fl
     for p in range(0, count, WIDTH):
         n, a = load(pixels, ACROSS * pitch + p), load(pixels, ALONG * pitch + p)
         along, across = _evaluate(terms_along, n, a), _evaluate(terms_across, n, a)
-        down = along * strip.tangent_y - across * strip.tangent_x + dy
-        right = along * strip.tangent_x + across * strip.tangent_y + dx
+        down = _round_to_phase(along * strip.tangent_y - across * strip.tangent_x + dy)
+        right = _round_to_phase(along * strip.tangent_x + across * strip.tangent_y + dx)
         store(pixels, DOWN * pitch + p, down - floor(down))
         store(pixels, RIGHT * pitch + p, right - floor(right))
         y, x = load(pixels, Y * pitch + p) + floor(down), load(pixels, X * pitch + p) + floor(right)
