@@ -1,4 +1,7 @@
-"""What crosses the network: previews at the same time and once, and each needed tile of a file once."""
+"""What crosses the network: previews at the same time and once, and each needed tile of a file once.
+
+This is the short version of `make bench-wait`.
+"""
 
 import threading
 from collections import Counter
