@@ -83,6 +83,8 @@ MIN_PEAK_SIGMAS = 3.3
 MAX_STEPS, CONVERGED_PX = 6, 0.03
 SHAPE_STEP_WEIGHT = 0.25
 """The share of a step of any term but the constant ones that counts against `CONVERGED_PX`."""
+PHASES = 512
+"""Places between two pixels at which texture 2 is sampled. Stored matches have these, and a resumed run must agree."""
 MIN_GAIN = 0.4
 """Steps are divided by the share of texture 1 that texture 2 shows, but by no less than this."""
 
@@ -251,8 +253,8 @@ def _displace(strip: Strip, work: Work, count: int, line: int, dy: float, dx: fl
     for p in range(0, count, WIDTH):
         n, a = load(pixels, ACROSS * pitch + p), load(pixels, ALONG * pitch + p)
         along, across = _evaluate(terms_along, n, a), _evaluate(terms_across, n, a)
-        down = along * strip.tangent_y - across * strip.tangent_x + dy
-        right = along * strip.tangent_x + across * strip.tangent_y + dx
+        down = floor((along * strip.tangent_y - across * strip.tangent_x + dy) * PHASES + 0.5) * (1 / PHASES)
+        right = floor((along * strip.tangent_x + across * strip.tangent_y + dx) * PHASES + 0.5) * (1 / PHASES)
         store(pixels, DOWN * pitch + p, down - floor(down))
         store(pixels, RIGHT * pitch + p, right - floor(right))
         y, x = load(pixels, Y * pitch + p) + floor(down), load(pixels, X * pitch + p) + floor(right)

@@ -112,8 +112,10 @@ def list_pixels(images: Images, strip: Strip, half_width: float, half_length: fl
                 y = top + (u if is_upright else v)
                 x = int(strip.x) + (v if is_upright else u)
                 at = y * line + x
-                across = ((numbers() + v if is_upright else single(v)) - centre) * (sign * major / half_width)
-                is_own = is_within & (absolute(across) < 1) & (weights(images.side, at) == strip.side)
+                offset = (numbers() + v if is_upright else single(v)) - centre
+                across = offset * (sign * major / half_width)
+                is_inside = is_within & (offset >= -v_reach) & (offset < v_reach)
+                is_own = is_inside & (weights(images.side, at) == strip.side)
                 down, right = load(images.gradient_y, at), load(images.gradient_x, at)
                 store(pixels, Y * pitch + count, single(y))
                 store_chosen(pixels, X * pitch + count, numbers() + x, is_own)
