@@ -16,6 +16,7 @@ from ...core._jit.simd import (
     WIDTH,
     absolute,
     allocate_padded,
+    double,
     lane,
     largest,
     load,
@@ -86,23 +87,26 @@ def allocate_table(rows: int, half_width: float, half_length: float, pairs: int)
 
 @njit(**LEAN)
 def list_pixels(images: Images, strip: Strip, half_width: float, half_length: float, pixels: Table) -> int:
-    """Fill the table with the pixels of a strip that lie on its own side, and return their number."""
+    """Fill the table with the pixels of a strip that lie on its own side, and return their number.
+
+    Places are computed in float64: a single pixel more or less moves a vector by a thousandth of a pixel.
+    """
     line, pitch, count = images.first.shape[1], pixels.shape[1], 0
-    ty, tx = strip.tangent_y, strip.tangent_x
+    ty, tx = np.float32(strip.tangent_y), np.float32(strip.tangent_x)
     # u runs along the image axis that is nearer to the strip, and v crosses the strip along the other one. Vectors
     # lie along the rows of the image: across an upright strip, and along a lying one.
     is_upright = abs(ty) > abs(tx)
     major, minor, sign = (ty, tx, 1) if is_upright else (tx, ty, -1)
-    fraction = strip.y % 1
+    fraction, per_major = strip.y % 1, 1 / np.float64(major)
     u_reach, v_reach = half_length * abs(major), half_width / abs(major)
     u_stop = math.ceil(fraction + u_reach)
     # The centre line leaves its tangent by curvature * distance² / 2, which is 1 / major times as far along v.
     bend_behind, bend_ahead = sign * strip.curvature_behind / (2 * major), sign * strip.curvature_ahead / (2 * major)
     for top in range(int(strip.y), images.first.shape[0], images.height):
         for u in range(math.ceil(fraction - u_reach), u_stop, 1 if is_upright else WIDTH):
-            us = single(u) if is_upright else numbers() + u
-            distance = (us - fraction) * (1 / major)
-            centre = fraction + distance * (minor + distance * where(distance > 0, bend_ahead, bend_behind))
+            us = double(single(u) if is_upright else numbers() + u)
+            distance = (us - fraction) * per_major
+            centre = fraction + distance * (minor + distance * where(distance > 0, double(bend_ahead), bend_behind))
             is_within = us < u_stop
             lowest = highest = lane(centre, 0)
             if not is_upright:
@@ -154,7 +158,7 @@ def select_template(pixels: Table, count: int, template: Table) -> tuple[int, fl
 @njit(**LEAN)
 def keep_steep_pixels(pixels: Table, count: int, steepness: NDArray[np.float32]) -> int:
     """Keep the pixels with steep gradients; return their number. `steepness` is a spare row."""
-    pitch, kept, summed = pixels.shape[1], 0, single(0)
+    pitch, kept, summed = pixels.shape[1], 0, double(0)
     for p in range(0, count, WIDTH):
         slope_along, slope_across = load(pixels, SLOPE_ALONG * pitch + p), load(pixels, SLOPE_ACROSS * pitch + p)
         across = load(pixels, ACROSS * pitch + p)
@@ -163,7 +167,7 @@ def keep_steep_pixels(pixels: Table, count: int, steepness: NDArray[np.float32])
         summed += values
     least = MIN_STEEPNESS * total(summed) / count
     for p in range(0, count, WIDTH):
-        is_steep = load(steepness, p) > least
+        is_steep = double(load(steepness, p)) > least
         store_chosen(pixels, Y * pitch + kept, load(pixels, Y * pitch + p), is_steep)
         store_chosen(pixels, X * pitch + kept, load(pixels, X * pitch + p), is_steep)
         store_chosen(pixels, ACROSS * pitch + kept, load(pixels, ACROSS * pitch + p), is_steep)
