@@ -47,7 +47,7 @@ class Extent(NamedTuple):
     """The window that a block allocates."""
 
     spans: tuple[Span, Span]
-    """Its rows and columns, which may leave the image."""
+    """The rows and columns, which may leave the image."""
     trim: Trim
 
     def crop(self, array: NDArray[Any], pixel: int = 1) -> NDArray[Any]:

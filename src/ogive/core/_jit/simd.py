@@ -100,7 +100,7 @@ _PACKED_LANES = [
     sum(k << _LANE_BITS * place for place, k in enumerate(k for k in range(VECTOR) if chosen >> k & 1))
     for chosen in range(2**VECTOR)
 ]
-"""For each choice among eight lanes, the numbers of the chosen ones, from the lowest bits on."""
+"""The numbers of the chosen lanes, from the lowest bits on, for each choice among eight."""
 
 
 class _Call:

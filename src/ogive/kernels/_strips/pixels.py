@@ -66,16 +66,16 @@ class Strip(NamedTuple):
 
     y: float
     x: float
-    """Its middle [px]."""
+    """The middle [px]."""
     tangent_y: float
     tangent_x: float
     curvature_behind: float
     curvature_ahead: float
     """[1/px]"""
     side: float
-    """As in `Images.side`."""
+    """The side of the outline, as in `Images.side`."""
     length_fraction: float
-    """Its share of the full length."""
+    """The share of the full length."""
 
 
 def allocate_table(rows: int, half_width: float, half_length: float, pairs: int) -> Table:

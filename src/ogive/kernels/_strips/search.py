@@ -39,7 +39,7 @@ class Trial(NamedTuple):
 
     dy: int
     dx: int
-    """Its centre [px]."""
+    """The centre of the search [px]."""
     shear_y: float
     shear_x: float
     """The displacement of the strip's edge against its middle [px]."""
