@@ -16,6 +16,7 @@ from ...core._jit.simd import (
     WIDTH,
     absolute,
     allocate_padded,
+    double,
     lane,
     largest,
     load,
@@ -65,16 +66,16 @@ class Strip(NamedTuple):
 
     y: float
     x: float
-    """Its middle [px]."""
+    """The middle [px]."""
     tangent_y: float
     tangent_x: float
     curvature_behind: float
     curvature_ahead: float
     """[1/px]"""
     side: float
-    """As in `Images.side`."""
+    """The side of the outline, as in `Images.side`."""
     length_fraction: float
-    """Its share of the full length."""
+    """The share of the full length."""
 
 
 def allocate_table(rows: int, half_width: float, half_length: float, pairs: int) -> Table:
@@ -86,23 +87,26 @@ def allocate_table(rows: int, half_width: float, half_length: float, pairs: int)
 
 @njit(**LEAN)
 def list_pixels(images: Images, strip: Strip, half_width: float, half_length: float, pixels: Table) -> int:
-    """Fill the table with the pixels of a strip that lie on its own side, and return their number."""
+    """Fill the table with the pixels of a strip that lie on its own side, and return their number.
+
+    Places are computed in float64: a single pixel more or less moves a vector by a thousandth of a pixel.
+    """
     line, pitch, count = images.first.shape[1], pixels.shape[1], 0
-    ty, tx = strip.tangent_y, strip.tangent_x
+    ty, tx = np.float32(strip.tangent_y), np.float32(strip.tangent_x)
     # u runs along the image axis that is nearer to the strip, and v crosses the strip along the other one. Vectors
     # lie along the rows of the image: across an upright strip, and along a lying one.
     is_upright = abs(ty) > abs(tx)
     major, minor, sign = (ty, tx, 1) if is_upright else (tx, ty, -1)
-    fraction = strip.y % 1
+    fraction, per_major = strip.y % 1, 1 / np.float64(major)
     u_reach, v_reach = half_length * abs(major), half_width / abs(major)
     u_stop = math.ceil(fraction + u_reach)
     # The centre line leaves its tangent by curvature * distance² / 2, which is 1 / major times as far along v.
     bend_behind, bend_ahead = sign * strip.curvature_behind / (2 * major), sign * strip.curvature_ahead / (2 * major)
     for top in range(int(strip.y), images.first.shape[0], images.height):
         for u in range(math.ceil(fraction - u_reach), u_stop, 1 if is_upright else WIDTH):
-            us = single(u) if is_upright else numbers() + u
-            distance = (us - fraction) * (1 / major)
-            centre = fraction + distance * (minor + distance * where(distance > 0, bend_ahead, bend_behind))
+            us = double(single(u) if is_upright else numbers() + u)
+            distance = (us - fraction) * per_major
+            centre = fraction + distance * (minor + distance * where(distance > 0, double(bend_ahead), bend_behind))
             is_within = us < u_stop
             lowest = highest = lane(centre, 0)
             if not is_upright:
@@ -112,8 +116,10 @@ def list_pixels(images: Images, strip: Strip, half_width: float, half_length: fl
                 y = top + (u if is_upright else v)
                 x = int(strip.x) + (v if is_upright else u)
                 at = y * line + x
-                across = ((numbers() + v if is_upright else single(v)) - centre) * (sign * major / half_width)
-                is_own = is_within & (absolute(across) < 1) & (weights(images.side, at) == strip.side)
+                offset = (numbers() + v if is_upright else single(v)) - centre
+                across = offset * (sign * major / half_width)
+                is_inside = is_within & (offset >= -v_reach) & (offset < v_reach)
+                is_own = is_inside & (weights(images.side, at) == strip.side)
                 down, right = load(images.gradient_y, at), load(images.gradient_x, at)
                 store(pixels, Y * pitch + count, single(y))
                 store_chosen(pixels, X * pitch + count, numbers() + x, is_own)
@@ -152,7 +158,7 @@ def select_template(pixels: Table, count: int, template: Table) -> tuple[int, fl
 @njit(**LEAN)
 def keep_steep_pixels(pixels: Table, count: int, steepness: NDArray[np.float32]) -> int:
     """Keep the pixels with steep gradients; return their number. `steepness` is a spare row."""
-    pitch, kept, summed = pixels.shape[1], 0, single(0)
+    pitch, kept, summed = pixels.shape[1], 0, double(0)
     for p in range(0, count, WIDTH):
         slope_along, slope_across = load(pixels, SLOPE_ALONG * pitch + p), load(pixels, SLOPE_ACROSS * pitch + p)
         across = load(pixels, ACROSS * pitch + p)
@@ -161,7 +167,7 @@ def keep_steep_pixels(pixels: Table, count: int, steepness: NDArray[np.float32])
         summed += values
     least = MIN_STEEPNESS * total(summed) / count
     for p in range(0, count, WIDTH):
-        is_steep = load(steepness, p) > least
+        is_steep = double(load(steepness, p)) > least
         store_chosen(pixels, Y * pitch + kept, load(pixels, Y * pitch + p), is_steep)
         store_chosen(pixels, X * pitch + kept, load(pixels, X * pitch + p), is_steep)
         store_chosen(pixels, ACROSS * pitch + kept, load(pixels, ACROSS * pitch + p), is_steep)
