@@ -145,10 +145,9 @@ def prepare(
 
     ice, step = (_resume_ice if read_history(config.output) else choose_ice)(config, cube, kernel)
     if choices is None:
-        usable = {str(scene): share for scene, share in usable_fraction.dropna().round(2).items()} if check else {}
-        choices = replace(choose(config, cube, kernel, survey), step=step, polygon=polygon, usable=usable)
-        empty = tuple(map(str, usable_fraction.index[usable_fraction == 0])) if check else ()
-        choices = replace(choices, shortcuts=takes_shortcuts(config.output), empty=empty)
+        choices = replace(choose(config, cube, kernel, survey), step=step, polygon=polygon)
+        choices = replace(choices, shortcuts=takes_shortcuts(config.output))
+        choices = choices.keep_previews(usable_fraction) if check else choices
     cube_to_match = restore_stored_cube(config, cube)
     pairs = pairs_of(config, cube_to_match, check=check, choices=choices)
     matcher = choices.kernel(config) if kernel is None else kernel

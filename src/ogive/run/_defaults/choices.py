@@ -83,7 +83,7 @@ class Choices:
     usable : dict of str to float
         The share of the area that the preview of each scene has shown, by which a run thins its pairs.
     empty : tuple of str
-        The scenes whose preview has shown nothing. A share of 0 does not tell these, because it is rounded.
+        The scenes whose preview has shown nothing. In runs begun by an earlier version, a share of 0 may be rounded.
     """
 
     rungs: tuple[BaselineRange, ...] = DEFAULT_BASELINES
@@ -96,6 +96,13 @@ class Choices:
     shortcuts: bool = False
     usable: dict[str, float] = field(default_factory=dict)
     empty: tuple[str, ...] = ()
+
+    def keep_previews(self, shares: pd.Series) -> "Choices":
+        """Return these choices with the usable shares of the readable scenes; a tiny share is not rounded to 0."""
+        shares = shares.dropna()
+        kept = shares.round(2).where(shares > 0.005, shares)
+        usable = {str(scene): float(share) for scene, share in kept.items()}
+        return replace(self, usable=usable, empty=tuple(scene for scene, share in usable.items() if share == 0))
 
     def recall_previews(self) -> dict[str, float]:
         """Return the usable shares of the scenes that a resumed run need not preview again."""

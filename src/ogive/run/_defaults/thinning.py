@@ -97,7 +97,7 @@ def thin_run_pairs(
     Each orbit and tile is thinned apart, because it may be the only one that sees some of the ice.
     """
     scenes = pairing_table(cube)
-    clear = scenes["id"].map(choices.usable).fillna(1 - scenes["cloud_cover"] / 100).fillna(1).to_numpy()
+    clear = scenes["id"].map(choices.usable).round(2).fillna(1 - scenes["cloud_cover"] / 100).fillna(1).to_numpy()
     views = scenes.groupby(["instrument", "relative_orbit", "tile"], dropna=False).ngroup().to_numpy()
     is_matched = [pair in matched for pair in zip(pairs["id1"], pairs["id2"], strict=True)]
     table = pairs.assign(clear1=clear[pairs["i1"]], clear2=clear[pairs["i2"]], is_matched=is_matched)
