@@ -19,6 +19,7 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 import ogive as og
+from ogive.cube._io import files
 from ogive.cube._io.assets import Asset
 from ogive.cube._io.loaders import OdcReader
 from ogive.run import _run
@@ -197,3 +198,17 @@ def test_a_resumed_run_knows_all_readable_scenes() -> None:
 def test_a_share_that_an_earlier_version_rounded_to_zero_is_previewed_again() -> None:
     choices = Choices(usable={"clear": 0.8, "almost hidden": 0.0})
     assert choices.recall_previews() == {"clear": 0.8}
+
+
+def test_an_image_is_not_late_for_taking_longer_than_masks(scenes, monkeypatch) -> None:
+    """Otherwise a slow line would carry many images twice."""
+    kinds, hedge = {}, files.hedge
+
+    def note_kind(href, fetch, *, kind, pixels=0):
+        if pixels:
+            kinds[Path(href).stem[-3:]] = kind
+        return hedge(href, fetch, kind=kind, pixels=pixels)
+
+    monkeypatch.setattr(files, "hedge", note_kind)
+    og.open_cube(scenes[:1]).load()
+    assert kinds["nir"] != kinds["scl"]

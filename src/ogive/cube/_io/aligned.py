@@ -47,7 +47,7 @@ def read_aligned(
     """
     run, policy = cache_policy.current_run(), cache_policy.current_policy()
     TILE_CACHE.wait((run, name))
-    with LazyFile(href) as source:
+    with LazyFile(href, _name_content(resampling)) as source:
         # 1. Locate the window in the file.
         layout = TILE_CACHE.layout((run, name), partial(source.layout, crs)) if policy.max_bytes else source.layout(crs)
         position = locate_window(layout.geobox, window, resampling)
@@ -99,7 +99,7 @@ def read_aligned(
 def fill_cache(href: str, name: str, crs: Any, window: GeoBox, resampling: str) -> None:
     """Cache the region around a window for the reads that follow; parameters as in `read_aligned`."""
     run, policy = cache_policy.current_run(), cache_policy.current_policy()
-    with LazyFile(href) as source:
+    with LazyFile(href, _name_content(resampling)) as source:
         layout = TILE_CACHE.layout((run, name), partial(source.layout, crs))
         position = locate_window(layout.geobox, window, resampling)
         if position is None:
@@ -116,6 +116,11 @@ def fill_cache(href: str, name: str, crs: Any, window: GeoBox, resampling: str) 
                 source.read,
                 window_area if policy.is_awaited else None,
             )
+
+
+def _name_content(resampling: str) -> str:
+    """Tell masks from images: only masks are read by their nearest pixel, unless the user asks for it."""
+    return "mask" if resampling == "nearest" else "image"
 
 
 class _Position(NamedTuple):

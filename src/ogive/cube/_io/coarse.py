@@ -25,7 +25,7 @@ _MAX_AVERAGED_PX = 32_000_000
 
 def read_overview(asset: Asset, window: GeoBox, resampling: str) -> NDArray[np.float32]:
     """Resample a window from the coarsest overview that is as fine as the window; 0 is no data without a nodata tag."""
-    with LazyFile(asset.href, overviews=True) as source:
+    with LazyFile(asset.href, "overview", overviews=True) as source:
         layout = source.layout(asset.geobox.crs)
         grid = layout.geobox
         ratio = pixel_ratio(grid, window)

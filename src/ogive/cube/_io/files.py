@@ -26,10 +26,11 @@ class LazyFile:
 
     A remote file may be open under several addresses (see `hedging`). A request has its dataset to itself, and closes
     it if it ends after the source. With `overviews`, a read of fewer pixels than its window has may take them from one.
+    A read is late if it takes much longer than others of the same `content`, because masks compress far better.
     """
 
-    def __init__(self, href: str, *, overviews: bool = False) -> None:
-        self._href = href
+    def __init__(self, href: str, content: str = "image", *, overviews: bool = False) -> None:
+        self._href, self._content = href, content
         self._remote = is_url(href)
         self._open_options = _REMOTE_OPEN_OPTIONS if self._remote and not overviews else {}
         self._lock = threading.Lock()
@@ -69,7 +70,7 @@ class LazyFile:
         if not self._idle:
             hedge(self._href, self._open, kind="header")
         height, width = shape or (rows.stop - rows.start, columns.stop - columns.start)
-        return hedge(self._href, fetch, kind="tiles", pixels=height * width)
+        return hedge(self._href, fetch, kind=f"{self._content} tiles", pixels=height * width)
 
     def _open(self, address: str) -> None:
         with self._borrow(address):
