@@ -7,6 +7,7 @@ from affine import Affine
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from odc.geo.overlap import compute_reproject_roi
+from odc.geo.types import NormalizedSlice
 
 from ...core._affine import compose_affine
 from .aligned import locate_window, read_aligned
@@ -44,7 +45,7 @@ def read_overview(asset: Asset, window: GeoBox, resampling: str) -> NDArray[np.f
     return warp(values, transform, grid.crs, window, resampling, min(1.0, factor / ratio))
 
 
-def _widen(side: slice, factor: int, length: int) -> slice:
+def _widen(side: NormalizedSlice, factor: int, length: int) -> slice:
     """Widen rows or columns of a file to whole pixels of an overview, and a rim."""
     first = (side.start // factor - _RIM_PX) * factor
     last = (math.ceil(side.stop / factor) + _RIM_PX) * factor

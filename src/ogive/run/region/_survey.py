@@ -163,7 +163,7 @@ def _preview(unit: Unit, items: list[pystac.Item], config: RunConfig) -> tuple[d
         is_usable = quality.usable(cube["mask"][k].values)
         if is_usable[rows - top, columns - left].any():
             is_usable &= quality.finite(cube["image"][k].values)
-        return math.ceil(1000 * is_usable[rows - top, columns - left].mean()) / 1000
+        return math.ceil(1000 * float(is_usable[rows - top, columns - left].mean())) / 1000
 
     outcomes = map_previews(read_share, range(cube.sizes["time"]), is_remote=is_remote(cube["image"].variable))
     for scene, outcome in zip(cube["scene_id"].values, outcomes, strict=True):
