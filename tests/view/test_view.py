@@ -390,6 +390,18 @@ def test_gaps_interrupt_the_line_and_are_shaded() -> None:
     assert tops == {"1-sigma band": 110, "2-sigma band": 120}
 
 
+@pytest.mark.parametrize(
+    ("gaps", "alone"), [([2, 4], [3, 5]), ([1], [0]), ([2, 3], [])], ids=["middle and last", "first", "none"]
+)
+def test_a_value_between_gaps_shows_its_error(gaps, alone) -> None:
+    speeds = [50, 60, 70, 80, 90, 100]
+    data = series_of(speeds, [flags.GAP if window in gaps else 0 for window in range(6)])
+    ax = view.plot_series(data, {"A": (500_000, 5_000_000)}).axes[0]
+    bars = [bar.tolist() for c in ax.collections if isinstance(c, LineCollection) for bar in c.get_segments()]
+    days = style.day_number(data["time"].values)
+    assert bars == [[[days[k], speeds[k] - error], [days[k], speeds[k] + error]] for error in (20, 10) for k in alone]
+
+
 def test_pairs_truth_and_stakes_are_drawn_at_their_dates_and_speeds() -> None:
     velocity = stack([30.0, 70.0, 50.0])
     velocity["vx"][1, :, :] = np.nan

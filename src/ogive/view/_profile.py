@@ -23,6 +23,7 @@ from ..errors import ParameterError
 from ..invert._apply_map import average_pairs
 from ..products.flowline import sample_bilinear
 from . import style
+from ._band import draw_band
 from ._titles import title_text
 
 
@@ -135,9 +136,7 @@ def draw_speed(ax: Axes, table: pd.DataFrame, band: str) -> None:
     v = table["v"].to_numpy()
     if band in table:
         label = "1-sigma error" if band == "v_error" else "spread in time (1.48 MAD)"
-        low = np.maximum(v - table[band], 0)
-        high = v + table[band]
-        ax.fill_between(km, low, high, color=style.LINES[0], alpha=0.22, lw=0, label=label)
+        draw_band(ax, km, v, table[band].to_numpy(), label=label, color=style.LINES[0], alpha=0.22)
     ax.plot(km, v, color=style.LINES[0], lw=1.4, label="speed")
     ax.set_xlim(km[0], km[-1])
     ax.set_ylim(bottom=0)

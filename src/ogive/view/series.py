@@ -30,6 +30,7 @@ from ..cube.places import as_point, name_places, read_places
 from ..errors import ParameterError
 from . import style
 from ._areas import MOST_PLACES, is_area_mean, places_of
+from ._band import draw_band
 from ._paths import opens_paths
 from ._profile import speed_profile as speed_profile
 
@@ -283,10 +284,8 @@ def _draw_series(
     if "v_error" in cell:
         error = cell["v_error"].values.astype(np.float64)
         for sigma, alpha in ((2, 0.15), (1, 0.25)) if alone else ((1, 0.2),):
-            low = np.maximum(v - sigma * error, 0)
-            high = v + sigma * error
             band = f"{sigma}-sigma band" if alone else None
-            ax.fill_between(time, low, high, color=colour, alpha=alpha, lw=0, zorder=3, label=band)
+            draw_band(ax, time, v, sigma * error, label=band, color=colour, alpha=alpha, zorder=3)
         top = np.where(np.isfinite(error), v + (2 if alone else 1) * error, v)
     edges = style.window_edges(cell, "time")
     images = style.day_number(np.array(str(cell.attrs.get(IMAGE_DATES, "")).split(), "M8[ns]"))
