@@ -14,6 +14,7 @@ from odc.geo.geobox import GeoBox
 from PIL import Image
 
 from ogive import flags, grid, view
+from ogive.products.regional.layout import PYRAMID_VARIABLES, Quality
 from ogive.run._html import figures
 from ogive.view import layers, style
 from ogive.view._doubt import find_dots, place_dots
@@ -159,6 +160,29 @@ def test_cells_that_were_not_asked_for_have_their_colour_in_the_legend():
     pixels = np.asarray(figure.canvas.buffer_rgba())
     x, y = figure.axes[0].transData.transform((499_000, 5_001_000))
     np.testing.assert_allclose(pixels[-int(y), int(x)] / 255, entry.get_facecolor(), atol=0.01)
+
+
+def make_stuck_map(speed, stuck):
+    """One speed everywhere with a small error, and some cells that may be stuck."""
+    quality = np.where(stuck, Quality.MAYBE_STUCK | Quality.MARGIN, Quality.MARGIN).astype(np.uint8)
+    return make_map(speed, np.zeros_like(stuck)).assign(quality=(("y", "x"), quality, PYRAMID_VARIABLES["quality"][1]))
+
+
+@pytest.mark.parametrize("rows", [slice(None), slice(None, None, -1)], ids=["north first", "south first"])
+def test_a_cell_that_may_be_stuck_is_not_drawn_as_known_to_be_slow(rows):
+    stuck = make_mask(20, slice(3, 6), slice(8, 12))
+    still = make_stuck_map(0.1, stuck).isel(y=rows)
+    np.testing.assert_array_equal(read_dotted(view.speed_map(still, limits=LIMITS)), stuck)
+    np.testing.assert_array_equal(layers.layer(still, limits=LIMITS).faded, stuck)
+    assert not layers.layer(make_stuck_map(50.0, stuck), limits=LIMITS).faded.any()
+
+
+def test_a_median_of_years_is_dotted_where_most_may_be_stuck():
+    masks = [make_mask(20, 3, 3), make_mask(20, 9, 9), make_mask(20, 3, 3)]
+    years = xr.concat([make_stuck_map(0.1, mask) for mask in masks], "time")
+    years = years.assign_coords(time=np.array(["2018-07-01", "2019-07-01", "2020-07-01"], "datetime64[ns]"))
+    np.testing.assert_array_equal(layers.layer(years, limits=LIMITS).faded, masks[0])
+    np.testing.assert_array_equal(layers.layer(years, when=1, limits=LIMITS).faded, masks[1])
 
 
 def test_dots_do_not_swell_a_vector_file(tmp_path):

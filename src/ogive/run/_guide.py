@@ -38,7 +38,7 @@ class Doubt(NamedTuple):
 ICEFALL = Section(
     "A stuck icefall",
     looks="Steep ice reads zero or is empty. It flows through bumps that stay in place, and long pairs match them.",
-    flags="`quality` bit 32, `maybe_stuck`; the drawn map does not show it. From 5 % of the ice on, a run warns. "
+    flags="Dots, and `quality` bit 32, `maybe_stuck`. From 5 % of the ice on, a run warns. "
     "`stuck_count` counts the stuck pairs that were recognised and left out.",
     remedy="Add images a few weeks apart. Until then, the speed is a lower bound.",
 )

@@ -1,7 +1,7 @@
 """Which cells of a speed map show motion, and which show noise. One rule for figures and for the explorer.
 
 Significant cells set the colours and get arrows. Any other cell is either known to be slow, or has an error that
-spans much of the colour bar, and is dotted.
+spans much of the colour bar, and is dotted. A cell whose pairs may be stuck is never known to be slow.
 """
 
 from typing import TYPE_CHECKING, Any
@@ -17,6 +17,7 @@ from ..core._velocity.median_map import map_at, time_dimension
 from ..core._velocity.speed import with_speed_error
 from ..errors import ParameterError
 from ..products._layers import bounds_of
+from ..products.regional.layout import Quality
 
 if TYPE_CHECKING:
     from matplotlib.colors import Normalize
@@ -47,7 +48,7 @@ def find_significant(speed: NDArray[Any], errors: NDArray[Any] | None) -> NDArra
     valid = np.isfinite(speed)
     if errors is None:
         return np.asarray(valid)
-    errors = np.nan_to_num(errors)
+    errors = np.where(np.isnan(errors), 0, errors)
     exceeds = speed > _SIGMAS * errors
     votes = 2 * exceeds.astype(np.int8) - valid
     for axis in (-2, -1):
@@ -63,7 +64,29 @@ def find_uncertain(speed: NDArray[Any], errors: NDArray[Any] | None, norm: "Norm
     return np.asarray(np.isfinite(speed) & is_uncertain & ~find_significant(speed, errors))
 
 
+def widen_stuck_errors(speed: NDArray[Any], errors: NDArray[Any], quality: NDArray[Any]) -> NDArray[Any]:
+    """Give an infinite error to cells that show no motion and may be stuck: their speed is only a lower bound.
+
+    Significant cells keep their error, because a coarse cell of a mosaic has the bit if any of its cells has it.
+    """
+    may_be_stuck = np.nan_to_num(quality).astype(np.uint8) & Quality.MAYBE_STUCK != 0
+    return np.where(may_be_stuck & ~find_significant(speed, errors), np.inf, errors)
+
+
 def read_errors(velocity: xr.Dataset, when: int | None) -> NDArray[Any] | None:
+    """Return the error (y, x) by which the speed of `map_at` is drawn [meter/year]; None if the dataset states none."""
+    errors = _read_stated_errors(velocity, when)
+    if errors is None or "quality" not in velocity:
+        return errors
+    if "maybe_stuck" not in velocity["quality"].attrs.get("flag_meanings", ""):
+        return errors
+    # The median of several years has the bit if most of them have it.
+    stuck_bit = velocity["quality"].fillna(0).astype(np.uint8) & int(Quality.MAYBE_STUCK)
+    maps = map_at(velocity.assign(stuck_bit=stuck_bit), ["v", "stuck_bit"], when=when)
+    return widen_stuck_errors(maps["v"].values, errors, maps["stuck_bit"].values)
+
+
+def _read_stated_errors(velocity: xr.Dataset, when: int | None) -> NDArray[Any] | None:
     """Return the error (y, x) of the speed that `map_at` gives [meter/year]; None if the dataset states none."""
     time = time_dimension(velocity)
     try:

@@ -16,6 +16,7 @@ from ...core._affine import apply_affine
 from ...view import style
 from ...view._doubt import paint_dots
 from ...view._mosaic import GROUND, INCOMPLETE, SEASONAL, Remarks, find_remarks, label_remarks, paint_marks, to_bytes
+from ...view._significance import widen_stuck_errors
 from ...view.layers import LAYERS, Layer
 from .._widgets.areas import data_url
 from .._widgets.grid_map import LARGEST, GridMap, legend, north, swatch
@@ -73,7 +74,9 @@ def make_layer(cells: xr.Dataset, name: str, when: int, norm: Any, *, pixels: in
     assert remarks is not None
     values = values_of(cells, name)[when]
     geobox = grid.geobox_of(cells)
-    errors = cells["v_error"].values[when] if name == "speed" else None
+    errors = None
+    if name == "speed":
+        errors = widen_stuck_errors(values, cells["v_error"].values[when], cells["quality"].values[when])
     return MarkedLayer(
         name,
         values,

@@ -28,7 +28,7 @@ from ...products.regional._store import MosaicStore
 from ...products.regional.layout import Quality
 from ...view import maps, style
 from ...view._doubt import draw_dots, explain_dots
-from ...view._significance import UNCERTAIN, find_significant, find_uncertain
+from ...view._significance import UNCERTAIN, find_significant, find_uncertain, widen_stuck_errors
 
 MAP_CELLS = 1000
 """Most cells along a side of a map. Each cell is then about two pixels wide in the picture, so none is lost."""
@@ -64,7 +64,7 @@ class RangeMap(NamedTuple):
     outlines: NDArray[np.object_]
     """The outlines that are large enough to be drawn, in the coordinates of the grid."""
     error: NDArray[np.float32]
-    """(y, x): the error of the speed, 1 sigma [meter/year]."""
+    """(y, x): the error of the speed, 1 sigma [meter/year]; infinite where a speed near zero may be false."""
 
 
 def read_map(store: MosaicStore, year: int, outlines: gpd.GeoSeries) -> RangeMap:
@@ -86,6 +86,7 @@ def read_map(store: MosaicStore, year: int, outlines: gpd.GeoSeries) -> RangeMap
     is_rim = (quality & Quality.RIM) > 0
     is_incomplete = (quality & Quality.INCOMPLETE) > 0
     speed[is_rim] = np.nan
+    error = widen_stuck_errors(speed, error, quality)
 
     shapes = outlines[~(outlines.isna() | outlines.is_empty)].to_crs(str(grid.crs)).to_numpy()
     left, bottom, right, top = shapely.bounds(shapes).T
