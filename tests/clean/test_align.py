@@ -99,7 +99,7 @@ def test_images_that_share_nothing_stay_where_they_are(tmp_path, caplog):
         items = og.align(local_items(tmp_path), ice=ice, reach=50)
     assert "ogive:shift" not in items[0].assets["pan"].extra_fields
     (warning,) = caplog.messages
-    assert "against 2002-08-01 cannot be measured on stable ground: 2000-08-01, 2001-08-01" in warning
+    assert "with 2002-08-01, because no stable ground shows the shift: 2000-08-01, 2001-08-01" in warning
 
 
 @pytest.mark.long
@@ -139,8 +139,8 @@ def test_an_image_is_not_moved_by_the_drift_of_sea_ice(tmp_path, caplog):
         file.write(image, 1)
     items = og.align(local_items(tmp_path), ice=ice)
     assert [item.assets["pan"].extra_fields.get("ogive:shift") for item in items] == [None, None]
-    assert "1 image is not moved" in caplog.text
-    assert "Fix: give water or rock" in caplog.text
+    assert "1 image is not aligned" in caplog.text
+    assert "name the water or the rock" in caplog.text
 
 
 @pytest.mark.parametrize("chips", [1_000, 100_000])

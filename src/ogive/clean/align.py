@@ -192,8 +192,8 @@ def align_onto(
     if unmoved:
         log.log(
             level,
-            "%s not moved, because the shift against %s cannot be measured on stable ground: %s. "
-            "Fix: give water or rock if something outside the outlines moves",
+            "%s not aligned with %s, because no stable ground shows the shift: %s. "
+            "Fix: use images that show rock; if something outside the outlines moves, name the water or the rock",
             format_count(len(unmoved), "image is", "images are"),
             reference.id,
             join_names(unmoved),

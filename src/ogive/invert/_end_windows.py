@@ -177,7 +177,7 @@ def describe_end_windows(series: xr.Dataset) -> str:
 def log_end_windows(series: xr.Dataset) -> None:
     """Warn of the windows that are partly covered or left out, unless the caller is inside `quiet_windows`."""
     if (text := describe_end_windows(series)) and not is_quiet():
-        log.warning("Windows of the series. %s", text)
+        log.warning("Some windows of the series reach beyond the images. %s", text)
 
 
 def is_quiet() -> bool:
