@@ -26,7 +26,7 @@ from support.runs import answer_only, blank_pictures, plain_report
 
 RELEASES = {path.name.split(".")[0].removeprefix("results-"): path for path in sorted(GOLDEN.glob("results-*.zip*"))}
 CONTINUED = [release for release in RELEASES if release != "e7a85f43"] + list(long("e7a85f43"))
-"""The releases whose work is continued. Only `make long` tries the one between the oldest and the newest."""
+"""The releases whose work is continued. `make test` tries the oldest and the two newest."""
 WITH_ERRORS = [release for release in CONTINUED if release != "3243ade"]
 """Those of them that also froze their fusions, area means and discharges."""
 WITH_MEAN_MAP = [release for release in RELEASES if release not in ("3243ade", "e7a85f43")]
@@ -279,8 +279,13 @@ def test_a_mean_map_opens_unchanged_and_gives_its_series(results, output: str) -
     if output == "no-rock":
         assert json.loads(mean.attrs["image_offsets"])["images"]
         assert mean["stuck_count"].any()
-    series = og.invert(og.open_velocity(f"{output}/velocity.zarr"), mean=mean)
-    assert_same(series.compute(), open_whole(f"{output}/series.zarr"), VECTORS)
+    expected = open_whole(f"{output}/series.zarr")
+    pairs = og.open_velocity(f"{output}/velocity.zarr")
+    if Path(output, "corrections.zarr").exists():
+        # From 0.3.0 on, the pairs of a run open with the map applied.
+        assert_same(og.invert(pairs).compute(), expected, VECTORS)
+        pairs = og.open_store(f"{output}/velocity.zarr")
+    assert_same(og.invert(pairs, mean=mean).compute(), expected, VECTORS)
 
 
 @pytest.mark.parametrize("results", WITH_MEAN_MAP, indirect=True)
