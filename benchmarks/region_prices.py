@@ -58,7 +58,7 @@ def plan_tile(outlines: gpd.GeoDataFrame, scenes: list[Any]) -> dict[str, float]
 
 
 def tables(quick: bool = False) -> Iterator[Table]:
-    """Yield the table of docs/accuracy.md."""
+    """Yield the table of docs/regions.md."""
     scenes, square = list_scenes(), shapely.box(CORNER[0], CORNER[1] - 100_000, CORNER[0] + 100_000, CORNER[1])
     typical = plan_tile(draw_massifs(WORLD_ICE_KM2 / WORLD_TILES), scenes)
     rows = [

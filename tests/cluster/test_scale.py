@@ -64,7 +64,7 @@ def test_a_task_carries_its_own_pairs_only(benchmark) -> None:
 def test_the_page_shows_the_prices_of_the_planner(benchmark) -> None:
     prices, report = benchmark("region_prices"), benchmark("report")
     (table,) = prices.tables()
-    assert report.printed(table) in (ROOT / "docs" / "accuracy.md").read_text()
+    assert report.printed(table) in (ROOT / "docs" / "regions.md").read_text()
     few, mean, sheet, _ = (row.figures for row in table.rows)
     assert few["pairs"] == sheet["pairs"]
     assert few["core-h"] < mean["core-h"] < sheet["core-h"] / 5

@@ -354,7 +354,7 @@ def test_the_tables_of_the_page_are_those_of_the_kept_run(monkeypatch, capsys) -
     monkeypatch.syspath_prepend(kept.parent)
     with pytest.raises(SystemExit, match=r"^0$"):
         runpy.run_path(str(kept.with_suffix(".py")), run_name="__main__")
-    page = (ROOT / "docs/accuracy.md").read_text()
+    page = (ROOT / "docs/flow.md").read_text()
     parts = [part for part in capsys.readouterr().out.split("\n\n") if part.startswith("|")]
     assert len(parts) == 7
     excerpts = [part.splitlines() for part in page.split("\n\n") if part.startswith("|  |")]
