@@ -216,6 +216,28 @@ def test_a_silent_worker_keeps_back_no_other_and_is_asked_once() -> None:
     assert client.asked == 1
 
 
+def die_at_query(package: str) -> None:
+    """To be run on a worker: its process ends when it is asked for the version of a package."""
+    import importlib.metadata as metadata
+    import os
+
+    true = metadata.version
+    metadata.version = lambda name: os._exit(1) if name == package else true(name)
+
+
+@pytest.mark.slow
+def test_a_worker_that_dies_during_the_version_check_is_no_mismatch() -> None:
+    """A run waits for the next worker. The check alone fails, and names the true cause."""
+    with cluster.connect("local", workers=1, timeout=60, **QUIET) as client:
+        (first,) = client.run(by_value(die_at_query), _connect.PACKAGES[-1])
+        assert dict(execute(abs, iter([("a", (-1,))]), client=client)) == {"a": 1}
+        (second,) = client.run(by_value(die_at_query), _connect.PACKAGES[-1])
+        assert second != first
+        with raises_with(ClusterError, rule="must answer", value=f"^no answer.* on {second}$", fix="try again"):
+            cluster.check_versions(client)
+        client.wait_for_workers(1, timeout=60)
+
+
 @pytest.mark.slow
 def test_an_existing_scheduler_is_used(client) -> None:
     with cluster.connect(client.scheduler.address, workers=2, timeout=30) as second:

@@ -195,7 +195,8 @@ def check_versions(client: Any, *, timeout: float = 60.0) -> None:
     Raises
     ------
     ClusterError
-        Names every package that differs, its version there and on the client, and the node.
+        Names every package that differs, its version there and on the client, and the node. Also raised if a node
+        does not answer.
     """
     if mismatches := differences(client, (SCHEDULER, *workers_of(client, timeout)), timeout=timeout):
         raise mismatch(mismatches)
@@ -210,6 +211,13 @@ def mismatch(found: dict[str, list[str]]) -> ClusterError:
             value=f"no ogive on {some_of(nodes)}",
             fix="install it there. On a hub, start your server from an image that has ogive (docs/install.md): "
             "workers do not get what pip installs in a notebook",
+        )
+    if silent_of(found) == set(found):
+        return ClusterError(
+            "cluster",
+            rule="must answer when asked for its versions",
+            value=describe_differences(found),
+            fix="try again. If the error returns, read the logs of these nodes",
         )
     return ClusterError(
         "cluster",
@@ -298,6 +306,8 @@ def differences(client: Any, places: Collection[str], *, timeout: float) -> dict
         for node, response in run_on_nodes(client, call, set(places) - silent_of(mismatches), timeout).items():
             if isinstance(response, TimeoutError):
                 mismatches[node].append(f"no answer within {timeout:g} s")
+            elif isinstance(response, OSError):  # the connection broke, as when a worker dies
+                mismatches[node].append(f"no answer: {response!r}")
             elif isinstance(response, PackageNotFoundError):
                 mismatches[node].append(f"no {name} (here {client_version})")
             elif isinstance(response, Exception):
@@ -308,7 +318,7 @@ def differences(client: Any, places: Collection[str], *, timeout: float) -> dict
 
 
 def silent_of(unlike: dict[str, list[str]]) -> set[str]:
-    """Return the nodes that did not respond in time, given the result of `differences`."""
+    """Return the nodes that did not respond, given the result of `differences`."""
     return {node for node, texts in unlike.items() if texts[-1].startswith("no answer")}
 
 
