@@ -5,11 +5,17 @@ import re
 import numpy as np
 import pandas as pd
 import pytest
+from matplotlib.colors import LogNorm
 
+import ogive as og
+from ogive.explore.mosaic._map import make_layer
+from ogive.products.regional.layout import MOSAIC, Quality
 from ogive.run.region._maps import STATES, draw_speed, read_map
 from ogive.run.region._report import summarise_years, write_report
 from ogive.view import style
-from support.region_outputs import ICE, list_files, make_glaciers, make_grid, make_mosaic, make_units
+from support import region_outputs
+from support.dots import read_dotted
+from support.region_outputs import ICE, list_files, make_block, make_glaciers, make_grid, make_mosaic, make_units
 
 SPEEDS = {(0, 0): 10, (1, 2): 50, (1, 0): None}
 
@@ -31,6 +37,27 @@ def test_the_map_has_the_year_and_the_state_of_each_cell(tmp_path):
     names = [list(STATES)[state] for state in shown.state[[10, 11, 12, 13, 128 + 20], 20]]
     assert names == ["mean of a season", "incomplete: a unit failed", "no value", "annual mean", "no value"]
     assert (shown.state >= 0).sum() == 3 * 400
+
+
+def test_report_and_explorer_dot_still_ice_that_may_be_stuck(tmp_path, monkeypatch):
+    stuck = np.zeros((40, 40), bool)
+    stuck[20:23, 15:19] = True
+
+    def make_still_block(shape, speed):
+        block = make_block(shape, speed)
+        for name in ("v", "vx", "vy"):
+            block[name] *= 0.001
+        block["v_error"] *= 0.05
+        block["quality"][:, stuck] = Quality.MAYBE_STUCK
+        return block
+
+    monkeypatch.setattr(region_outputs, "make_block", make_still_block)
+    _, store, glaciers = prepare(tmp_path, {(0, 0): 10}, make_grid(stuck.shape))
+    figure = draw_speed(read_map(store, 2021, glaciers.geometry), "", "")
+    np.testing.assert_array_equal(read_dotted(figure), stuck)
+    cells = og.open_store(tmp_path / MOSAIC).compute()
+    layer = make_layer(cells, "speed", 0, LogNorm(1, 10), pixels=4, hatched=True)
+    np.testing.assert_array_equal(layer.faded, stuck)
 
 
 @pytest.mark.slow
