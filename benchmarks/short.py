@@ -19,9 +19,9 @@ from ogive.kernels import Multipass
 from ogive.kernels._strips.texture import Outline, add_texture
 
 LEAST = {"quadric": 11.0, "15 % masked": 6.0, "refined": 3.0, "default kernel": 0.75, "files to a store": 0.72}
-"""Each limit lies below the scatter of the processor with the lowest ratios, an Intel Xeon.
+"""Each limit lies below the usual scatter of the processor with the lowest ratios, an Intel Xeon.
 
-Its usual ratios are 14, 7.5, 3.9, 0.9 and 0.8, and single tries differ by up to a tenth. AMD's Zen 3 gives a fifth to
+Its usual ratios are 14, 7.5, 3.9, 0.9 and 0.8, and most tries are within a tenth of them. AMD's Zen 3 gives a fifth to
 a half more.
 """
 TRIES = 5
