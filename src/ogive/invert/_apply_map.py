@@ -32,6 +32,7 @@ Layers = dict[str, NDArray[Any]]
 Real = NDArray[np.float32]
 Mask = NDArray[np.bool_]
 
+_MAX_SHORT_DAYS = np.float32(MAP_SHORT_YEARS * grid.YEAR_DAYS)
 _MIN_MOTION_SIGMAS = 2.0
 """A vector is tested for being stuck at zero only where the ice moves by more than this many sigmas of the pair. On
 slower ice, a match at zero is as good as any other."""
@@ -131,14 +132,18 @@ def find_corrections(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
     # Vectors are judged only in the cells where the map has found stuck pairs.
     flow = np.where(maps["stuck_count"] > 0, maps["vx"] + 1j * maps["vy"], 0).astype(np.complex64)
     is_coarse_stuck = maps.get(COARSE_STUCK, np.zeros(flow.shape)) == 1
+    # Earlier releases had one limit for all cells.
+    short_days = maps.get("short_days", np.full(flow.shape, _MAX_SHORT_DAYS))
 
     pace_attrs = {PACES: mean.attrs[PACES]} if paces else {}
     findings = summarize_findings(offsets, paces, has_stuck=bool(flow.any() or is_coarse_stuck.any()))
     arrays = [*layers.values(), *(offset.values for offset in offsets.values())]
     arrays += [cells for cells in (flow, is_coarse_stuck) if cells.any()]
+    if (short_days[flow != 0] < _MAX_SHORT_DAYS).any():
+        arrays.append(short_days)
     findings["crc"] = _hash_corrections(arrays, pace_attrs.get(PACES, ""))
 
-    is_stuck = _find_stuck(velocity, offsets, flow, layers, paces)
+    is_stuck = _find_stuck(velocity, offsets, flow, short_days, layers, paces)
     if is_coarse_stuck.any():
         is_coarse_vector = velocity.variables["vx"].notnull() & find_coarse_long(velocity)
         is_stuck |= is_coarse_vector & xr.Variable(("y", "x"), is_coarse_stuck)
@@ -213,6 +218,7 @@ def _find_stuck(
     velocity: xr.Dataset,
     offsets: dict[str, xr.Variable],
     flow: NDArray[np.complex64],
+    short_days: Real,
     layers: Layers,
     paces: tuple[Pace, ...],
 ) -> xr.Variable:
@@ -234,7 +240,8 @@ def _find_stuck(
         xr.Variable(("y", "x"), layers.get("pace_gain", np.zeros(flow.shape))),
         xr.Variable(("y", "x"), layers.get(OUTLINE, np.zeros(flow.shape, np.uint16))),
         xr.Variable("mid_date", np.arange(len(t1))),
-        xr.Variable("mid_date", t2 - t1 >= MAP_SHORT_YEARS * grid.YEAR_DAYS),
+        xr.Variable("mid_date", (t2 - t1).astype(np.float32)),
+        xr.Variable(("y", "x"), short_days),
         read_own_error(pairs, "vx_error").variable,
         read_own_error(pairs, "vy_error").variable,
         dask="parallelized",
@@ -250,7 +257,8 @@ def _judge_vectors(
     gain: Real,
     outline: NDArray[np.uint16],
     pair: NDArray[np.intp],
-    is_long: Mask,
+    days: Real,
+    short_days: Real,
     vx_error: Real,
     vy_error: Real,
     *,
@@ -265,4 +273,5 @@ def _judge_vectors(
     squared_speed = pace**2 * (flow.real**2 + flow.imag**2)
     is_resolved = squared_speed > _MIN_MOTION_SIGMAS**2 * (vx_error**2 + vy_error**2) / 2
     is_nearer_to_zero = 2 * pace * (vx * flow.real + vy * flow.imag) < squared_speed
+    is_long = days >= short_days
     return np.asarray(is_long & is_resolved & is_nearer_to_zero)

@@ -66,6 +66,7 @@ VARIABLES: dict[str, dict[str, Any]] = {
     "v_error": {**RATE, "long_name": _ERROR_LONG_NAMES["error"].format("v")},
     "count": {"units": "1", "long_name": "number of good pairs"},
     "stuck_count": {"units": "1", "long_name": "number of pairs that matched relief which stays in place"},
+    "short_days": {"units": "day", "long_name": "baseline below which pairs are short, and judge the longer ones"},
     "months": {
         "long_name": "months of the year that good pairs cover",
         "flag_masks": 1 << np.arange(12, dtype=np.uint16),
@@ -354,7 +355,7 @@ def _estimate_in_strips(layers: xr.Dataset, order: Indices, fitter: CellFitter, 
 
 def _fit_blocks(layers: xr.Dataset, order: Indices, fitter: CellFitter, priors: Priors, *, short_only: bool) -> Fits:
     """Fit all cells (y, x), one batch of blocks after another; see `passes.FitMap`."""
-    chosen = np.flatnonzero(fitter.pairs.is_short) if short_only else np.arange(len(order))
+    chosen = np.flatnonzero(fitter.pairs.may_be_short) if short_only else np.arange(len(order))
     if not chosen.size:
         return make_empty_fits(priors.shape)
     names = [str(name) for name in layers]

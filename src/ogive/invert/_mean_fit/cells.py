@@ -8,8 +8,10 @@ import numpy as np
 from ...core._jit.cache import njit
 from ...core._jit.references import borrow
 from .._numerics.median import square
+from .._numerics.records import Records
 from .._numerics.structs import JIT
-from .._priors import MAP_IMAGE_SHARE
+from .._priors import MAP_IMAGE_SHARE, MAP_SHORT_YEARS, MAP_STUCK_PRIOR
+from .._short_pairs import MATCH, Match, find_short_pairs
 from .cell_errors import split_errors
 from .classes import classify, count_classes, estimate_median, is_random, measure_unsteadiness
 from .gains import fit_gain, measure_coverage, set_travel_times
@@ -87,8 +89,9 @@ def allocate_cell(pairs: Pairs) -> Cell:
         stated_variance=np.empty(n_pairs),
         vx_variance=np.empty(n_pairs, np.float32),
         vy_variance=np.empty(n_pairs, np.float32),
-        stuck_prior=np.empty(n_pairs),
         gained=np.empty(n_pairs),
+        is_short=np.empty(n_pairs, np.bool_),
+        stuck_prior=np.empty(n_pairs),
         travel=np.empty(n_pairs),
         p_good=np.empty(n_pairs),
         p_stuck=np.empty(n_pairs),
@@ -102,7 +105,7 @@ def allocate_scratch(pairs: Pairs) -> Scratch:
     n_pairs = len(pairs.years)
     n_intervals = len(pairs.interval_years)
     return Scratch(
-        median_values=np.empty(n_pairs),
+        median_values=np.empty((3, n_pairs)),
         cg_residual=np.empty(n_pairs),
         cg_direction=np.empty(n_pairs),
         cg_product=np.empty(n_pairs),
@@ -129,8 +132,14 @@ def _fit_cells(
         n = _load_pairs(cell, pairs, vectors, c, priors[c])
         if n == 0:
             continue
+        set_travel_times(cell, n, pairs, priors[c]["gain"])
+        fit = fitted.fits[c]
+        fit["short_years"] = priors[c]["short_years"]
+        if math.isnan(fit["short_years"]):
+            _fill_short_pairs(fit, cell, n, pairs, pixel)
+        _set_stuck_priors(cell, n, pairs, fit["short_years"], priors[c]["stuck_factor"])
         solution = _iterate(cell, n, pairs, priors[c], pixel, scratch)
-        _fill_fit(fitted.fits[c], cell, n, pairs, solution, pixel, scratch)
+        _fill_fit(fit, cell, n, pairs, solution, pixel, scratch)
         for k in range(n):
             fitted.p_good[c, cell.pair[k]] = cell.p_good[k]
             fitted.p_stuck[c, cell.pair[k]] = cell.p_stuck[k]
@@ -152,15 +161,46 @@ def _load_pairs(cell: Cell, pairs: Pairs, vectors: Vectors, c: int, prior: np.vo
             cell.stated_variance[n] = variance
             cell.vx_variance[n] = vx_variance
             cell.vy_variance[n] = vy_variance
-            cell.stuck_prior[n] = pairs.stuck_prior[p] * prior["stuck_factor"]
             cell.gained[n] = pairs.gained[prior["pace_row"], p]
             n += 1
     return n
 
 
+@njit(**JIT)
+def _fill_short_pairs(fit: np.void, cell: Cell, n: int, pairs: Pairs, pixel: float) -> None:
+    """Write into the record `fit` which pairs of the cell are short, and the velocity on which the shortest agree."""
+    matches: Records[Match] = np.zeros(n, MATCH)
+    for k in range(n):
+        match = matches[k]
+        match.first = pairs.image1[cell.pair[k]]
+        match.second = pairs.image2[cell.pair[k]]
+        match.baseline = pairs.years[cell.pair[k]]
+        match.travel = cell.travel[k]
+        match.displacement = cell.displacement[k]
+        match.variance = cell.stated_variance[k]
+    short = find_short_pairs(matches, pairs.interval_years, MAP_SHORT_YEARS, pixel)
+    fit["short_years"] = short.limit
+    fit["consensus_vx"] = short.consensus.flow.real
+    fit["consensus_vy"] = short.consensus.flow.imag
+    fit["consensus_variance"] = short.consensus.variance
+
+
+@njit(**JIT)
+def _set_stuck_priors(cell: Cell, n: int, pairs: Pairs, short_years: float, stuck_factor: float) -> None:
+    """Set the cell's `is_short` and `stuck_prior`. Pairs that outlast its surface stick as often as those of a year."""
+    is_surface_lost_early = short_years < MAP_SHORT_YEARS
+    for k in range(n):
+        p = cell.pair[k]
+        cell.is_short[k] = pairs.years[p] < short_years
+        if is_surface_lost_early and not cell.is_short[k]:
+            cell.stuck_prior[k] = MAP_STUCK_PRIOR
+        else:
+            cell.stuck_prior[k] = pairs.stuck_prior[p] * stuck_factor
+
+
 @njit(**JIT, inline="always")
 def _iterate(cell: Cell, n: int, pairs: Pairs, prior: np.void, pixel: float, scratch: Scratch) -> _Solution:
-    """Estimate the classes, the gain and the mean in turn. Sets all fields of `cell` that `_load_pairs` has not.
+    """Estimate the classes, the gain and the mean in turn. Sets the fields of `cell` from `travel` on.
 
     The prior velocity helps to classify the pairs, but does not enter the cell's own mean.
     """
@@ -170,11 +210,10 @@ def _iterate(cell: Cell, n: int, pairs: Pairs, prior: np.void, pixel: float, scr
     has_prior_flow = math.isfinite(prior_flow.variance)
 
     gain = prior_gain
-    set_travel_times(cell, n, pairs, gain.mean)
     known = prior_flow if has_prior_flow else estimate_median(cell, n, scratch)
     stuck_ratio = 1.0
     for _ in range(_ITERATIONS):
-        unsteady_fraction = measure_unsteadiness(cell, n, pairs, known)
+        unsteady_fraction = measure_unsteadiness(cell, n, known)
         model = _build_model(noise, known.flow, unsteady_fraction, gain.variance, pixel)
         stuck_ratio = classify(cell, n, pairs, model, known, stuck_ratio, pixel)
         gain = fit_gain(cell, n, pairs, known.flow, prior_gain)
@@ -246,12 +285,12 @@ def _fill_fit(
     fit["local_error_y"] = errors.local_y
     fit["common_error_x"] = errors.common_x
     fit["common_error_y"] = errors.common_y
-    fit["contradiction_error"] = measure_contradiction(cell, n, pairs, flow, counts.stuck_prior, pixel)
+    fit["contradiction_error"] = measure_contradiction(cell, n, flow, counts.stuck_prior, pixel)
     fit["n_good"] = counts.n_good
     fit["n_stuck"] = counts.n_stuck
     fit["stuck_prior"] = counts.stuck_prior
     fit["months"] = counts.months
-    fit["is_random"] = is_random(cell, n, pairs, flow, pixel)
+    fit["is_random"] = is_random(cell, n, flow, pixel)
     fit["gain"] = solution.gain.mean
     fit["gain_variance"] = solution.gain.variance
     fit["pace_excess"] = coverage.pace_excess

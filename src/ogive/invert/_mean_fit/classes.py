@@ -8,7 +8,6 @@ from .._numerics.median import median, square
 from .._numerics.structs import JIT
 from .._priors import (
     DEGREES_OF_FREEDOM,
-    MAP_SHORT_YEARS,
     MAP_WILD_PRIOR,
     MAX_STUCK_PRIOR,
     STUCK_FRACTION,
@@ -94,21 +93,25 @@ def compute_student_weight(squared_distance: float) -> float:
 
 @njit(**JIT)
 def estimate_median(cell: Cell, n: int, scratch: Scratch) -> Estimate:
-    """Return the median velocity of the pairs, and roughly its variance."""
-    values = scratch.median_values
+    """Return the median velocity of the short pairs, or of all if none is short, and roughly its variance."""
+    has_short = False
     for k in range(n):
-        values[k] = cell.displacement[k].real / cell.travel[k]
-    vx = median(values, n)
+        has_short |= cell.is_short[k]
+    vx = scratch.median_values[0]
+    vy = scratch.median_values[1]
+    variances = scratch.median_values[2]
+    n_used = 0
     for k in range(n):
-        values[k] = cell.displacement[k].imag / cell.travel[k]
-    vy = median(values, n)
-    for k in range(n):
-        values[k] = cell.stated_variance[k] / cell.travel[k] ** 2
-    return Estimate(complex(vx, vy), 2 * median(values, n) / n)
+        if cell.is_short[k] or not has_short:
+            vx[n_used] = cell.displacement[k].real / cell.travel[k]
+            vy[n_used] = cell.displacement[k].imag / cell.travel[k]
+            variances[n_used] = cell.stated_variance[k] / cell.travel[k] ** 2
+            n_used += 1
+    return Estimate(complex(median(vx, n_used), median(vy, n_used)), 2 * median(variances, n_used) / n_used)
 
 
 @njit(**JIT)
-def measure_unsteadiness(cell: Cell, n: int, pairs: Pairs, known: Estimate) -> float:
+def measure_unsteadiness(cell: Cell, n: int, known: Estimate) -> float:
     """Return the fraction of the speed by which the pairs vary, so that a surge does not count as wild.
 
     A true change of speed lies along the flow, exceeds two sigmas, and shows in two pairs that follow each other.
@@ -125,7 +128,7 @@ def measure_unsteadiness(cell: Cell, n: int, pairs: Pairs, known: Estimate) -> f
         residual = velocity.real - speed
         is_along_flow = abs(velocity.imag) < 2 * sigma + ACROSS_FRACTION * velocity.real
         # A long pair that is too slow may be stuck.
-        is_believed = pairs.years[cell.pair[k]] < MAP_SHORT_YEARS or residual > 0
+        is_believed = cell.is_short[k] or residual > 0
         if is_along_flow and is_believed:
             beyond_noise = max(abs(residual) - 2 * math.sqrt(sigma**2 + known.variance), 0.0)
             change = math.copysign(beyond_noise, residual)
@@ -227,7 +230,7 @@ def count_classes(cell: Cell, n: int, pairs: Pairs) -> ClassCounts:
 
 
 @njit(**JIT)
-def is_random(cell: Cell, n: int, pairs: Pairs, flow: complex, pixel: float) -> bool:
+def is_random(cell: Cell, n: int, flow: complex, pixel: float) -> bool:
     """Test whether most vectors are wild, or point away from the flow by more than their errors and a pixel."""
     rotation = compute_rotation(flow)
     n_moving = 0
@@ -240,7 +243,7 @@ def is_random(cell: Cell, n: int, pairs: Pairs, flow: complex, pixel: float) -> 
         agrees = cell.p_good[k] > 0.5 and abs(displacement.imag) < tolerance
         n_moving += cell.p_stuck[k] <= 0.5
         n_agreeing += agrees
-        if pairs.years[cell.pair[k]] < MAP_SHORT_YEARS:
+        if cell.is_short[k]:
             n_short += 1
             n_short_agreeing += agrees
     # Long pairs may fail where short ones are sound.

@@ -63,6 +63,8 @@ PRIOR = np.dtype(
         ("vx", np.float64),
         ("vy", np.float64),
         ("variance", np.float64),
+        # The baseline below which the cell's pairs are short [years]; NaN if the fit must find it.
+        ("short_years", np.float64),
         # A factor on `Pairs.stuck_prior`.
         ("stuck_factor", np.float64),
         # The row of `Pairs.gained` that holds the cell's pace.
@@ -89,6 +91,13 @@ FIT = np.dtype(
         ("common_error_y", np.float64),
         # The error along the flow from long pairs that contradict each other [meter/year].
         ("contradiction_error", np.float64),
+        # The baseline below which the cell's pairs are short [years].
+        ("short_years", np.float64),
+        # The velocity on which the shortest pairs agree [meter/year], and its variance; infinite if they do not.
+        # Only the fit that finds `short_years` fills them in.
+        ("consensus_vx", np.float64),
+        ("consensus_vy", np.float64),
+        ("consensus_variance", np.float64),
         # The numbers of pairs that are more likely good, or stuck, than not.
         ("n_good", np.float64),
         ("n_stuck", np.float64),
@@ -161,10 +170,14 @@ class Cell(NamedTuple):
     """The stated variance of vx, without registration [(meter/year)^2]."""
     vy_variance: Real
     """The stated variance of vy, without registration [(meter/year)^2]."""
-    stuck_prior: Float
-    """The prior probability of a stuck match."""
     gained: Float
     """The glacier's displacement in the pair beyond steady flow, divided by its mean speed [years]."""
+
+    # Set once for each cell, by `cells._set_stuck_priors`.
+    is_short: Mask
+    """True if pairs of this baseline seldom stick in this cell."""
+    stuck_prior: Float
+    """The prior probability of a stuck match."""
 
     # Set by `gains.set_travel_times`.
     travel: Float
@@ -184,10 +197,10 @@ class Cell(NamedTuple):
 
 
 class Scratch(NamedTuple):
-    """Work arrays, which spare the compiled functions all allocation. They hold no result."""
+    """Work arrays, which spare the iterations all allocation. They hold no result."""
 
     median_values: Float
-    """(pairs,): the values whose median is sought."""
+    """(3, pairs): vx, vy and the variances, whose medians are sought."""
     cg_residual: Float
     """(pairs,): the residual of conjugate gradients."""
     cg_direction: Float
@@ -227,6 +240,7 @@ def make_priors(pace_rows: Indices) -> Priors:
     priors["vx"] = np.nan
     priors["vy"] = np.nan
     priors["variance"] = np.nan
+    priors["short_years"] = np.nan
     priors["stuck_factor"] = 1.0
     priors["pace_row"] = pace_rows
     priors["gain"] = 1.0

@@ -55,8 +55,8 @@ class Pairs(NamedTuple):
     """(images + 1,): the share of the period that lies in each of these intervals."""
 
     @property
-    def is_short(self) -> Mask:
-        """True for the pairs that the first pass takes, because they seldom stick."""
+    def may_be_short(self) -> Mask:
+        """True for the pairs that the first pass takes. Each cell decides which of them are short for its ice."""
         return self.years < MAP_SHORT_YEARS
 
     @property

@@ -10,6 +10,7 @@ from ... import flags
 from ...clean._correlation import Correlation
 from ...core._runtime.cores import map_cells
 from ...core._velocity.speed import speed
+from ...core.grid import YEAR_DAYS
 from .._pace.curve import Pace
 from . import cells
 from .cells import FittedCells
@@ -30,7 +31,7 @@ from .model import (
 )
 from .neighbours import RADIUS_CELLS, SPEED_FRACTION, STRAIN_PER_YEAR, Estimates, Pooled, Ties, pool_neighbours
 from .pairs import Pairs, count_months
-from .relief import Hidden, weigh_hidden_flow
+from .relief import Hidden, allow_for_conflict, measure_conflict, weigh_hidden_flow
 
 Variables = dict[str, NDArray[Any]]
 """The variables (y, x) of a mean map, by their names in its dataset."""
@@ -69,6 +70,8 @@ class Remark(IntEnum):
     """Long pairs show no motion, and the short ones do not confirm that: it may be relief that stays in place."""
     SOME_YEARS = 64
     """The good pairs miss more than a year, and the glacier's speed history does not tell how fast the ice was then."""
+    CONTRADICTED = 128
+    """The value is far from what the cell's own shortest pairs agree on. Its error covers both."""
 
 
 class Ground(NamedTuple):
@@ -131,11 +134,12 @@ def fit_alone(vectors: Vectors, pairs: Pairs, pace_rows: Indices, pixel: float) 
 def _fit_twice(vectors: Vectors, pairs: Pairs, pace_rows: Indices, pixel: float) -> FittedCells:
     """Fit each cell to its short pairs, and then to all pairs with that first fit as the prior."""
     priors = make_priors(pace_rows)
-    short_vectors = vectors._replace(flow=np.where(pairs.is_short, vectors.flow, np.nan))
+    short_vectors = vectors._replace(flow=np.where(pairs.may_be_short, vectors.flow, np.nan))
     short_fits = cells.fit_cells(short_vectors, pairs, priors, pixel).fits
     priors["vx"] = short_fits["vx"]
     priors["vy"] = short_fits["vy"]
     priors["variance"] = sum_variances(short_fits) / 2
+    priors["short_years"] = short_fits["short_years"]
     return cells.fit_cells(vectors, pairs, priors, pixel)
 
 
@@ -158,6 +162,7 @@ def estimate_map(fit_map: FitMap, ground: Ground) -> Variables:
     priors["vx"] = prior_flow.real
     priors["vy"] = prior_flow.imag
     priors["variance"] = short_variance
+    priors["short_years"] = short_fits["short_years"]
 
     # 2. All pairs give the map, in the cells that have a vector.
     fits = fit_map(priors, short_only=False)
@@ -169,13 +174,15 @@ def estimate_map(fit_map: FitMap, ground: Ground) -> Variables:
     pull_error = np.where(_is_seasonal(fits), _measure_pull(short_estimates, pooled), 0)
     pooled = pooled._replace(smoothing_error=np.hypot(pooled.smoothing_error, pull_error))
     hidden = weigh_hidden_flow(pooled.flow, fits["stuck_prior"], short_map.flow, short_variance, ground.pixel)
+    conflict = measure_conflict(pooled.flow, short_fits)
+    hidden = allow_for_conflict(hidden, pooled.flow, conflict)
 
     # Without a good pair, a cell needs its neighbours.
     has_support = (fits["n_good"] > 0) | (pooled.own_share < 0.5)
     has_value = np.isfinite(pooled.smoothing_error) & has_support
     variables = _collect_velocities(pooled, hidden, has_value, ground) | _collect_counts(fits, has_value)
     variables["flag"] = _collect_flags(fits, has_value)
-    variables["quality"] = _collect_remarks(fits, hidden, has_value, outline, ground.paces)
+    variables["quality"] = _collect_remarks(fits, hidden, conflict, has_value, outline, ground.paces)
     gain = np.where(np.isfinite(fits["gain"]), fits["gain"], priors["gain"])
     has_pace = np.isfinite(variables["v"]) & (outline > 0)
     variables["pace_gain"] = np.where(has_pace, gain, np.nan).astype(np.float32)
@@ -259,10 +266,11 @@ def _collect_velocities(pooled: Pooled, hidden: Hidden, has_value: Mask, ground:
 
 
 def _collect_counts(fits: Fits, has_value: Mask) -> Variables:
-    """Return the numbers of good and of stuck pairs, and the months of the good ones."""
+    """Return the numbers of good and of stuck pairs, the limit of the short ones, and the months of the good ones."""
     return {
         "count": np.where(has_value, fits["n_good"], 0).astype(np.uint32),
         "stuck_count": np.where(has_value, fits["n_stuck"], 0).astype(np.uint32),
+        "short_days": np.where(has_value, fits["short_years"] * YEAR_DAYS, np.nan).astype(np.float32),
         "months": np.where(has_value, read_months(fits), 0).astype(np.uint16),
     }
 
@@ -278,13 +286,14 @@ def _collect_flags(fits: Fits, has_value: Mask) -> NDArray[np.uint16]:
 
 
 def _collect_remarks(
-    fits: Fits, hidden: Hidden, has_value: Mask, outline: Indices, paces: tuple[Pace, ...]
+    fits: Fits, hidden: Hidden, conflict: Complex, has_value: Mask, outline: Indices, paces: tuple[Pace, ...]
 ) -> NDArray[np.uint8]:
     """Return the variable `quality`."""
     remarks = {
         Remark.SEASONAL: _is_seasonal(fits) & ~has_paced_seasons(outline, paces),
         Remark.MAYBE_STUCK: hidden.probability > _AMBIGUOUS_PROBABILITY,
         Remark.SOME_YEARS: (fits["unseen_share"] > 0) & ~has_paced_years(outline, paces),
+        Remark.CONTRADICTED: conflict != 0,
     }
     quality = np.zeros(fits.shape, np.uint8)
     for remark, applies in remarks.items():

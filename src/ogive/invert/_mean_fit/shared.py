@@ -200,7 +200,7 @@ def _read_paced_flow(fits: Fits) -> Flow:
 def _rate_vectors(cells: Classed, pairs: Pairs) -> Float:
     """Return the weight, from 0 to 1, of each vector (cells, pairs) in its glacier's speed history."""
     is_valid = np.isfinite(cells.displacement + cells.matching_variance) & has_flow(cells.fits)[:, None]
-    is_long = is_valid & ~pairs.is_short
+    is_long = is_valid & (pairs.years >= cells.fits["short_years"][:, None])
     is_stuck = cells.p_stuck > 0.5
     # Cells that are seldom seen do not know their mean.
     n_valid = is_valid.sum(1, keepdims=True)

@@ -85,7 +85,7 @@ def fit_block(observations: Observations, screened: Screened, settings: Settings
     # The kappa that a guide has found among the neighbours counts as much as the one that is expected anywhere.
     guided_kappa = np.sqrt(observations.kappa / _USUAL_KAPPA_RATIO * settings.kappa)
     kappa = np.where(observations.kappa > 0, guided_kappa, settings.kappa)
-    settings = settings._replace(is_corrected=bool(observations.drift > 0))
+    settings = settings._replace(is_corrected=bool(observations.drift > 0), pixel=float(observations.pixel))
     arrays = observations.arrays
     pace = observations.shared
     if pace is not None:

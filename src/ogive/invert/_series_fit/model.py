@@ -277,6 +277,8 @@ class Settings(NamedTuple):
     """Pairs with a longer baseline enter the fit only after the shorter ones have been fitted alone."""
     is_corrected: bool = False
     """True if the pairs were corrected for sunlight."""
+    pixel: float = 10.0
+    """The side of a pixel of the images [m]."""
 
 
 class Windows(NamedTuple):

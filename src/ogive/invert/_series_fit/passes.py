@@ -40,7 +40,7 @@ def fit_cell(cell: Cell, settings: Settings, kappa: float) -> Findings:
     state = cell.state[0]
     state.kappa = kappa
     state.is_corrected = settings.is_corrected
-    start = start_from_short_pairs(cell)
+    start = start_from_short_pairs(cell, settings)
     _set_flow(state, state.initial_velocity, settings.slowest)
     start_classes(state)
     start_variances(cell, start.running_median, start.overdispersion)

@@ -2,12 +2,15 @@
 
 from typing import NamedTuple
 
+import numpy as np
+
 from ...core._jit.cache import njit
 from .._numerics.median import make_full, median, median_of_copy, square
 from .._numerics.records import Records
 from .._numerics.structs import JIT, Complex, Float, Integers
 from .._priors import SERIES_SHORT_DAYS
-from .model import Cell, Image, Pair
+from .._short_pairs import MATCH, Match, find_short_pairs
+from .model import Cell, Image, Pair, Settings
 
 _LENGTHENING = 1.5
 """The longest baseline that counts as short grows by this factor until at least three pairs, and a tenth of all, are
@@ -42,12 +45,14 @@ class Start(NamedTuple):
 
 
 @njit(**JIT)
-def start_from_short_pairs(cell: Cell) -> Start:
+def start_from_short_pairs(cell: Cell, settings: Settings) -> Start:
     """Return the running median of the short pairs.
 
     Changes: `weight` of the short pairs, and `initial_velocity` of the state.
     """
-    max_days = _find_short_limit(cell.pairs)
+    max_days = _find_max_limit(cell.pairs)
+    if settings.slowdown > 0:  # else no pair counts as stuck
+        max_days = _find_short_limit(cell, max_days, settings.pixel)
     short, first_at_knot = _sort_short_pairs(cell, max_days)
     cell.state[0].initial_velocity = _find_median_velocity(cell.pairs, short)
 
@@ -70,8 +75,27 @@ def start_from_short_pairs(cell: Cell) -> Start:
 
 
 @njit(**JIT)
-def _find_short_limit(pairs: Records[Pair]) -> float:
-    """Return the baseline below which pairs count as short. Half a day more allows for the times of day."""
+def _find_short_limit(cell: Cell, max_days: float, pixel: float) -> float:
+    """Return the baseline below which pairs count as short: `max_days`, unless they stick sooner in this cell."""
+    matches: Records[Match] = np.zeros(cell.pairs.size, MATCH)
+    for j in range(cell.pairs.size):
+        pair = cell.pairs[j]
+        match = matches[j]
+        match.first = pair.first
+        match.second = pair.second
+        match.baseline = pair.days
+        match.travel = pair.days
+        match.displacement = pair.displacement
+        match.variance = (pair.stated_variance[0] + pair.stated_variance[1]) / 2
+    intervals = make_full(cell.images.size, 0.0)
+    for i in range(1, cell.images.size):
+        intervals[i] = cell.images[i].time - cell.images[i - 1].time
+    return find_short_pairs(matches, intervals, max_days, pixel).limit
+
+
+@njit(**JIT)
+def _find_max_limit(pairs: Records[Pair]) -> float:
+    """Return the baseline from which no pair counts as short. Half a day more allows for the times of day."""
     n_needed = min(max(3, pairs.size // 10), pairs.size)
     days = SERIES_SHORT_DAYS
     while True:

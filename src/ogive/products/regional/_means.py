@@ -142,7 +142,7 @@ class _Year:
         month_edges = _count_days(np.datetime64(f"{year}-01") + np.arange(13))
         self._is_off_rock = (pairs["stable_shift_flag"] != ShiftSource.ROCK).to_numpy()
         self._fitter = _make_fitter(pairs, month_edges, pixel)
-        self._short_pairs = np.flatnonzero(self._fitter.pairs.is_short)
+        self._short_pairs = np.flatnonzero(self._fitter.pairs.may_be_short)
         t1 = _count_days(pairs["t1"])
         t2 = _count_days(pairs["t2"])
         middle = (t1 + t2) / 2
