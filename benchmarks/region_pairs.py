@@ -24,6 +24,7 @@ from report import Row, Table
 import ogive as og
 from ogive.products.regional.layout import Quality
 from ogive.run._defaults import thinning
+from ogive.run._defaults.choices import Choices
 from ogive.run._defaults.survey import Survey
 from ogive.testing.ranges import RangeSpec, make_range, scores
 from ogive.track.ladder import ladder_pairs
@@ -96,7 +97,7 @@ def score_real_pairs(years: tuple[int, ...]) -> Iterator[Table]:
         others = velocity.isel(mid_date=np.setdiff1d(published["row"], ladder["row"]))
         reference = average_years(others, ice, years)
         survey = Survey(fastest=float(reference["v"].quantile(0.995)))
-        thinned = ladder[thinning.thin_pairs(ladder, years, survey, 10.0)]
+        thinned = ladder[thinning.thin_pairs(ladder, years, Choices(survey=survey), 10.0)]
         drawn = ladder.sample(len(thinned), random_state=0)
         for name, chosen in {"all": ladder, "thinned": thinned, "random": drawn}.items():
             cells = average_years(velocity.isel(mid_date=np.sort(chosen["row"])), ice, years)

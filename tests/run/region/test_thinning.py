@@ -11,7 +11,7 @@ from shapely import box
 
 import ogive as og
 from ogive.run._defaults import thinning
-from ogive.run._defaults.choices import Choices
+from ogive.run._defaults.choices import Choices, choose
 from ogive.run._defaults.survey import Survey
 from ogive.run.region import _survey
 from ogive.run.region._ice import select_shapes
@@ -43,7 +43,7 @@ def names(pairs):
 
 def thin(survey):
     pairs = LADDER.assign(clear1=1.0, clear2=1.0, is_matched=False)
-    return pairs[thinning.thin_pairs(pairs, (2024,), survey, 10.0)]
+    return pairs[thinning.thin_pairs(pairs, (2024,), Choices(survey=survey), 10.0)]
 
 
 def test_a_dense_archive_plans_a_third_of_its_pairs_in_both_orbits(dense):
@@ -95,6 +95,33 @@ def test_deep_snow_gets_few_pairs_its_edges_all_and_the_winter_is_spanned():
 def test_fast_ice_gets_the_shortest_pairs_and_slow_ice_a_few_in_case_it_surges():
     slow, fast = ((thin(Survey(fastest=speed))["date_dt"] <= 12).sum() for speed in (20.0, 5000.0))
     assert 4 <= slow < fast / 2
+
+
+@pytest.mark.parametrize(
+    ("survey", "keeps_all"),
+    [(Survey(fastest=1000.0), True), (Survey(fastest=300.0), False), (Survey(fastest=700.0, is_bound=True), False)],
+)
+def test_runs_and_regions_keep_all_shortest_pairs_of_fast_ice(dense, survey, keeps_all):
+    unit, cube, config = dense[1]
+    cube = cube.sel(time="2024")
+    choices = replace(choose(config, cube, None, lambda _: survey), begun_since_0_2=True)
+    of_region = choose_pairs(replace(unit, choices=choices), cube, config)
+    of_run = og.run.pairs_of(config, cube, choices=choices)
+    for pairs in (of_region, of_run):
+        n_shortest = (pairs["date_dt"].round() == 10).sum()
+        assert (n_shortest == cube.sizes["time"] - 2) == keeps_all
+
+
+def test_on_fast_ice_a_pair_bridges_each_cloudy_image():
+    cloudy = DATES[DATES.year == 2024][1::3]
+    clear = {f"clear{k}": np.where(LADDER[f"t{k}"].isin(cloudy), 0.1, 1.0) for k in "12"}
+    choices = Choices(survey=Survey(fastest=4000.0), keeps_shortest=True)
+    kept = LADDER[thinning.thin_pairs(LADDER.assign(**clear, is_matched=False), (2024,), choices, 60.0)]
+    assert cloudy.shift(-10, "D").isin(kept["t1"][kept["date_dt"] == 20]).all()
+
+
+def test_fast_ice_that_an_earlier_version_began_keeps_its_pairs():
+    assert not TypeAdapter(Choices).validate_json('{"survey": {"fastest": 9000.0}, "shortcuts": true}').keeps_shortest
 
 
 @pytest.mark.parametrize("rates", [(0.0,) * 12, (None,) * 12, (None,) * 11 + (0.4,)])

@@ -47,6 +47,9 @@ _SLOW_SHIFT_PX = 3.0
 """Ice counts as slow if it moves less than this over the longest baseline of the `SHORT` ranges [px]."""
 _MIN_DAILY_SHIFT_PX = 8.0
 """Smallest displacement at which pairs of a few days are useful [px]."""
+_FAST_M_PER_YR = 600.0
+"""Speed from which ice may match only in its shortest pairs. It then moves half a chip of Sentinel-2 within the `SHORT`
+ranges. The limit is not in pixels, because crevasses change just as soon in a coarser image."""
 _SPEED_SAFETY_FACTOR = 1.5
 """Factor by which the search range exceeds the estimated displacement. It allows for faster seasons, and for a fast
 front that the survey's downsampled images do not resolve."""
@@ -96,6 +99,9 @@ class Choices:
     empty : tuple of str
         The ids of the scenes without a usable pixel. `usable` cannot tell these: an earlier version rounded small
         shares to 0.
+    keeps_shortest : bool
+        Whether the ice is so fast that thinning keeps the shortest pair of each image. False in runs begun by an
+        earlier version.
     """
 
     rungs: tuple[BaselineRange, ...] = DEFAULT_BASELINES
@@ -108,6 +114,7 @@ class Choices:
     begun_since_0_2: BegunSince02 = False
     usable: dict[str, float] = field(default_factory=dict)
     empty: tuple[str, ...] = ()
+    keeps_shortest: bool = False
 
     @property
     def allows_shortcuts(self) -> bool:
@@ -190,7 +197,8 @@ def choose(
     """
     strips = uses_multipass(config, kernel)
     choices = _choose_from_speed(config, cube, kernel, survey)
-    return replace(choices, strips=strips, area=bounds_of(cube))
+    is_fast = not choices.survey.is_bound and (choices.survey.fastest or 0.0) > _FAST_M_PER_YR
+    return replace(choices, strips=strips, area=bounds_of(cube), keeps_shortest=is_fast)
 
 
 def _choose_from_speed(

@@ -4,7 +4,8 @@ Pairs that share images repeat much of each other's error, and a pair adds littl
 moves, or moves too far. A Gaussian model of some typical cells predicts the errors of a year's mean and of its
 quarters. Pairs are added, the most useful first, until these errors are nearly those of all pairs. The model lets the
 speed change through the year, so summer pairs alone cannot satisfy it. The model only chooses pairs; no
-stated error comes from it. Runs and regions share this rule.
+stated error comes from it. On fast ice the shortest pairs are all kept, since longer ones may not match at all. Runs
+and regions share this rule.
 """
 
 import logging
@@ -42,6 +43,8 @@ _MIN_PAIRS_OF_IMAGE = 2
 _MIN_LONG_PAIRS = 3
 """Least number of seasonal pairs, and of annual pairs, that is kept in each quarter. Only long pairs measure a snowy
 winter, and three outvote a false match."""
+_CLEAR_CLASS_FRACTION = 0.2
+"""Width of a class of the cloud-free share of an image. Images of one class count as equally clear."""
 _MAX_ERROR_RATIO = 1.15
 """Largest predicted error of the chosen pairs, divided by that of all pairs. The aim is a true ratio of 1.2, and the
 model is too optimistic about the pairs that it has chosen."""
@@ -142,7 +145,7 @@ def thin_run_pairs(
     pixel_size = ground.pixel_size(geobox_of(cube))
     rows_by_view = table.groupby([views[pairs["i1"]], views[pairs["i2"]]]).indices
     for rows in rows_by_view.values():
-        selected[rows] = thin_pairs(table.iloc[rows], years, choices.survey, pixel_size)
+        selected[rows] = thin_pairs(table.iloc[rows], years, choices, pixel_size)
     if selected.all():
         return pairs
     log.info("%d of these %d pairs are enough", selected.sum(), len(pairs))
@@ -151,7 +154,7 @@ def thin_run_pairs(
     return thinned
 
 
-def thin_pairs(pairs: pd.DataFrame, years: tuple[int, ...], survey: Survey, pixel_size: float) -> Mask:
+def thin_pairs(pairs: pd.DataFrame, years: tuple[int, ...], choices: Choices, pixel_size: float) -> Mask:
     """Return a mask of the pairs of one orbit that are needed for precise mean velocities in the given years.
 
     Parameters
@@ -160,13 +163,16 @@ def thin_pairs(pairs: pd.DataFrame, years: tuple[int, ...], survey: Survey, pixe
         The columns are `t1`, `t2`, `date_dt`, the cloud-free shares `clear1` and `clear2` of the ice in the two images,
         and `is_matched`. Pairs that are matched already cost nothing more, and are always selected.
     years : tuple of int
-    survey : Survey
+    choices : Choices
     pixel_size : float
         [m]
     """
     selected = pairs["is_matched"].to_numpy(bool, copy=True)
+    survey = choices.survey
     for year in years:
         rows = reaches_into(pairs, year)
+        if choices.keeps_shortest:
+            selected |= rows & _find_shortest(pairs)
         if not is_dense(pairs, year):
             selected[rows] = True
         elif not selected[rows].all():
@@ -174,6 +180,16 @@ def thin_pairs(pairs: pd.DataFrame, years: tuple[int, ...], survey: Survey, pixe
             quotas = _set_quotas(pairs[rows], year, survey.estimate_bare_ice())
             selected[rows] = _add_pairs(model, selected[rows], quotas)
     return selected
+
+
+def _find_shortest(pairs: pd.DataFrame) -> Mask:
+    """Return a mask of the shortest pair that each image begins, and of the pairs that bridge cloudier partners."""
+    ordered = pairs.reset_index(drop=True).sort_values("date_dt", kind="stable")
+    clear_class = (ordered[["clear1", "clear2"]].min(axis=1) / _CLEAR_CLASS_FRACTION).round()
+    ordered["clearest_so_far"] = clear_class.groupby(ordered["t1"]).cummax()
+    is_first = ~ordered.duplicated(["t1", "clearest_so_far"])
+    is_short = ordered["date_dt"].round() <= SHORT[-1].longest
+    return (is_first & is_short).sort_index().to_numpy(bool)
 
 
 def _set_quotas(pairs: pd.DataFrame, year: int, bare_ice: Float) -> _Quotas:

@@ -59,12 +59,12 @@ def choose_pairs(
     if not needs_thinning(pairs, config):
         return pairs
     pairs["is_matched"] = [is_matched(pair) for pair in zip(pairs["id1"], pairs["id2"], strict=True)]
-    survey = (unit.choices or Choices()).survey
+    choices = unit.choices or Choices()
     pixel_size = ground.pixel_size(unit.grid)
     orbits = _split_orbits(pairs)
     selected = np.zeros(len(pairs), np.bool_)
     for within in orbits.values():
-        selected[within.index] = thin_pairs(within, years, survey, pixel_size)
+        selected[within.index] = thin_pairs(within, years, choices, pixel_size)
     # Pairs across orbits are short, and their parallax is fitted jointly: keep all, except between two dense orbits.
     for year in years:
         dense_orbits = [orbit for orbit, within in orbits.items() if is_dense(within, year)]
