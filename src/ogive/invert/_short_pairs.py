@@ -19,18 +19,18 @@ from ._numerics.structs import JIT, Float
 
 RUNG_RATIO = math.sqrt(2)
 """The baselines of a rung differ by less than this factor, so one, two and three repeat cycles are separate rungs."""
-MIN_MOTION_PX = 0.5
+MIN_MOTION_PX = 0.25
 """A smaller displacement is no evidence of motion, however precise it is: shading shifts features that far."""
-MIN_MOTION_SIGMAS = 5.0
-"""The pairs that agree must together show the motion by this many standard errors."""
+MOTION_SIGMAS = 3.0
+"""A motion is significant above this many standard errors."""
+FIRM_SIGMAS = 5.0
+"""The pairs of a firm consensus together show the motion by this many standard errors."""
 AGREEMENT_FRACTION = 0.5
-"""Velocities agree if they differ by less than this fraction of the speed. Seasons stay within it, and zero does not."""
-TEST_SIGMAS = 3.0
-"""A pair is tested if the shorter pairs within its dates have moved by this many of its standard errors."""
+"""Velocities agree if they differ by less than this fraction of the speed. Seasons do, and a stuck pair does not."""
 MAX_FAILED_SHARE = 0.25
 """A rung fails if this share of its tested pairs falls short. The robust fits outvote fewer."""
 MIN_OVERRULING_PAIRS = 3
-"""This many pairs must agree to overrule longer ones. Fewer may have followed the same shadow or cloud."""
+"""This many distinct pairs must agree to overrule longer ones. Fewer may have followed the same shadow or cloud."""
 
 
 class Match:
@@ -54,14 +54,18 @@ MATCH = make_dtype(Match)
 
 
 class Consensus(NamedTuple):
-    """The velocity on which most of some pairs agree."""
+    """The velocity on which at least half of some pairs agree."""
 
     flow: complex
     """The median velocity."""
     variance: float
     """The variance of the mean velocity of the pairs that agree; infinite if there is no consensus."""
     n_pairs: int
-    """The number of pairs that agree; 0 if there is no consensus."""
+    """The number of distinct pairs that agree; 0 if there is no consensus. Pairs that begin with the same image count
+    once, and so do pairs that end with it."""
+    is_firm: bool
+    """True if the pairs are precise, and either all agree or a majority of at least three does. Only then do they test
+    longer pairs. Any other consensus, as that of a single pair, is a hint, and must show a whole pixel of motion."""
     limit: float
     """The pairs below this baseline were asked."""
 
@@ -72,7 +76,7 @@ class ShortPairs(NamedTuple):
     limit: float
     """The pairs below this baseline are short."""
     consensus: Consensus
-    """The last consensus before a rung failed or the pairs ended. It may rest on too few pairs to lower the limit."""
+    """The last firm consensus before a rung failed or the pairs ended. If none was firm, the first that there was."""
 
 
 @njit(**JIT)
@@ -89,15 +93,15 @@ def find_short_pairs(matches: Records[Match], intervals: Float, max_limit: float
     pixel : float
         The side of a pixel of the images [m].
     """
-    consensus = Consensus(0j, math.inf, 0, 0.0)
+    consensus = Consensus(0j, math.inf, 0, False, 0.0)
     rung_start = _find_next_baseline(matches, 0.0)
     while rung_start < max_limit:
         rung_end = min(RUNG_RATIO * rung_start, max_limit)
-        if consensus.n_pairs > 1 and _fails(matches, rung_start, rung_end, consensus, intervals, pixel):
+        if consensus.is_firm and _fails(matches, rung_start, rung_end, consensus, intervals, pixel):
             can_overrule = consensus.n_pairs >= MIN_OVERRULING_PAIRS
             return ShortPairs(rung_start if can_overrule else max_limit, consensus)
-        wider = _find_consensus(matches, rung_end, pixel)
-        if wider.n_pairs > 0 or (consensus.n_pairs == 1 and rung_start < 2 * consensus.limit):
+        wider = _find_consensus(matches, rung_end, intervals.size, pixel)
+        if wider.is_firm or consensus.n_pairs == 0:
             consensus = wider
         rung_start = _find_next_baseline(matches, rung_end)
     return ShortPairs(max_limit, consensus)
@@ -114,27 +118,59 @@ def _find_next_baseline(matches: Records[Match], least: float) -> float:
 
 
 @njit(**JIT)
-def _find_consensus(matches: Records[Match], limit: float, pixel: float) -> Consensus:
-    """Return the motion that most pairs below the baseline `limit` show, if they show it clearly."""
-    vx = make_full(matches.size, 0.0)
-    vy = make_full(matches.size, 0.0)
+def _find_consensus(matches: Records[Match], limit: float, n_images: int, pixel: float) -> Consensus:
+    """Return the motion that at least half of the pairs below the baseline `limit` show, if they show it clearly."""
+    flow = _find_median_flow(matches, limit)
+    is_first = make_full(n_images, 0)
+    is_second = make_full(n_images, 0)
     n_asked = 0
-    for match in matches:
-        if match.baseline < limit:
-            vx[n_asked] = match.displacement.real / match.travel
-            vy[n_asked] = match.displacement.imag / match.travel
-            n_asked += 1
-    flow = complex(median(vx, n_asked), median(vy, n_asked))
-
     n_agreeing = 0
     precision = 0.0
+    longest_travel = 0.0
     for match in matches:
-        if match.baseline < limit and _shows_flow(match, flow, pixel):
-            n_agreeing += 1
-            precision += match.travel**2 / match.variance
-    if 2 * n_agreeing > n_asked and square(flow) * precision > MIN_MOTION_SIGMAS**2:
-        return Consensus(flow, 1 / precision, n_agreeing, limit)
-    return Consensus(0j, math.inf, 0, limit)
+        if match.baseline < limit:
+            n_asked += 1
+            if _shows_flow(match, flow, pixel):
+                n_agreeing += 1
+                precision += match.travel**2 / match.variance
+                longest_travel = max(longest_travel, match.travel)
+                is_first[match.first] = 1
+                is_second[match.second] = 1
+    if 2 * n_agreeing >= n_asked:
+        n_distinct = min(is_first.sum(), is_second.sum())
+        variance = n_agreeing / (n_distinct * precision)
+        speed = math.sqrt(square(flow))
+        sigmas = speed / math.sqrt(variance)
+        is_unanimous = n_agreeing == n_asked and n_asked > 1
+        is_majority = 2 * n_agreeing > n_asked and n_distinct >= MIN_OVERRULING_PAIRS
+        is_firm = (is_unanimous or is_majority) and sigmas > FIRM_SIGMAS
+        if is_firm or (sigmas > MOTION_SIGMAS and speed * longest_travel > pixel):
+            return Consensus(flow, variance, n_distinct, is_firm, limit)
+    return Consensus(0j, math.inf, 0, False, limit)
+
+
+@njit(**JIT)
+def _find_median_flow(matches: Records[Match], limit: float) -> complex:
+    """Return the median velocity of the pairs below the baseline `limit`.
+
+    Of an even number, the slowest is left out. Else the median could lie halfway between moving and stuck pairs.
+    """
+    vx = make_full(matches.size, 0.0)
+    vy = make_full(matches.size, 0.0)
+    n = 0
+    slowest = 0
+    for match in matches:
+        if match.baseline < limit:
+            vx[n] = match.displacement.real / match.travel
+            vy[n] = match.displacement.imag / match.travel
+            if vx[n] ** 2 + vy[n] ** 2 < vx[slowest] ** 2 + vy[slowest] ** 2:
+                slowest = n
+            n += 1
+    if n % 2 == 0:
+        n -= 1
+        vx[slowest] = vx[n]
+        vy[slowest] = vy[n]
+    return complex(median(vx, n), median(vy, n))
 
 
 @njit(**JIT, forceinline=True)
@@ -157,7 +193,7 @@ def _fails(
     for match in matches:
         if rung_start <= match.baseline < rung_end:
             distance = path[match.second] - path[match.first]
-            if distance > max(MIN_MOTION_PX * pixel, TEST_SIGMAS * math.sqrt(match.variance)):
+            if distance > max(MIN_MOTION_PX * pixel, MOTION_SIGMAS * math.sqrt(match.variance)):
                 along_flow = (match.displacement * consensus.flow.conjugate()).real / speed
                 n_tested += 1
                 n_failed += along_flow < distance / 2

@@ -183,6 +183,7 @@ def _fill_short_pairs(fit: np.void, cell: Cell, n: int, pairs: Pairs, pixel: flo
     fit["consensus_vx"] = short.consensus.flow.real
     fit["consensus_vy"] = short.consensus.flow.imag
     fit["consensus_variance"] = short.consensus.variance
+    fit["is_consensus_firm"] = short.consensus.is_firm
 
 
 @njit(**JIT)

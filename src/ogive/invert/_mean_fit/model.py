@@ -98,6 +98,8 @@ FIT = np.dtype(
         ("consensus_vx", np.float64),
         ("consensus_vy", np.float64),
         ("consensus_variance", np.float64),
+        # 1 where that consensus is firm, and 0 where it is only a hint.
+        ("is_consensus_firm", np.float64),
         # The numbers of pairs that are more likely good, or stuck, than not.
         ("n_good", np.float64),
         ("n_stuck", np.float64),

@@ -14,6 +14,7 @@ from ...core.grid import YEAR_DAYS
 from .._pace.curve import Pace
 from . import cells
 from .cells import FittedCells
+from .conflicts import allow_for_conflict, measure_conflict
 from .gains import add_unseen_errors, has_paced_seasons, has_paced_years, pool_gains
 from .model import (
     Complex,
@@ -31,7 +32,7 @@ from .model import (
 )
 from .neighbours import RADIUS_CELLS, SPEED_FRACTION, STRAIN_PER_YEAR, Estimates, Pooled, Ties, pool_neighbours
 from .pairs import Pairs, count_months
-from .relief import Hidden, allow_for_conflict, measure_conflict, weigh_hidden_flow
+from .relief import Hidden, weigh_hidden_flow
 
 Variables = dict[str, NDArray[Any]]
 """The variables (y, x) of a mean map, by their names in its dataset."""
@@ -174,7 +175,7 @@ def estimate_map(fit_map: FitMap, ground: Ground) -> Variables:
     pull_error = np.where(_is_seasonal(fits), _measure_pull(short_estimates, pooled), 0)
     pooled = pooled._replace(smoothing_error=np.hypot(pooled.smoothing_error, pull_error))
     hidden = weigh_hidden_flow(pooled.flow, fits["stuck_prior"], short_map.flow, short_variance, ground.pixel)
-    conflict = measure_conflict(pooled.flow, short_fits)
+    conflict = measure_conflict(pooled.flow, short_fits, short_map.flow)
     hidden = allow_for_conflict(hidden, pooled.flow, conflict)
 
     # Without a good pair, a cell needs its neighbours.

@@ -12,9 +12,8 @@ import numpy as np
 from ...core._jit.cache import njit
 from .._numerics.median import square
 from .._numerics.structs import JIT
-from .._short_pairs import AGREEMENT_FRACTION
 from .classes import compute_rotation
-from .model import HIDDEN_PX_PER_YEAR, UNSTEADY_FRACTION, Cell, Complex, Fits, Float
+from .model import HIDDEN_PX_PER_YEAR, UNSTEADY_FRACTION, Cell, Complex, Float
 
 _HIDDEN_ODDS = 4.0
 """The prior odds that the ice moves beneath stationary relief, where pairs of a year show no motion."""
@@ -29,8 +28,6 @@ _CHANCE_RATIO = 2.0
 """Noise alone often gives a few pairs this many times more variance along the flow than across it."""
 _BLEND_PX_PER_YEAR = 2.0
 """On ice of about this speed or less, the correlation peak of the surface merges with that of the relief."""
-_CONFLICT_SIGMAS = 3.0
-"""A value conflicts with the cell's shortest pairs only if it differs by more than this many of their joint errors."""
 
 
 class Hidden(NamedTuple):
@@ -110,18 +107,3 @@ def weigh_hidden_flow(
     slow_variance = (_SLOW_PX_PER_YEAR * pixel) ** 2
     if_slowed = stuck_prior * (slow_variance / (slow_variance + noise_variance)) ** 2
     return Hidden(probability, np.maximum(if_hidden, if_slowed) * squared_difference)
-
-
-def measure_conflict(flow: Complex, short_fits: Fits) -> Complex:
-    """Return the velocity on which each cell's shortest pairs agree, minus `flow`; 0 unless the two are far apart."""
-    consensus = short_fits["consensus_vx"] + 1j * short_fits["consensus_vy"]
-    difference = consensus - flow
-    is_far = np.abs(difference) > AGREEMENT_FRACTION * np.maximum(np.abs(consensus), np.abs(flow))
-    is_significant = np.abs(difference) ** 2 > _CONFLICT_SIGMAS**2 * short_fits["consensus_variance"]
-    return np.where(is_far & is_significant, difference, 0)
-
-
-def allow_for_conflict(hidden: Hidden, flow: Complex, conflict: Complex) -> Hidden:
-    """Widen the variance as if the shortest pairs were as likely right as `flow`. If it is slower, it may be stuck."""
-    is_slower = np.abs(flow) < np.abs(flow + conflict)
-    return Hidden(np.where(is_slower, 1.0, hidden.probability), np.maximum(hidden.variance, np.abs(conflict) ** 2 / 2))
