@@ -233,6 +233,18 @@ def test_long_pairs_of_multipass_may_lose_ice_that_short_ones_measure(tmp_path) 
     assert search_warning(og.write(velocity, tmp_path / "a.zarr", progress=False)) is None
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("rate", [3.0, 5.0], ids=["at the limit", "beyond it"])
+@pytest.mark.parametrize(("rows", "warns"), [(ICE, True), (slice(0, ICE.start), False), (None, True)])
+def test_what_drifts_outside_the_outlines_needs_no_wider_search(rate, rows, warns, tmp_path) -> None:
+    ice: Any = "auto"
+    if rows is not None:
+        ice = np.zeros(AREA.shape, bool)
+        ice[rows] = True
+    velocity = tracked(scenes(sliding(rate))[0], Multipass(max_shift=32), ice=ice, tile=16)
+    assert bool(search_warning(og.write(velocity, tmp_path / "a.zarr", progress=False))) == warns
+
+
 def test_explain_states_the_fastest_measurable_speed() -> None:
     cube, reader = scenes(sliding(0), (0, 10, 30))
     cost = og.explain(tracked(cube))

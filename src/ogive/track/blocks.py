@@ -364,7 +364,7 @@ class MatchJob(BlockMatcher, BlockJob):
 
     def result_check(self, context: JobContext) -> ResultCheck | None:
         """Return the check that warns if the ice has left the search range."""
-        return RangeCheck.create(context, self.kernel, self.blocks, self.prior, self.source)
+        return RangeCheck.create(context, self.kernel, self.blocks, self.prior, self.source, self.ice)
 
 
 def blocks_of(ds: xr.Dataset) -> Blocks | None:

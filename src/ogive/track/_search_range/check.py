@@ -4,7 +4,8 @@
 
 A suspect is an area of one pair where matches failed or lie at the limit of the range. A probe searches such an area
 again over a wide range. Good matches give no suspect, so no image is read again. Cloud, water and changed surfaces give
-suspects, but no warning: the probe finds no coherent motion there.
+suspects, but no warning: the probe finds no coherent motion there. With a mask of the ice, only that ice counts:
+melange may drift faster than any glacier.
 """
 
 import logging
@@ -30,6 +31,7 @@ from ...cube import quality
 from ...cube._subset import restrict_scenes
 from ...cube._window_reader import Blocks, Window, Windows
 from ...kernels import NCC, Kernel
+from .._ice import AUTO, IceMask
 from .._matching import Prior
 from .limits import HasAdaptiveRange, SearchRange, search_range
 from .probe import CHIP_PX, extract_texture, find_patches
@@ -97,6 +99,8 @@ class RangeCheck:
         As in `MatchJob`.
     searched : SearchRange
         How far the kernel searches in each pair.
+    ice : IceMask, optional
+        The pixels that are checked; by default all.
     """
 
     context: JobContext
@@ -105,10 +109,17 @@ class RangeCheck:
     prior: Prior | None
     source: Windows | None
     searched: SearchRange
+    ice: IceMask | None = None
 
     @classmethod
     def create(
-        cls, context: JobContext, kernel: Kernel, blocks: Blocks, prior: Prior | None, source: Windows | None
+        cls,
+        context: JobContext,
+        kernel: Kernel,
+        blocks: Blocks,
+        prior: Prior | None,
+        source: Windows | None,
+        ice: IceMask | None,
     ) -> "RangeCheck | None":
         """Return the check; None unless the dataset holds all that `track` has matched, and the range is known."""
         ds = context.dataset
@@ -121,19 +132,21 @@ class RangeCheck:
             return None
         if context.name not in lazy["vx"].data.dask.layers or lazy["flag"].dtype != np.uint16:
             return None
+        if ice is not None and ice.checksum == AUTO:
+            ice = None
         searched = search_range(ds, kernel)
-        return None if searched is None else cls(context, kernel, blocks, prior, source, searched)
+        return None if searched is None else cls(context, kernel, blocks, prior, source, searched, ice)
 
     def inspector(self, index: BlockIndex) -> Callable[[Mapping[str, NDArray[Any]]], list[dict[str, Any]]]:
         """Return the function with which a block's task finds the areas where ice may have left the search range."""
-        first = self._corner(index)[0]
+        first, top, left = self._corner(index)
         pairs = slice(first, first + self._chunks[0][index[0]])
         ranges = SearchRange(self.searched.pixels[pairs], self.searched.days[pairs], self.searched.pixel_size)
         speeds = ranges.speeds if self.prior is None else np.full(ranges.days.shape, np.inf)
         needed_px = np.minimum(_fastest_ice_px(ranges.days, ranges.pixel_size), _MAX_RADIUS_PX)
         is_short = ranges.pixels < 0.95 * needed_px  # pixels on the ground and on the map differ a little
         limits = Limits(speeds.astype(np.float32), ranges.days.astype(np.float32), is_short, self.kernel.step)
-        return partial(find_suspects, limits=limits)
+        return partial(find_suspects, limits=limits, ice=self.ice, corner=(top, left))
 
     def warning(self, suspects: Mapping[BlockIndex, list[dict[str, Any]]], execute: Execute, store: str) -> str | None:
         """Search some suspect areas widely, and return a warning if ice has left the search range.
@@ -208,7 +221,7 @@ class RangeCheck:
             shape = tuple(last // blocks.step - first_cell)
             shifts = self.prior.window(pair, first_cell[0], first_cell[1], shape)
             prior = PriorWindow(shifts, first_cell - self.prior.margin)
-        return Probe(read, first, seeds, radius, pair, limit, blocks.step, prior)
+        return Probe(read, first, seeds, radius, pair, limit, blocks.step, prior, self.ice)
 
     def _find_scenes(self, pair: int) -> list[int]:
         """Return the positions in the cube of a pair's two scenes; for a stack, those of its first pair."""
@@ -290,6 +303,8 @@ class Probe:
         Pixels along a cell's side.
     prior : PriorWindow, optional
         The displacements that the kernel has searched around.
+    ice : IceMask, optional
+        Only chips whose centre lies on this ice count.
     """
 
     read: Callable[[], list[Window]]
@@ -300,6 +315,7 @@ class Probe:
     limit: float
     step: int
     prior: PriorWindow | None
+    ice: IceMask | None = None
 
     def search(self) -> Overrun | None:
         """Return the fastest chip of all patches that move beyond the range; None if there is no such patch."""
@@ -316,11 +332,16 @@ class Probe:
             cells = np.maximum(chip_centres // self.step, 0)
             shifts = np.array(list(patch.values()))
             pixels = np.abs(shifts - self._search_centres(cells)).max(1)
+            pixels = np.where([self._is_on_ice(row, column) for row, column in chip_centres], pixels, 0)
             # The kernel rejects a peak on the edge of its window, too. A single chip may have joined by chance.
             if np.count_nonzero(pixels >= self.limit - 0.5) >= 2:
                 row, column = cells[np.argmax(pixels)].tolist()
                 overruns.append(Overrun(self.pair, float(pixels.max()), (row, column)))
         return max(overruns, default=None)
+
+    def _is_on_ice(self, row: int, column: int) -> bool:
+        """Test whether a pixel of the cube is ice; True without a mask."""
+        return self.ice is None or bool(self.ice.read_window((row, row + 1), (column, column + 1)).item())
 
     def _search_centres(self, cells: NDArray[np.int64]) -> NDArray[np.float32]:
         """Return the centres of the kernel's search at some cells, (n, 2) [px]."""

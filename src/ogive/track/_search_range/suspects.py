@@ -13,6 +13,7 @@ from numpy.typing import NDArray
 from scipy import ndimage
 
 from ... import flags
+from .._ice import IceMask, Mask
 from .probe import CHIP_PX
 
 NEAR_LIMIT = 0.6
@@ -64,7 +65,9 @@ class Limits(NamedTuple):
     """Pixels along a cell's side."""
 
 
-def find_suspects(values: Mapping[str, NDArray[Any]], limits: Limits) -> list[dict[str, Any]]:
+def find_suspects(
+    values: Mapping[str, NDArray[Any]], limits: Limits, ice: IceMask | None = None, corner: tuple[int, int] = (0, 0)
+) -> list[dict[str, Any]]:
     """Return up to three pairs of a block that are worth a wider search; none if its matches are good.
 
     Parameters
@@ -72,15 +75,20 @@ def find_suspects(values: Mapping[str, NDArray[Any]], limits: Limits) -> list[di
     values : mapping
         `vx`, `vy` and `flag` of the block, (pairs, ny, nx).
     limits : Limits
+    ice : IceMask, optional
+        The pixels of the cube that are inspected; by default all.
+    corner : (int, int)
+        Row and column of the block's first cell in the dataset.
 
     Returns
     -------
     list of dict
         Entries for the block's ledger row, each with the fields of a `Suspect`.
     """
+    is_ice = _read_ice_cells(ice, corner, values["vx"].shape[1:], limits.step)
     suspects = []
     for pair in np.argsort(limits.days, kind="stable"):
-        suspect = _inspect(values, limits, int(pair))
+        suspect = _inspect(values, limits, int(pair), is_ice)
         if suspect is not None:
             suspects.append(suspect)
     # The most urgent one of the short, of the middle and of the long pairs.
@@ -92,14 +100,25 @@ def find_suspects(values: Mapping[str, NDArray[Any]], limits: Limits) -> list[di
     return entries
 
 
-def _inspect(values: Mapping[str, NDArray[Any]], limits: Limits, pair: int) -> Suspect | None:
+def _read_ice_cells(ice: IceMask | None, corner: tuple[int, int], shape: tuple[int, ...], step: int) -> Mask:
+    """Return the cells of a block whose centre is ice; all without a mask."""
+    if ice is None:
+        return np.ones(shape, bool)
+    top, left = corner
+    ny, nx = shape
+    pixels = ice.read_window((top * step, (top + ny) * step), (left * step, (left + nx) * step))
+    return pixels[step // 2 :: step, step // 2 :: step]
+
+
+def _inspect(values: Mapping[str, NDArray[Any]], limits: Limits, pair: int, is_ice: Mask) -> Suspect | None:
     """Find the areas of one pair where matches failed or lie at the limit of the range; None if there are none."""
     side = max(1, round(CHIP_PX / limits.step))
     # 1. Connected squares that have failed, or whose vectors are at the limit.
     range_used = np.fmax(np.abs(values["vx"][pair]), np.abs(values["vy"][pair])) / limits.speeds[pair]
     failed = _average_squares(flags.failed(values["flag"][pair]), side) >= _MIN_FAILED_FRACTION
-    failed = _drop_small_patches(failed & limits.is_short[pair], 4)
-    at_limit = _average_squares(range_used >= _AT_LIMIT, side) >= _MIN_GOOD_FRACTION
+    has_ice = _average_squares(is_ice, side) > 0
+    failed = _drop_small_patches(failed & has_ice & limits.is_short[pair], 4)
+    at_limit = _average_squares(is_ice & (range_used >= _AT_LIMIT), side) >= _MIN_GOOD_FRACTION
     at_limit = _drop_small_patches(at_limit, 4)
     if not failed.any() and not at_limit.any():
         return None
