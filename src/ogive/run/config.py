@@ -166,7 +166,7 @@ class RunConfig(RunFile):
         if not (is_point(aoi) or is_glacier_name(aoi)):
             return content
         output = content.get("output", cls.model_fields["output"].default)
-        glacier = choose_glacier(aoi, query.get("outlines"), earlier_id=_read_saved_area(output))
+        glacier = choose_glacier(aoi, query.get("outlines"), earlier_id=read_saved_area(output))
         pinned = content | {"search": query | {"aoi": glacier.to_aoi()}}
         if glacier.title and content.get("title") in (None, cls.model_fields["title"].default):
             pinned["title"] = glacier.title
@@ -259,7 +259,7 @@ def _restore_name(aoi: Any, folder: Path) -> Any:
     return name if os.path.isdir(aoi) and not is_dataset(aoi) else aoi  # noqa: PTH112
 
 
-def _read_saved_area(output: str | Path) -> Any:
+def read_saved_area(output: str | Path) -> Any:
     """Return `search.aoi` of the run in a folder; None if there is none that can be read."""
     with suppress(OSError, ValueError, TypeError, KeyError):
         return json.loads((as_path(output) / "run.json").read_bytes())["search"]["aoi"]

@@ -38,7 +38,7 @@ from ._search import find_for_run
 from ._selection import SceneSource
 from ._steps.inputs import Inputs
 from ._steps.outlines import find_glacier_column
-from .config import ANALYSES, RunConfig, SearchSection, validate_config
+from .config import ANALYSES, RunConfig, SearchSection, read_saved_area, validate_config
 from .result import RunResult
 
 if TYPE_CHECKING:
@@ -121,7 +121,7 @@ def measure(
         scenes = query["source"]
         query["source"] = IN_MEMORY_SOURCE
     if query.get("aoi") is not None:
-        query["aoi"] = _serialise_area(query["aoi"], query.get("outlines"))
+        query["aoi"] = _serialise_area(query["aoi"], query.get("outlines"), read_saved_area(output))
 
     # 2. Convert objects to the plain data of a run file; only a user-supplied kernel stays an object.
     folder = as_path(output).resolve()
@@ -140,11 +140,11 @@ def measure(
             return run_area(config, client=client, progress=progress, kernel=kernel, items=items, overwrite=overwrite)
 
 
-def _serialise_area(area: Any, outlines: Any) -> Any:
+def _serialise_area(area: Any, outlines: Any, saved: Any = None) -> Any:
     """Return an area in a form that a run file can hold.
 
     A geometry or a table becomes GeoJSON, and so does a glacier that is looked up in a table of outlines in memory.
-    The column that marks a table as glaciers is kept as a property.
+    The column that marks a table as glaciers is kept as a property. `saved` is the area of a run that was begun.
     """
     is_glacier = is_rgi_id(area) or is_glacier_name(area) or is_point(area)
     needs_outlines_in_memory = is_glacier and not isinstance(outlines, str | PathLike | None)
@@ -156,7 +156,8 @@ def _serialise_area(area: Any, outlines: Any) -> Any:
         if glaciers:
             return glaciers[0].to_feature()
     elif is_glacier:
-        glacier = choose_glacier(area.strip() if isinstance(area, str) else area, outlines)
+        saved_box = saved if isinstance(saved, list) else None
+        glacier = choose_glacier(area.strip() if isinstance(area, str) else area, outlines, earlier_id=saved_box)
         return glacier.to_feature() if glacier.box is None else glacier.to_aoi()
     geometry = mapping(resolve_aoi(area, outlines))
     table = read_features(area, "aoi") if isinstance(area, Mapping) else area

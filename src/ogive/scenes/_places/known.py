@@ -18,6 +18,7 @@ import pandas as pd
 import shapely
 from numpy.typing import NDArray
 from pyproj.exceptions import ProjError
+from shapely.geometry import shape
 from shapely.geometry.base import BaseGeometry
 
 from .._antimeridian import project_to_lonlat
@@ -37,6 +38,8 @@ _WORD = re.compile(r"[^\W\d_]{3}")
 _TABLE = Path(__file__).parents[1] / "data" / "glaciers.tsv"
 _REGION_RADIUS_KM = 150.0
 """A place lies in the region of the glaciers within this distance, if they all have the same."""
+_FORMER_BOXES = {"Humboldt Glacier": (-65.2, 79.3, -62.8, 79.95), "Fleming Glacier": (-67.24, -69.7, -65.96, -69.26)}
+"""The boxes that version 0.3.0 gave these outlets. Its runs keep them."""
 
 
 @dataclass(frozen=True)
@@ -51,6 +54,12 @@ class KnownGlacier:
     kind: str
     box: tuple[float, ...] | None
     rgi6_id: str
+    is_behind_fronts: bool
+    """True if the point of an outlet was checked against its calving fronts."""
+
+    def has_box(self, aoi: object) -> bool:
+        """Test whether the area of a run is this glacier's box, or the one that an earlier release gave it."""
+        return isinstance(aoi, list | tuple) and tuple(aoi) in (self.box, _FORMER_BOXES.get(self.name))
 
     def has_name(self, typed: Words) -> bool:
         """Test whether these words are one of its spellings. Storbreen is no spelling of Storglaciären."""
@@ -86,6 +95,7 @@ def parse_row(line: str) -> KnownGlacier:
         kind=kind,
         box=tuple(map(float, box.split())) or None,
         rgi6_id=next((word for word in check.split() if word.startswith("RGI60-")), ""),
+        is_behind_fronts="fronts" in check.split("+"),
     )
 
 
@@ -99,6 +109,19 @@ def find_known(name: str) -> list[KnownGlacier]:
     """
     typed = split_words(name)
     return [known for known in read_known() if known.has_name(typed)]
+
+
+def find_outlet(aoi: object) -> KnownGlacier | None:
+    """Return the outlet whose box is the area of a run: as four numbers, or as the polygon that the explorer saves.
+
+    Examples
+    --------
+    >>> find_outlet([-49.95, 69.03, -49.0, 69.28]).name
+    'Jakobshavn Isbræ'
+    """
+    if isinstance(aoi, dict) and aoi.get("type") == "Polygon":
+        aoi = shape(aoi).bounds
+    return next((known for known in read_known() if known.kind == "outlet" and known.has_box(aoi)), None)
 
 
 def guess_region(point: shapely.Point) -> int | None:
