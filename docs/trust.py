@@ -45,7 +45,7 @@ PICTURES = {
     guide.WINTER: ("winter", "Rhone Glacier has no image from November to April."),
     guide.MELANGE: (
         "melange",
-        "Sverdrup Glacier, Greenland, one pair. The run reports the melange as its fastest ice, without a warning. "
+        "Sverdrup Glacier, Greenland, one pair. The fastest ice is melange. "
         "The images are turned, and their scale is approximate.",
     ),
 }

@@ -221,8 +221,8 @@ def test_stable_ground_is_found_and_corrects_the_pairs(finished: Path) -> None:
     assert min(errors[0]) > 20
     assert max(errors[1]) < 10
     assert not run.stable_mask(config_of(finished), raw)[ICE.start // 8 + 1 : ICE.stop // 8 - 1].any()
-    topics = ["Matching", "Narrow ice", "Pairs", "Stable ground", "Registration", "Time series", "Mean map", "Errors"]
-    assert list(result.notes) == topics
+    topics = ["Matching", "Narrow ice", "Pairs", "Stable ground", "Registration", "Time series", "Mean map"]
+    assert list(result.notes) == [*topics, "Calving front", "Errors"]
 
 
 @pytest.mark.slow

@@ -86,6 +86,7 @@ def test_a_calving_glacier_is_in_doubt_until_the_advice_is_followed(fjord, tmp_p
 def test_named_water_is_not_the_fastest_ice_of_a_run_without_outlines(fjord, tmp_path):
     result = measure(fjord, None, tmp_path, stable={"water": fjord / "sea.gpkg"})
     assert result.tables["Speed"]["v_fastest"].item() < 1000, "the melange has 1460, and one row of cells is mixed"
+    assert "Calving front" not in result.notes
 
 
 def test_what_lies_beyond_a_front_is_no_ice(fjord, tmp_path):

@@ -29,6 +29,7 @@ from ._paper.data import name_sensor
 from ._paper.phrases import join
 from ._steps.extent import keep_polygons
 from ._steps.quiet import suppress_log
+from ._trunk import Trunk
 from .report import format_value
 
 FASTEST_SHARE = 0.05
@@ -53,7 +54,8 @@ class Speed(NamedTuple):
     v, v_error : float
         The mean of the outlined ice and its error (1 sigma); NaN without outlines, or below a cover of one half.
     v_fastest, v_fastest_error : float
-        The median speed and error of the fastest twentieth of the ice, if its motion is significant.
+        The median speed and error of the fastest twentieth of the ice, if its motion is significant. For a well-known
+        outlet without outlines, those of the point on its trunk.
     cover : float
         The measured share of the ice; without outlines, of the area.
     area : float
@@ -131,20 +133,33 @@ def tabulate_speed(speed: Speed) -> pd.DataFrame:
 
 
 def summarize(
-    raw: xr.Dataset, mean: xr.Dataset, series: xr.Dataset | None, area: BaseGeometry, glaciers: gpd.GeoDataFrame | None
+    raw: xr.Dataset,
+    mean: xr.Dataset,
+    series: xr.Dataset | None,
+    area: BaseGeometry,
+    glaciers: gpd.GeoDataFrame | None,
+    trunk: Trunk | None = None,
 ) -> tuple[dict[str, str], Speed]:
     """Return a run's summary as text by heading ("Place", "Speed" and so on), and the numbers of the row "Speed".
 
-    `area` and `glaciers` are in the coordinate system of the mean map; `glaciers` is None without outlines.
+    `area` and `glaciers` are in the coordinate system of the mean map; `glaciers` is None without outlines. The speed
+    of a `trunk` takes the place of the fastest ice.
     """
     geobox = grid.geobox_of(mean)
     has_outlines = glaciers is not None
     place = _choose_place(area, glaciers)
     speed = measure_speed(mean, place, is_ice=has_outlines)
+    if trunk is None:
+        name = _name_glaciers(glaciers)
+        headline = describe_speed(speed, has_outlines=has_outlines)
+    else:
+        name = trunk.outlet.name
+        headline = _describe_trunk(trunk)
+        speed = speed._replace(v_fastest=trunk.v, v_fastest_error=trunk.v_error)
     polygon = gpd.GeoSeries([place], crs=str(geobox.crs))
     inside = masks.rasterize(polygon, geobox)
     location = "" if ground.is_picture_grid(geobox) else locate(polygon)
-    name_and_location = ", ".join(filter(None, (_name_glaciers(glaciers), location)))
+    name_and_location = ", ".join(filter(None, (name, location)))
     scenes = format_count(len({*raw["image_id1"].values, *raw["image_id2"].values}), "scene")
     sensors = [key.removeprefix(PREFIX) for key in provenance.read(raw).get("cube", {}) if key.startswith(PREFIX)]
     what = "ice" if has_outlines else "area"
@@ -152,7 +167,7 @@ def summarize(
         "Place": name_and_location or "Pictures without a georeference",
         "Images": f"{name_sensors(sensors)}: {format_count(raw.sizes['mid_date'], 'pair')} of {scenes}",
         "Period": _describe_period(mean, inside),
-        "Speed": describe_speed(speed, has_outlines=has_outlines),
+        "Speed": headline,
         "Change": describe_change(find_pace(mean, area, glaciers)),
         "Measured": f"{format_percent(speed.cover)} of the {what} ({format_value(speed.area / 1e6, digits=2)} km²)",
     }
@@ -207,6 +222,16 @@ def describe_speed(speed: Speed, *, has_outlines: bool) -> str:
     return f"{text}; too little was measured for a mean" if has_outlines else text
 
 
+def _describe_trunk(trunk: Trunk) -> str:
+    """State the speed at the point of an outlet, or why there is none. Only a checked point is called the trunk."""
+    place = f"at {_format_position(trunk.outlet.point, decimals=3)}"
+    if trunk.outlet.is_behind_fronts:
+        place = f"on the trunk {place}"
+    if trunk.fault:
+        return f"not known {place}: {trunk.fault}"
+    return f"{format_speed(trunk.v, trunk.v_error)} {place}"
+
+
 def _describe_average(speed: Speed) -> str:
     """Write the mean speed with its error, or as an upper bound if it is not significant.
 
@@ -249,9 +274,14 @@ def locate(shapes: gpd.GeoSeries) -> str:
     """
     middle = gpd.GeoSeries([shapes.union_all().representative_point()], crs=shapes.crs)
     point = middle.to_crs(4326).iloc[0]
+    return f"{_format_position(point, decimals=2)}, {whereabouts(point)}"
+
+
+def _format_position(point: shapely.Point, decimals: int) -> str:
+    """Write the latitude and longitude of a point in degrees."""
     north_south = "S" if point.y < 0 else "N"
     east_west = "W" if point.x < 0 else "E"
-    return f"{abs(point.y):.2f}° {north_south} {abs(point.x):.2f}° {east_west}, {whereabouts(point)}"
+    return f"{abs(point.y):.{decimals}f}° {north_south} {abs(point.x):.{decimals}f}° {east_west}"
 
 
 def _name_glaciers(glaciers: gpd.GeoDataFrame | None) -> str:

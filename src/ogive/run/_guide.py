@@ -74,8 +74,8 @@ WINTER = Section(
 MELANGE = Section(
     "Melange",
     looks="The flow goes on past the calving front. Packed icebergs match well, and can outrun the glacier.",
-    flags="No flag, until the front is known; then `beyond_calving_front`. A run warns if the RGI says that its "
-    "glacier ends in water.",
+    flags="No flag, until the front is known; then `beyond_calving_front`. A run warns if it is fast and has no "
+    "outlines, or if the RGI says that its glacier calves.",
     remedy="Look at an image. Give the glacier in `stable.ice`, and the water in `stable.water`.",
 )
 OFFSETS = Section(

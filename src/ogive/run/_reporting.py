@@ -22,7 +22,7 @@ from ._answer import find_pace, summarize, tabulate_speed
 from ._display import Receiver, get_receiver
 from ._html import reasons
 from ._html.doubts import summarize_map
-from ._html.ice import CALVING_ADVICE, describe_calving, describe_ice
+from ._html.ice import CALVING_ADVICE, MELANGE_ADVICE, describe_calving, describe_ice, describe_melange
 from ._schema.region import is_region
 from ._steps.areas import choose_dataset
 from ._steps.cells import find_matched_cells
@@ -36,6 +36,7 @@ from ._steps.outlines import restore_outlines
 from ._steps.series import plan_series
 from ._steps.sharing import restore_settings_files
 from ._steps.stable import stable_mask
+from ._trunk import measure_trunk
 from .config import MATCHES, SERIES, VELOCITY, RunConfig, apply_stored_defaults
 from .report import Chapter
 from .result import (
@@ -112,7 +113,8 @@ def _report_stores(
     # 1. The speed, the notes, and the check of the errors.
     area = find_area(config, mean)
     glaciers = list_glaciers(config, mean, area)
-    rows, speed = summarize(raw, mean, series, area, glaciers)
+    trunk = measure_trunk(config, mean) if glaciers is None else None
+    rows, speed = summarize(raw, mean, series, area, glaciers, trunk)
     matched = find_matched_cells(raw)
     stable = _keep_matched(stable_mask(config, raw), matched)
     ice = _keep_matched(ice_mask(config, mean), matched)
@@ -121,9 +123,14 @@ def _report_stores(
     notes = {topic: RUN_FILE.translate(text) for topic, text in notes.items()}
     if speed.stuck:
         notes[STANDING_RELIEF] = f"{speed.stuck}. {_STANDING_RELIEF}"
-    calving = describe_calving(config, mean, glaciers)
+    if glaciers is None:
+        calving = describe_melange(config, mean, area, trunk)
+        advice = MELANGE_ADVICE
+    else:
+        calving = describe_calving(config, mean, glaciers)
+        advice = CALVING_ADVICE
     if calving:
-        notes[CALVING] = f"{calving[0].upper()}{calving[1:]}. {CALVING_ADVICE}"
+        notes[CALVING] = f"{calving[0].upper()}{calving[1:]}. {advice}"
     for topic in DOUBTS:
         if notes.get(topic):
             log.warning("%s", notes[topic])

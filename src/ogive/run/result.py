@@ -37,7 +37,7 @@ STANDING_RELIEF = "Standing relief"
 """Key of `RunResult.notes` for outlined ice that may read zero, because long pairs matched relief that stays in
 place."""
 CALVING = "Calving front"
-"""Key of `RunResult.notes` for a glacier that ends in water, and whose front the run does not know."""
+"""Key of `RunResult.notes` for a glacier that may end in water, and whose front the run does not know."""
 DOUBTS = (MOVING_GROUND, CHANGED_OUTLINES, SQUARE_CHIPS, STANDING_RELIEF, CALVING)
 """The keys of the notes that warn of a problem with all velocities. These notes are shown first, as warnings."""
 MEAN_MAP = "Mean map"
@@ -66,6 +66,7 @@ class RunResult:
     tables : dict of DataFrame
         The tables of the report. "Speed" has the numbers of the summary [meter/year]: the mean `v` of the outlined ice
         in the area, the median `v_fastest` of its fastest twentieth, their errors, and the measured share `cover`.
+        For a well-known outlet without outlines, `v_fastest` is the speed at the point on its trunk.
     notes : dict of str to str
         The chosen settings, their reasons and any warnings, by topic. Not every run has every topic.
 

@@ -9,6 +9,7 @@ import geopandas as gpd
 import numpy as np
 import pandas as pd
 import xarray as xr
+from numpy.typing import NDArray
 
 from .. import flags, validate
 from ..clean._sequence import FILTERS as FILTERS
@@ -21,6 +22,7 @@ from ..cube.places import name_points
 from ..errors import enough_memory
 from ..invert import apply_mean_map
 from ..validate._why import coverage
+from ..view._significance import find_significant
 from ._analyses.exhibits import show_table
 from ._change import GlacierPace
 from ._html import text as _wording
@@ -30,8 +32,9 @@ from ._paper import FILES, describe_run
 from ._steps.alignment import load_alignment
 from ._steps.cells import find_matched_cells
 from ._steps.exports import GEOTIFF, GLACIERS, list_exports
-from ._steps.extent import ice_outlines, mask_outlined_ice
+from ._steps.extent import ice_outlines, mask_outlined_ice, rasterize_shapes, trace_water
 from ._steps.mean import estimate_run_map
+from ._trunk import TRUNK, Trunk, measure_trunk
 from .config import MAP, MATCHES, SERIES, VELOCITY
 from .report import Chapter, Exhibit, Part, _render_page
 from .result import CHECK, DOUBTS, FAILED_CHECK, MEAN_MAP
@@ -41,6 +44,10 @@ if TYPE_CHECKING:
 
 MOST_PAIRS = 300
 """Up to this number of pairs the report has a row for each pair. With more, it has a row for each year."""
+_MIN_SHARE_OF_TOP_SPEED = 0.5
+"""The series is drawn at a cell with at least this share of the top speed, which may be that of melange."""
+_COUNT_QUANTILE = 0.9
+"""That cell has at least as many valid pairs as this share of the fast cells. Loose melange has few."""
 _ACCURACY = ("Registration", CHECK, FAILED_CHECK)
 _ELSEWHERE = ("Warning", MEAN_MAP, *DOUBTS, *_ACCURACY)
 """The notes that the report shows in other places than its section "What was chosen, and why"."""
@@ -255,7 +262,8 @@ def write(
     notes = notes or {}
     mean = estimate_run_map(config, corrected) if mean is None else mean
     outlines = ice_outlines(config, mean)
-    points = name_points(_choose_points(config, mean, series), grid.geobox_of(corrected))
+    trunk = measure_trunk(config, mean) if glaciers is None else None
+    points = name_points(_choose_points(config, mean, series, trunk), grid.geobox_of(corrected))
 
     # The figures of the speed, and the tables.
     speed: list[Part] = [figures.speed_map(output, config, mean, points, outlines), *describe_map(config, mean)]
@@ -302,13 +310,24 @@ def write(
     return put_file(output / "report.html", page)
 
 
-def _choose_points(config: "RunConfig", mean: xr.Dataset, series: xr.Dataset | None) -> Mapping[str, Any]:
-    """Return the points at which the series is drawn: those of the run file, or else one on fast ice."""
+def _choose_points(
+    config: "RunConfig", mean: xr.Dataset, series: xr.Dataset | None, trunk: Trunk | None
+) -> Mapping[str, Any]:
+    """Return the points of the figures: an outlet's trunk and those of the run file, or else one on fast ice."""
+    points = {}
+    if trunk is not None and not trunk.fault:
+        points[TRUNK] = trunk.position
     if series is None:
-        return {}
-    if config.points:
-        return config.points
-    return {"A": _find_fast_cell(mean, series["n_pairs"], mask_outlined_ice(config, mean))}
+        return points
+    points |= config.points
+    if points:
+        return points
+    outlined = mask_outlined_ice(config, mean)
+    if outlined is None:
+        is_ice = ~rasterize_shapes([trace_water(config, mean)], grid.geobox_of(mean))
+    else:
+        is_ice = outlined.values
+    return {"A": _find_fast_cell(mean, series["n_pairs"], is_ice)}
 
 
 def _write_methods(
@@ -435,27 +454,29 @@ def _measure_windows(series: xr.Dataset) -> _wording.Windows:
 
 
 def fastest(velocity: xr.Dataset) -> tuple[float, float]:
-    """Return x and y of a cell at which to plot a series: a fast one among the 10 % with the most valid pairs."""
+    """Return x and y of a cell at which to plot a series: a fast one that has many valid pairs."""
     return _find_fast_cell(map_at(velocity, ["v"]), velocity["vx"].count("mid_date"))
 
 
 def _find_fast_cell(
-    velocity: xr.Dataset, n_pairs: xr.DataArray, ice: xr.DataArray | None = None
+    velocity: xr.Dataset, n_pairs: xr.DataArray, is_ice: NDArray[np.bool_] | bool = True
 ) -> tuple[float, float]:
     """Return x and y of a fast and often measured cell in a map; `n_pairs` counts the valid pairs of each cell.
 
-    Cells are ranked by their speed minus twice its error.
+    Fast cells are chosen first, by their speed minus twice its error, because slow ground matches more often.
     """
     count = n_pairs.compute().sel(y=velocity["y"]).values
-    is_often_measured = count >= max(1, np.quantile(count, 0.9))
-    if ice is not None:
-        # Rock matches more often than ice, so the most often measured 10 % of the cells may all be rock.
-        is_measured_ice = ice.values & (count > 0)
-        if is_measured_ice.any():
-            is_often_measured = is_measured_ice & (count >= np.median(count[is_measured_ice]))
-    lower_bound = velocity["v"] - 2 * velocity.get("v_error", 0)
-    speed = np.where(is_often_measured, lower_bound.clip(0).fillna(-1.0), -1.0)  # -1 marks cells that are no candidates
+    speed = velocity["v"].values
+    error = velocity["v_error"].values if "v_error" in velocity else np.zeros_like(speed)
+    lower_bound = np.nan_to_num(speed - 2 * error).clip(0)
+    candidates = np.ones(speed.shape, bool)
+    for is_wanted in (count > 0, np.isfinite(speed), is_ice, find_significant(speed, error)):
+        if (candidates & is_wanted).any():
+            candidates &= is_wanted
     # A high quantile, not the maximum: the very fastest cell is likely to be a false match.
-    target = np.quantile(speed[speed >= 0], 0.98) if (speed >= 0).any() else 0.0
-    row, column = np.unravel_index(int(np.abs(speed - target).argmin()), speed.shape)
+    top_speed = np.quantile(lower_bound[candidates], 0.98, method="lower")
+    candidates &= lower_bound >= _MIN_SHARE_OF_TOP_SPEED * top_speed
+    candidates &= count >= np.quantile(count[candidates], _COUNT_QUANTILE)
+    distance = np.where(candidates, np.abs(lower_bound - top_speed), np.inf)
+    row, column = np.unravel_index(int(distance.argmin()), speed.shape)
     return float(velocity["x"][column]), float(velocity["y"][row])

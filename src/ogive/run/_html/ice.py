@@ -1,9 +1,10 @@
-"""The report's notes on the glacier outlines: their origin, their age, and any water inside them."""
+"""The report's notes on the glacier outlines: their origin, their age, and the water that may pass for ice."""
 
 import geopandas as gpd
 import numpy as np
 import pandas as pd
 import xarray as xr
+from shapely.geometry.base import BaseGeometry
 
 from ...core import grid as grids
 from ...core import ground
@@ -12,10 +13,12 @@ from ...cube import masks
 from ...cube._inventory import Inventory, has_rows, read_inventory
 from ...errors import join_names
 from ...scenes._places.outlines import LAYER, read_years
+from .._answer import measure_speed
 from .._paper.phrases import format_range
 from .._steps.extent import find_seen_water, rasterize_shapes, trace_named_water, trace_water
 from .._steps.fronts import load_fronts
 from .._steps.outlines import describe_outlines
+from .._trunk import TRUNK, Trunk
 from ..config import RunConfig
 from ..report import format_value
 
@@ -23,6 +26,12 @@ CALVING_ADVICE = (
     "Most such glaciers have retreated, and melange or icebergs may drift several times as fast as the ice, so compare "
     "the outline with the map. Today's outline in stable.ice helps too, and so does structure.fronts."
 )
+MELANGE_ADVICE = (
+    "Melange is the floating ice before a calving front. It matches well, and may outrun the glacier. Without "
+    "outlines it counts as ice, also in any change of speed. You can add stable.water to a finished run."
+)
+_CALVING_SPEED_M_YR = 500.0
+"""A run without outlines warns of melange above this speed, which few glaciers that end on land reach."""
 _FRONT_CELLS = 4
 """A glacier's front counts as known if water lies within this distance of its outline [cells]."""
 
@@ -48,13 +57,33 @@ def describe_ice(config: RunConfig, mean: xr.Dataset, glaciers: gpd.GeoDataFrame
     return " ".join(filter(None, [origin, survey, _describe_water(config, mean)]))
 
 
-def describe_calving(config: RunConfig, mean: xr.Dataset, glaciers: gpd.GeoDataFrame | None) -> str:
+def describe_melange(config: RunConfig, mean: xr.Dataset, area: BaseGeometry, trunk: Trunk | None) -> str:
+    """Return a warning that a run without outlines may show something other than its glacier; "" if there is none."""
+    doubts = []
+    if trunk is not None and not trunk.fault and not trunk.outlet.is_behind_fronts:
+        doubts.append(f'the point "{TRUNK}" is unchecked: see in map.png that it is on the glacier, behind any front')
+    if _may_show_melange(config, mean, area):
+        doubts.append(
+            "if the glacier calves, the fastest ice of the map may be melange: name the water in stable.water, or "
+            "give an outline"
+        )
+    return "; ".join(doubts)
+
+
+def _may_show_melange(config: RunConfig, mean: xr.Dataset, area: BaseGeometry) -> bool:
+    """Test whether a map without outlines is as fast as a calving glacier, and nothing marks the water on it."""
+    if ground.is_picture_grid(grids.geobox_of(mean)):
+        return False
+    if not trace_named_water(config, mean).is_empty or find_seen_water(config, mean).beyond_front.any():
+        return False
+    return measure_speed(mean, area, is_ice=False).v_fastest > _CALVING_SPEED_M_YR
+
+
+def describe_calving(config: RunConfig, mean: xr.Dataset, glaciers: gpd.GeoDataFrame) -> str:
     """Return a warning about glaciers that end in water and whose calving front is unknown; "" if there are none.
 
     A front is known if water was named or detected near the outline, or if a line of `structure.fronts` crosses it.
     """
-    if glaciers is None:
-        return ""
     calving = glaciers[glaciers["terminus"] != ""]
     if calving.empty:
         return ""
