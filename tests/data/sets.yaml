@@ -244,6 +244,46 @@ masks/s2_l2a_29RKH_cog:
   licence: 'data: Copernicus Sentinel terms; repository: BSD-3-Clause'
   credit: Contains Copernicus Sentinel data
 
+outlets/crane:
+  content: 22 TerraSAR-X images of Crane Glacier, 2012 to 2014, with drawn zones of rock, glacier and sea
+  source: praveen006h/Calving_Front_Detection at 2a60dac, 128_patches; a copy of CaFFe, shrunk to 256 x 256 px
+  licence: 'data: unknown; repository: none stated'
+  credit: CaFFe by Gourmelon and others (2022), doi:10.1594/PANGAEA.940950; images by DLR
+  converted: PNGs became GeoTIFFs with a nominal georeference, and were clipped to 1..254.
+  converter: crane
+
+outlets/jakobshavn_2009:
+  content: 32 TerraSAR-X images of Jakobshavn Isbræ, 2009 to 2010, with drawn zones of rock, glacier and sea
+  source: praveen006h/Calving_Front_Detection at 2a60dac, 128_patches; a copy of CaFFe, shrunk to 256 x 256 px
+  licence: 'data: unknown; repository: none stated'
+  credit: CaFFe by Gourmelon and others (2022), doi:10.1594/PANGAEA.940950; images by DLR
+  converted: PNGs were placed by a fit to dated fronts, resampled to 60 m, and clipped to 1..254.
+  converter: jakobshavn
+
+outlets/jakobshavn_2009/autorift.npz:
+  content: autoRIFT's vectors of the shortest pairs, stored so that tests need no autoRIFT; no ground truth
+  source: The images of outlets/jakobshavn_2009, matched with chips of 16 and 32 px
+  licence: As outlets/jakobshavn_2009
+  credit: As outlets/jakobshavn_2009
+  instead: It is the output of autoRIFT, and no figure depends on it. Its test is skipped; run
+    `make figures PARTS=outlets`, which matches the pairs anew.
+
+outlets/jakobshavn_2011:
+  content: 19 TerraSAR-X images of Jakobshavn Isbræ, 2010 to 2011, with drawn zones of rock, glacier and sea
+  source: praveen006h/Calving_Front_Detection at 2a60dac, 128_patches; a copy of CaFFe, shrunk to 256 x 256 px
+  licence: 'data: unknown; repository: none stated'
+  credit: CaFFe by Gourmelon and others (2022), doi:10.1594/PANGAEA.940950; images by DLR
+  converted: PNGs were placed by a fit to dated fronts, resampled to 60 m, and clipped to 1..254.
+  converter: jakobshavn
+
+outlets/jakobshavn_2011/autorift.npz:
+  content: autoRIFT's vectors of the shortest pairs, stored so that tests need no autoRIFT; no ground truth
+  source: The images of outlets/jakobshavn_2011, matched with chips of 16 and 32 px
+  licence: As outlets/jakobshavn_2011
+  credit: As outlets/jakobshavn_2011
+  instead: It is the output of autoRIFT, and no figure depends on it. Its test is skipped; run
+    `make figures PARTS=outlets`, which matches the pairs anew.
+
 outlines/argentiere_ticoi:
   content: Moving and static areas at Argentière
   source: ticoi/ticoi

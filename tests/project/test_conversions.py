@@ -14,6 +14,7 @@ import yaml
 from affine import Affine
 from PIL import Image
 
+from ogive.errors import OgiveError
 from support.conversions import CONVERTERS
 from support.conversions.content import hash_content
 
@@ -137,6 +138,29 @@ def test_a_label_becomes_a_line_without_its_spur(sources):
     assert front.geometry.length == 9 * 50
     with rasterio.open(target / front.file) as image:
         assert [value.item() for value in image.sample(front.geometry.coords)] == [0] * 10
+
+
+@pytest.mark.parametrize(("name", "shape"), [("crane", (256, 256)), ("jakobshavn", (304, 256))])
+def test_the_images_and_zones_of_an_outlet_lie_on_one_grid(sources, monkeypatch, name, shape):
+    is_ice = np.indices((256, 256))[1] > 100
+    (sources / "images").mkdir()
+    Image.fromarray(np.uint8(255 * is_ice)).save(sources / "images/Any_2009-04-16_TSX_6_1_005.png")
+    monkeypatch.setattr("support.conversions.outlets._read_zones", lambda *_: [np.float32(4 - is_ice)])
+    target = convert(name, sources)
+    with rasterio.open(target / "images/20090416.tif") as image, rasterio.open(target / "zones.tif") as zones:
+        assert image.shape == shape
+        assert image.transform == zones.transform
+        assert zones.descriptions == ("2009-04-16",)
+        assert (image.read().min(), image.read().max()) == (1, 254)
+        np.testing.assert_array_equal(zones.read(), np.where(image.read() > 127, 3, 4))
+
+
+def test_the_program_that_unpacks_the_zones_is_named_if_it_is_missing(sources, monkeypatch):
+    (sources / "images").mkdir()
+    monkeypatch.setenv("PATH", str(sources))
+    with pytest.raises(OgiveError) as raised:
+        convert("crane", sources)
+    assert raised.value.what == "bsdtar"
 
 
 def test_recorded_answers_give_their_items(sources):

@@ -39,7 +39,7 @@ class File(NamedTuple):
 
 
 class DataSet(NamedTuple):
-    """A folder of real data.
+    """A folder of real data, or a single file.
 
     Its files without an origin are made from `sources` by `converter`. If that is "", they cannot be made, and
     `instead` says what to do.
@@ -71,7 +71,7 @@ def _read_files(table_name: str, set_names: Sequence[str]) -> dict[str, list[Fil
     files: dict[str, list[File]] = {name: [] for name in set_names}
     for row in rows:
         if not row.path.endswith("/"):
-            owner = max((name for name in set_names if row.path.startswith(f"{name}/")), key=len)
+            owner = max((name for name in set_names if f"{row.path}/".startswith(f"{name}/")), key=len)
             files[owner].append(_add_origin(row, folders))
     return files
 
@@ -173,6 +173,8 @@ def _convert(data_set: DataSet, sources: Path, made: Path) -> None:
     fix = "the sources are intact, so install the versions in deploy/versions.txt, or mend tests/support/conversions"
     try:
         CONVERTERS[data_set.converter](sources / data_set.name, made / data_set.name)
+    except OgiveError:  # it has a fix of its own
+        raise
     except Exception as error:  # whatever a library raises, the other sets can still be made
         raise OgiveError(data_set.name, rule="could not be converted", value=repr(error), fix=fix) from error
     for file in data_set.files:

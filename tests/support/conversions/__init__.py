@@ -9,6 +9,7 @@ from pathlib import Path
 
 from .fronts import convert_fronts
 from .kaskawulsh import convert_kaskawulsh
+from .outlets import convert_crane, convert_jakobshavn
 from .records import convert_cdse_items, convert_charts, convert_rema_item
 from .stakes import convert_stakes
 from .swiss import convert_swiss_glacier
@@ -16,7 +17,9 @@ from .swiss import convert_swiss_glacier
 CONVERTERS: dict[str, Callable[[Path, Path], None]] = {
     "cdse_items": convert_cdse_items,
     "charts": convert_charts,
+    "crane": convert_crane,
     "fronts": convert_fronts,
+    "jakobshavn": convert_jakobshavn,
     "kaskawulsh": convert_kaskawulsh,
     "rema_item": convert_rema_item,
     "stakes": convert_stakes,
