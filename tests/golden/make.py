@@ -7,6 +7,7 @@ tasks, and stores that it left unfinished at each later step.
 `PYTHONPATH=RELEASE/src:tests python tests/golden/make.py freeze COMMIT` writes the names and interface of a release,
 and its results: a run, a region, dh/dt and strain rates, each finished and unfinished, with their inputs; a run without
 rock; and the values and errors of the fusions, area means and discharges that it computes from those stores.
+It also writes `plain-COMMIT.zip.xz`, a run of plain images without outlines; `plain COMMIT` writes only that.
 What is committed stays as it is: `tests/store/test_golden.py`, `tests/test_old_names.py` and `test_releases.py` open,
 or finish, it with every later ogive.
 """
@@ -298,6 +299,25 @@ def write_run_without_rock() -> None:
     write_job({"output": "no-rock", "search": {"source": "cut-images"}, "stable": {"ice": "cut-ice.geojson"}})
 
 
+def write_plain_runs() -> None:
+    """Write a run that finds its own rock, whole and interrupted after one block.
+
+    It has neither a sensor nor outlines. The ice flows south at up to 146 m/yr.
+    """
+    shape = (128, 192)
+    rows, columns = np.indices(shape)
+    px_per_day = 0.04 * np.clip(1 - ((columns - 95.5) / 24) ** 2, 0, None)
+    surface = own_scenes.texture(shape)
+    for day in range(0, 101, 10):
+        image = ndimage.map_coordinates(surface, [rows - day * px_per_day, columns], mode="grid-wrap")
+        date = pd.Timestamp("2020-06-01") + pd.Timedelta(days=day)
+        path = Path("later" if day == 100 else "images", f"{date:%Y%m%d}.tif")
+        own_scenes.save(path, image.round(-2))
+    write_job({"output": "run", "search": {"source": "images"}})
+    with stop_in_second_block():
+        write_job({"output": "run-unfinished", "search": {"source": "images"}})
+
+
 def remove_figures() -> None:
     """Remove figures and reports: no step reads them, and they are larger than all the rest."""
     for path in [path for path in Path().rglob("*") if path.suffix in (".png", ".html")]:
@@ -414,16 +434,33 @@ def freeze(commit: str) -> None:
         write_maps()
         write_coarse_pairs()
         write_derived()
-        # Compressed as a whole, since the stores repeat each other's metadata.
-        packed(Path(name), archive := io.BytesIO(), zipfile.ZIP_STORED)
-        target.write_bytes(lzma.compress(archive.getvalue(), preset=9))
+        compress(Path(name), target)
+    freeze_plain(commit)
+
+
+def freeze_plain(commit: str) -> None:
+    """Write the runs of plain images with the release that is on the path."""
+    target = Path(__file__).resolve().with_name(f"plain-{commit}.zip.xz")
+    if target.exists():
+        raise SystemExit(f"{target} stays as it is")
+    with tempfile.TemporaryDirectory() as name, chdir(name):
+        write_plain_runs()
+        remove_figures()
+        compress(Path(name), target)
+
+
+def compress(folder: Path, target: Path) -> None:
+    """Compress a folder as a whole, since its stores repeat each other's metadata."""
+    archive = io.BytesIO()
+    packed(folder, archive, zipfile.ZIP_STORED)
+    target.write_bytes(lzma.compress(archive.getvalue(), preset=9))
 
 
 def main() -> None:
     """Both stores, computed once and written from memory, so that the arrays beside them are what was asked for."""
     kind = sys.argv[1] if sys.argv[1:] else "schema"
-    if kind == "freeze":
-        freeze(sys.argv[2])
+    if kind in ("freeze", "plain"):
+        {"freeze": freeze, "plain": freeze_plain}[kind](sys.argv[2])
         return
     target = Path(__file__).with_name(f"{kind}-{grid.SCHEMA_VERSION}.zip")
     if target.exists():

@@ -25,12 +25,16 @@ from support import GOLDEN, long
 from support.runs import answer_only, blank_pictures, plain_report
 
 RELEASES = {path.name.split(".")[0].removeprefix("results-"): path for path in sorted(GOLDEN.glob("results-*.zip*"))}
+"""c441b2e7 also stands for 448ace55: they have the same names and interface, and differ in one error of clusters."""
+PLAIN = {path.name.split(".")[0]: path for path in sorted(GOLDEN.glob("plain-*.zip.xz"))}
+"""Runs of plain images without outlines, which store `alignment.json` and the rock that they have found."""
 CONTINUED = [release for release in RELEASES if release != "e7a85f43"] + list(long("e7a85f43"))
 """The releases whose work is continued. `make test` tries the oldest and the two newest."""
 WITH_ERRORS = [release for release in CONTINUED if release != "3243ade"]
 """Those of them that also froze their fusions, area means and discharges."""
 WITH_MEAN_MAP = [release for release in RELEASES if release not in ("3243ade", "e7a85f43")]
 """The releases whose runs have a mean map, and that also froze a run without rock."""
+JOBS = [*product(CONTINUED, ["run", "region"]), *product(PLAIN, ["run"])]
 MATCHES = {"vx": 0.05, "vy": 0.05, "corr": 1e-4, "flag": 0}
 """What must not change, with its tolerance: 0.05 m/yr is 0.00014 px in the shortest pair. Errors may be corrected."""
 MAPS = {"dhdt": {"dhdt": 1e-4, "elevation": 1e-2, "count": 0}, "strain": {"e1": 1e-5, "e2": 1e-5, "rotation": 1e-5}}
@@ -111,7 +115,7 @@ def test_run_files_take_their_released_keys(interface, make) -> None:
 @pytest.fixture(params=CONTINUED)
 def results(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Work in a copy of the folder that a release left."""
-    path = RELEASES[request.param]
+    path = (RELEASES | PLAIN)[request.param]
     with zipfile.ZipFile(io.BytesIO(lzma.decompress(path.read_bytes())) if path.suffix == ".xz" else path) as archive:
         archive.extractall(tmp_path)
     monkeypatch.chdir(tmp_path)
@@ -189,7 +193,7 @@ def test_fusions_areas_and_gates_keep_their_values_and_errors(results, make) -> 
 
 @pytest.mark.parametrize(
     ("results", "output"),
-    [*product(WITH_MEAN_MAP, ["no-rock"]), *long(*product(WITH_ERRORS, ["run"]))],
+    [*product(WITH_MEAN_MAP, ["no-rock"]), *product(PLAIN, ["run"]), *long(*product(WITH_ERRORS, ["run"]))],
     indirect=["results"],
 )
 def test_a_finished_run_is_reported_from_its_stores(results, output: str) -> None:
@@ -224,7 +228,7 @@ def test_an_unfinished_map_is_finished(results, make, name: str) -> None:
     assert_same(open_whole(path), open_whole(f"{name}.zarr"), MAPS[name])
 
 
-@pytest.mark.parametrize("job", ["run", "region"])
+@pytest.mark.parametrize(("results", "job"), JOBS, indirect=["results"])
 def test_an_unfinished_job_is_finished_as_it_was_begun(results, job: str) -> None:
     """The second unit of the region is planned, but has no store yet."""
     output = f"{job}-unfinished"
@@ -240,7 +244,7 @@ def test_an_unfinished_job_is_finished_as_it_was_begun(results, job: str) -> Non
     assert Path(output, "report.html").is_file()
 
 
-@pytest.mark.parametrize("job", ["run", "region"])
+@pytest.mark.parametrize(("results", "job"), JOBS, indirect=["results"])
 @pytest.mark.parametrize("step", ["update", *long("again")])
 def test_a_finished_job_keeps_its_matches(results, job: str, step: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """A second run reads the run file; an update reads the settings that the release saved, and finds a new scene."""
