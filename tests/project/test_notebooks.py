@@ -157,6 +157,15 @@ for source, chosen in (("ITS_LIVE", years < 2022), ("ogive", years == 2022)):
     sigma = np.stack([april[v].values[chosen][:, ice] for v in ("vy_error", "vx_error")])
     print(f"{source}: RMSE {np.sqrt((error**2).mean()):.1f} m/yr, bias {(error * truth).sum() / (truth**2).sum():+.1%},"
           f" {(np.abs(error) <= 1.96 * sigma).mean():.0%} inside")
+y, x = fast_april["y"].values[:, None], fast_april["x"].values
+on_trunk = (x < outlet.outline.total_bounds[2]) & (outlet.window_speed(dates[0], dates[-1], y, x) > 3000)
+print(f"long pairs at zero: {(matches['v'].values[matches['date_dt'].values > 25][:, on_trunk] < 500).mean():.0%}")
+answers = {"map": (fast.open_map().squeeze(), dates[0], dates[-1]), "April": (fast_april, "2022-04-01", "2022-05-01")}
+for name, (answer, start, end) in answers.items():
+    truth = outlet.window_speed(start, end, y, x)[on_trunk]
+    lack = truth - answer["v"].values[on_trunk]
+    is_stuck = (lack > truth / 2) & (lack > 3 * answer["v_error"].values[on_trunk])
+    print(f"outlet's {name}: {(abs(lack) < truth / 4).mean():.0%} right, {is_stuck.mean():.0%} stuck")
 """,
 }
 """A cell that runs after a notebook's own and compares its results with the truth."""
@@ -276,6 +285,7 @@ def test_runs_without_error_or_warning(executed: Callable[[str], Any], name: str
         (REAL, "og.view.plot_series"),
         *long(
             ("spring_speed", "Mean speed in April"),
+            ("spring_speed", "Speed on the trunk"),
             ("annual_velocities", "og.view.speed_map"),
             ("annual_velocities", "og.view.stakes_scatter"),
             ("ice_discharge", "og.view.dhdt_map"),
@@ -361,6 +371,25 @@ def test_spring_speed_is_right(executed: Callable[[str], Any]) -> None:
         assert fewest <= inside <= 99
     table = text(executed("spring_speed"), 'table["inside_95"] =')
     assert len(re.findall(r"20(?:16|17|18|19|20|21|22) ", table)) == 14
+
+
+@pytest.mark.long
+@pytest.mark.slow
+@pytest.mark.real
+def test_spring_speed_of_an_outlet_holds_against_relief_and_melange(executed: Callable[[str], Any]) -> None:
+    notebook = executed("spring_speed")
+    assert numbers(notebook, "on_trunk", r"long pairs at zero: (\d+)%")[0] > 70
+    line = r"{} in April: (\d+) ± (\d+) m/yr, truth (\d+)"
+    speed, error, truth = numbers(notebook, "Speed on the trunk", line.format("trunk"))
+    assert abs(speed - truth) < 1.96 * error < 0.2 * truth
+    assert speed == pytest.approx(truth, rel=0.05)
+    assert numbers(notebook, "Speed on the trunk", line.format("melange"))[0] > 1.3 * truth
+    (fastest,) = numbers(notebook, "fast.summary", r"(\d+) ± \d+ m/yr on the fastest")
+    assert fastest == pytest.approx(6050, rel=0.1)  # the melange moves at 8,470 m/yr
+    for name in ("map", "April"):
+        right, stuck = numbers(notebook, "on_trunk", rf"outlet's {name}: (\d+)% right, (\d+)% stuck")
+        assert right > 75
+        assert stuck < 6
 
 
 @pytest.mark.long
