@@ -40,12 +40,14 @@ _YAHTSE, _BERLIN, _MORENO = "imagery/yahtse_landsat8_2016", "imagery/s2_berlin_a
 _PAIRS = (_YAHTSE, _BERLIN, _MORENO, "imagery/ice_stream_d", "outlines/st_elias_rock", "dem/yahtse_srtm50m")
 _ALPS = tuple(f"imagery/swiss_s2_{name}" for name in ("oberaletsch", "fiescher_be", "obers_ischmeer"))
 _STAKES = ("imagery/swiss_s2_rhone", "truth/glamos_stakes")
+_OUTLETS = ("outlets/jakobshavn_2009", "outlets/jakobshavn_2011", "timeseries")
 _TEXTURES = (_BERLIN, _MORENO, "imagery/everest_landsat7_20001030")
 PARTS = {
     "speed": Part(parts.measure_speed, ("speed", "readme-speed"), _PAIRS, needs_autorift=True),
     "pairs": Part(parts.measure_pairs, ("pairs", "readme-pairs"), _PAIRS, needs_autorift=True),
     "stakes": Part(parts.measure_stakes, ("stakes", "readme-stakes"), _STAKES, needs_autorift=True),
     "alps": Part(parts.measure_alps, ("alps",), _ALPS, needs_autorift=True),
+    "outlets": Part(parts.measure_outlets, ("outlets",), _OUTLETS, needs_autorift=True),
     "gnss": Part(parts.measure_gnss, ("gnss", "readme-gnss"), ("truth/kaskawulsh_gnss",)),
     "errors": Part(parts.measure_errors, ("errors", "readme-errors"), _PAIRS),
     "narrow": Part(parts.measure_narrow, ("narrow-widths", "narrow-cases", "readme-narrow"), _TEXTURES),

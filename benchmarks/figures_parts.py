@@ -13,6 +13,7 @@ import errors
 import gnss
 import mean_maps
 import narrow
+import outlets
 import pandas as pd
 import real_pairs
 import region
@@ -120,6 +121,30 @@ def measure_stakes(folder: Path) -> Texts:
         f"if it uses only the annual ones ({n_sites[stakes.ANNUAL_PAIRS]} sites)."
     )
     return {"stakes": table, "readme-stakes": sentence}
+
+
+def measure_outlets(folder: Path) -> Texts:
+    """Compare the runs of Jakobshavn Isbræ with autoRIFT's shortest pairs, and with ITS_LIVE."""
+    rows = outlets.tabulate(folder)
+    of_map = {
+        "Years": "{series}",
+        "Cells": "{cells:.0f}",
+        "Mean speed": "{speed:,.0f}",
+        "Valid [%]": "{valid:.0f}",
+        "Bias": "{bias:+,.0f}",
+        "Median [%]": "{median:.1f}",
+        "RMSE": "{RMSE:,.0f}",
+        "Inside [%]": "{inside:.0f}",
+        "Width": "{width:,.0f}",
+        "Stuck [%]": "{stuck:.1f}",
+    }
+    others = {
+        "Years": "{series}",
+        "Windows within 25 % [%]": "{windows:.0f}",
+        "Trunk, ogive ± 1σ": "{trunk:,.0f} ± {trunk error:,.0f}",
+        "Trunk, ITS_LIVE": "{ITS_LIVE:,.0f}",
+    }
+    return {"outlets": f"{format_table(rows, of_map)}\n\n{format_table(rows, others)}"}
 
 
 def measure_narrow(folder: Path) -> Texts:

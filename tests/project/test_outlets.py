@@ -1,0 +1,45 @@
+"""Default runs of Jakobshavn Isbræ agree with autoRIFT's shortest pairs, and with ITS_LIVE on the trunk."""
+
+import importlib
+import sys
+
+import numpy as np
+import pytest
+
+import ogive as og
+from support import ROOT
+from support.runs import answer_only
+
+
+@pytest.fixture
+def outlets(data, monkeypatch):
+    monkeypatch.syspath_prepend(ROOT / "benchmarks")
+    monkeypatch.setenv("OGIVE_DATA", str(data))
+    known = set(sys.modules)
+    yield importlib.import_module("outlets")
+    for name in {path.stem for path in (ROOT / "benchmarks").glob("*.py")} & set(sys.modules) - known:
+        del sys.modules[name]
+
+
+def make_case(name, worst_median, *marks):
+    needs = pytest.mark.real(name, f"{name}/autorift.npz", "timeseries")
+    return pytest.param(name, worst_median, marks=[needs, *marks])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "worst_median"),
+    [make_case("outlets/jakobshavn_2011", 7), make_case("outlets/jakobshavn_2009", 8, pytest.mark.long)],
+)
+def test_fast_ice_keeps_its_speed_although_most_long_pairs_stick(outlets, data, tmp_path, name, worst_median):
+    with answer_only():
+        og.measure(source=data / name / "images", output=tmp_path / "run", workers=1, progress=False)
+    with np.load(data / name / "autorift.npz") as stored:
+        reference = outlets.make_reference(stored, data / name)
+    scores = outlets.score_run(tmp_path / "run", data / name, reference)
+    assert scores["cells"] > 150
+    assert scores["valid [%]"] > 95
+    assert scores["stuck [%]"] < 6
+    assert scores["median [%]"] < worst_median
+    assert scores["windows [%]"] > 60
+    assert scores["trunk"] == pytest.approx(scores["ITS_LIVE"], rel=0.1)
