@@ -9,7 +9,7 @@ from ogive.clean._ground import find
 from ogive.clean.correct import find_stable_ground, stable_ground
 from ogive.errors import MaskError, ParameterError
 from support import ROOT
-from support.coasts import BAY, COLUMN, GLACIER, ROW, SHAPE, VALLEY, matches, scatter, shifts
+from support.coasts import BAY, COLUMN, GLACIER, ROW, SHAPE, VALLEY, matches, scatter, shifts, stuck_matches
 
 
 @pytest.mark.parametrize("pixel", [0.05, 10.0, 30.0])
@@ -75,6 +75,18 @@ def test_pairs_that_are_too_short_to_show_slow_ice_do_not_outvote_the_long_ones(
     mask = find_stable_ground(velocity)
     assert mask.values[~GLACIER].mean() > 0.7
     assert mask.values[GLACIER].mean() < 0.05
+
+
+@pytest.mark.parametrize("is_stuck", [GLACIER, BAY], ids=["all", "a part"])
+def test_fast_ice_whose_longer_pairs_are_stuck_is_not_ground(is_stuck):
+    mask = find_stable_ground(stuck_matches(3 * VALLEY, is_stuck, scatter(12, 0.1)))
+    assert not mask.values[GLACIER].any()
+    assert mask.values[~GLACIER].mean() > 0.7
+
+
+@pytest.mark.parametrize("speed", [0.2, 0.8])
+def test_stuck_ice_alone_has_no_stable_ground(speed):
+    assert not find_stable_ground(stuck_matches(np.full(SHAPE, speed), ROW >= 0, scatter(12))).any()
 
 
 def test_pairs_without_vectors_and_no_pairs():

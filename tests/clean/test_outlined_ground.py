@@ -5,7 +5,7 @@ import pytest
 
 import ogive as og
 from ogive.clean._ground.outlined import check_outlined_ground
-from support.coasts import COLUMN, ROW, SHAPE, matches, scatter
+from support.coasts import COLUMN, ROW, SHAPE, matches, scatter, stuck_matches
 
 MINE, WALLS = COLUMN < 8, (COLUMN >= 10) & (COLUMN < 14)
 OUTLINED = COLUMN >= 14
@@ -33,6 +33,18 @@ def test_a_neighbour_is_left_out_where_the_dates_tell_it_from_rock(first, speed)
     assert stable[(COLUMN >= 10) & ~neighbour].mean() > 0.4
     assert moving[neighbour].mean() > 0.9
     assert "of the ground off the outlines moves" in doubt
+
+
+@pytest.mark.parametrize("is_lost", [True, False], ids=["mélange", "stuck ice"])
+def test_what_moves_only_in_the_shortest_pairs_is_left_out(is_lost):
+    fjord = COLUMN >= 30
+    velocity = stuck_matches(fjord * (0.6 + 0.002 * ROW), fjord, scatter(12, 0.1))
+    if is_lost:
+        velocity["vx"].values[(velocity["date_dt"].values > 15)[:, None, None] & fjord] = np.nan
+    stable, moving, _ = check_outlined_ground(velocity, OUTLINED, WALLS)
+    assert not stable[fjord].any()
+    assert stable[OUTLINED & ~fjord].mean() > 0.8
+    assert moving[fjord].all()
 
 
 def test_no_ground_is_taken_where_either_part_may_be_the_rock():

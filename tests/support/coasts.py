@@ -57,6 +57,12 @@ def matches(
     return xr.Dataset(data, coords, {"kind": "velocity", "provenance": json.dumps(origin)})
 
 
+def stuck_matches(flow: NDArray[Any], is_stuck: NDArray[np.bool_], places: Any) -> xr.Dataset:
+    """The `matches` of ice on which, in some cells, all but the shortest pairs follow relief that stays in place."""
+    right = matches(flow, places)
+    return right.where(right["date_dt"] < 15, matches(np.where(is_stuck, 0, flow), places))
+
+
 def scatter(scenes: int, size: float = 0.3, seed: int = 1) -> NDArray[np.complex128]:
     """Random places of scenes [px]."""
     places = np.random.default_rng(seed).standard_normal((2, scenes))

@@ -37,6 +37,12 @@ USUAL_OFFSET_PX, LARGE_OFFSET_PX = 0.5, 2.0
 """Largest offsets accepted without a test in time [px]: for ground on one side of flowing ice, and on both sides."""
 NEGLIGIBLE_PX = 0.05
 """Displacement between two images that is too small for a match to resolve [px]."""
+AMPLE_CELLS = 2 * MIN_CELLS
+"""Cells of ground with which a pair can still be corrected if it matches only half of them."""
+_MIN_SHORTEST_PAIRS = 3
+"""Least number of pairs that count as the shortest of a cell: three outvote a false match."""
+_SAME_BASELINE_RATIO = 1.5
+"""Pairs up to this multiple of a cell's shortest baseline also count as its shortest: one repeat, but not two."""
 _NO_FLOW = "the whole area moves as one, which ice can do as well as misplaced scenes"
 
 
@@ -122,10 +128,13 @@ def find_stable_ground(velocity: xr.Dataset) -> xr.DataArray:
     -----
     In each pair, the candidate is the narrow mode of displacements without strain that is nearest to zero. Cells that
     belong to it in most pairs, do not creep over all of them, and lie half a chip from anything else are the ground.
-    It is refused if its displacement grows with the baseline, and accepted if the dates bound such a drift to less
-    than half the offsets. With too few scenes for either, most pairs must show ice that flows past it, no second rigid
-    surface that could be the ground as well, and an offset of at most 0.5 px, or 2 px if it lies on both sides of the
-    ice.
+    That margin is narrower if it would leave fewer than 100 cells. Cells that move in their shortest pairs are left
+    out, whatever the longer ones show.
+
+    The ground is refused if its displacement grows with the baseline, and accepted if the dates bound such a drift to
+    less than half the offsets. With too few scenes for either, most pairs must show ice that flows past it, no second
+    rigid surface that could be the ground as well, and an offset of at most 0.5 px, or 2 px if it lies on both sides of
+    the ice.
 
     Ice that moves less than the noise of the matches counts as ground; so can, in a single pair, a uniform ice field
     within those offsets beside a faster stream. Outlines of rock avoid both.
@@ -186,9 +195,11 @@ def find_in_sample(sample: Sample) -> tuple[Mask, str]:
     matched = np.asarray(valid.any(0))
     votes = np.sum([c.population.members(displacements[k]) for k, c in candidates.items()], axis=0)
     stable = votes > 0.6 * valid[list(candidates)].sum(0)
+    fast = find_fast_cells(sample, matched, MAX_OFFSET_PX)
+    stable &= ~fast
     offsets = measure_offsets(displacements, stable)
     stable &= ~_find_creep(displacements, offsets, days, stable)
-    stable = shrink(stable, matched, cell_px)
+    stable = trim_margin(stable, matched, cell_px)
     offsets = measure_offsets(displacements, stable)
     measured = np.isfinite(offsets)
     fraction = stable.sum() / matched.sum()
@@ -201,6 +212,8 @@ def find_in_sample(sample: Sample) -> tuple[Mask, str]:
         return refuse("the stillest part of the area moves further in longer pairs, as ice does")
     if offset > MAX_OFFSET_PX:
         return refuse(f"the stillest part of the area moves by {offset:.1f} px in most pairs")
+    if with_flow and fast.sum() >= MIN_CELLS:  # pairs that show no flow have lost the fast ice, and abstain too
+        candidates = {k: c for k, c in candidates.items() if c.objection != _NO_FLOW}
     objections = [c.objection for c in candidates.values() if c.objection]
     if drift.largest_px < max(offset / 2, NEGLIGIBLE_PX):
         evidence = "no further in longer pairs"
@@ -215,13 +228,45 @@ def find_in_sample(sample: Sample) -> tuple[Mask, str]:
     )
 
 
+def find_fast_cells(sample: Sample, cells: Mask, max_offset_px: float = np.inf) -> Mask:
+    """Return those of the `cells` that move, in most of their shortest pairs, far more than the scenes are offset.
+
+    Longer pairs cannot judge such cells: on mélange they fail, and on fast ice they match relief that stays in place.
+    The offset of a pair is that of its rigid group nearest to zero, and at most `max_offset_px`.
+    """
+    shortest_days = np.full(cells.shape, np.inf)
+    n_votes = np.zeros(cells.shape, int)
+    n_moved = np.zeros(cells.shape, int)
+    for k in np.lexsort((sample.first, sample.days)):
+        pair = sample.displacements[k]
+        is_valid = cells & np.isfinite(pair)
+        is_short = (n_votes < _MIN_SHORTEST_PAIRS) | (sample.days[k] < _SAME_BASELINE_RATIO * shortest_days)
+        votes = is_valid & is_short
+        if is_valid.sum() < MIN_CELLS or not votes.any():
+            continue
+        offset = min((abs(group.centre) for group in _find_rigid_groups(pair[is_valid])), default=np.inf)
+        # Within twice the offset, a cell has as good a claim to be the ground.
+        limit = min(2 * offset, max_offset_px) + MIN_FLOW_PX
+        if np.isinf(limit):
+            continue
+        shortest_days[votes & (n_votes == 0)] = sample.days[k]
+        n_votes += votes
+        n_moved += votes & (np.abs(pair) > limit)
+    return 2 * n_moved > n_votes
+
+
+def _find_rigid_groups(vectors: Complex) -> list[Population]:
+    """Return the clusters of a pair's finite vectors that are large enough to matter, nearest to zero first."""
+    return find_populations(vectors, max(0.02, MIN_CELLS / 2 / vectors.size))
+
+
 def _find_candidate(displacements: Complex, cell_px: float) -> _Candidate | None:
     """Return the cluster of equal displacements in one pair (y, x) that is nearest to zero and can be stable ground."""
     valid = np.isfinite(displacements)
     vectors = displacements[valid]
-    populations = find_populations(vectors, max(0.02, MIN_CELLS / 2 / vectors.size))
+    populations = _find_rigid_groups(vectors)
     for population in populations:
-        stable = shrink(population.members(displacements), valid, cell_px)
+        stable = _shrink(population.members(displacements), valid, _count_margin_cells(cell_px))
         large = stable.sum() >= max(MIN_CELLS, MIN_FRACTION * vectors.size)
         if large and abs(population.centre) <= MAX_OFFSET_PX and not _has_strain(displacements, stable, cell_px):
             others = [other for other in populations if other is not population]
@@ -277,11 +322,28 @@ def _cells_between(mask: Mask) -> Mask:
     return between
 
 
-def shrink(stable: Mask, valid: Mask, cell_px: float) -> Mask:
+def trim_margin(stable: Mask, valid: Mask, cell_px: float) -> Mask:
+    """Keep ground half a chip away from motion, or as far as leaves enough cells to correct the pairs.
+
+    Each cell has been seen to stand still, so the margin is only a precaution.
+    """
+    for margin_cells in range(_count_margin_cells(cell_px), 0, -1):
+        trimmed = _shrink(stable, valid, margin_cells)
+        if trimmed.sum() >= AMPLE_CELLS:
+            return trimmed
+    return _shrink(stable, valid, 0)
+
+
+def _count_margin_cells(cell_px: float) -> int:
+    """Count the cells in half a chip."""
+    return max(1, round(HALF_CHIP_PX / cell_px))
+
+
+def _shrink(stable: Mask, valid: Mask, margin_cells: int) -> Mask:
     """Remove specks and cells near motion from a mask. Gaps and single noisy cells do not count as motion."""
     square = np.ones((3, 3), bool)
     moving = valid & ndimage.binary_opening(~stable, square)
-    near = ndimage.maximum_filter(moving, 2 * max(1, round(HALF_CHIP_PX / cell_px)) + 1)
+    near = ndimage.maximum_filter(moving, 2 * margin_cells + 1)
     surrounded = ndimage.convolve(stable.astype(np.uint8), square, mode="nearest") >= 5
     return np.asarray(stable & surrounded & ~near)
 

@@ -12,7 +12,17 @@ from scipy import ndimage
 
 from ...core import grid
 from ...cube import masks
-from .find import MIN_FRACTION, Mask, Sample, find_in_sample, measure_offsets, measure_scatter, shrink
+from .find import (
+    AMPLE_CELLS,
+    MIN_FRACTION,
+    Mask,
+    Sample,
+    find_fast_cells,
+    find_in_sample,
+    measure_offsets,
+    measure_scatter,
+    trim_margin,
+)
 from .rigid import count_neighbours
 from .stationarity import LARGE_FRACTION
 from .steady import estimate_flow
@@ -41,7 +51,9 @@ class _Part(NamedTuple):
     drift: float
 
 
-def check_outlined_ground(velocity: xr.Dataset, outlined: Mask, beside: Mask) -> CheckedGround:
+def check_outlined_ground(
+    velocity: xr.Dataset, outlined: Mask, beside: Mask, off_ice: Mask | None = None
+) -> CheckedGround:
     """Test whether the ground off the outlines stands still.
 
     Outlines that pass are taken as they are, so that the ground is not chosen by the matches that it calibrates.
@@ -52,10 +64,14 @@ def check_outlined_ground(velocity: xr.Dataset, outlined: Mask, beside: Mask) ->
         Filtered pairs, not yet corrected.
     outlined, beside : (y, x) bool
         The ground away from the outlines, and the strip between it and the ice: the valley's walls, if all else is ice.
+    off_ice : (y, x) bool, optional
+        All ground off the outlines, however near. Rock is searched there if the test finds too little further away.
     """
     sample = Sample.read(velocity)
     is_matched = np.isfinite(sample.displacements).any(0)
-    far, walls = (mask[:: sample.stride, :: sample.stride] & is_matched for mask in (outlined, beside))
+    if off_ice is None:
+        off_ice = outlined | beside
+    far, walls, bare = (mask[:: sample.stride, :: sample.stride] & is_matched for mask in (outlined, beside, off_ice))
     ground = far | walls
     passed = CheckedGround(outlined, np.zeros_like(outlined), "")
     if not np.isfinite(measure_offsets(sample.displacements, far)).any():
@@ -64,23 +80,35 @@ def check_outlined_ground(velocity: xr.Dataset, outlined: Mask, beside: Mask) ->
     def is_large(cells: Mask, fraction: float) -> bool:
         return bool((cells & far).sum() >= fraction * far.sum() or (cells & walls).sum() > _MOST * walls.sum())
 
-    # 1. The commonest motion, and a second one that may as well be that of the rock.
-    others = ndimage.binary_opening(ground & ~_find_commonest(sample, ground), np.ones((3, 3), bool))
-    parts = _describe(sample, ground & ~others)
-    if is_large(rival := _find_commonest(sample, others), MIN_FRACTION):
+    # 1. The commonest motion, and a second one that may as well be that of the rock. Fast cells have no say: mélange
+    # would be the majority in short pairs and rock in long ones, so that both would seem to stand still.
+    slow = ground & ~find_fast_cells(sample, bare)
+    others = ndimage.binary_opening(ground & ~_find_commonest(sample, slow), np.ones((3, 3), bool))
+    parts = _describe(sample, slow & ~others)
+    if is_large(rival := _find_commonest(sample, slow & others), MIN_FRACTION):
         parts += _describe(sample, rival)
     drift = parts[0].drift * masks.image_pixel(velocity) * grid.YEAR_DAYS if parts else 0.0
     if (others & far).sum() < MIN_MOVING_FRACTION * far.sum() and not is_large(rival, 1) and not drift:
         return passed
-    # 2. Rock does not drift, and is offset least. Where that decides nothing, the outlines are no better than none.
+    # 2. Rock does not drift, and is offset least.
     still = sorted((part for part in parts if not part.drift), key=lambda part: part.offset)
     if len(still) == 2 and still[1].offset < 2 * still[0].offset:
         still = [part for part in still if is_large(part.cells, LARGE_FRACTION)]
     elif len(still) == 2:
         del still[1]
-    stable = shrink(still[0].cells, ground, sample.cell_px) if len(still) == 1 else find_in_sample(sample)[0] & ground
+    rock = still[0].cells if len(still) == 1 else np.zeros_like(ground)
+    stable = trim_margin(rock, ground, sample.cell_px)
+    allowed = outlined | beside
+    # 3. Where that leaves little or nothing, search as without outlines, right up to the ice.
+    if stable.sum() < AMPLE_CELLS:
+        found = find_in_sample(sample)[0] & bare
+        if rock.any():
+            found &= rock | ~ground
+        if found.sum() > stable.sum():
+            stable = found
+            allowed = off_ice
     if stable.any():
-        moving = ground & ~(still[0].cells if len(still) == 1 else stable)
+        moving = ground & ~rock & ~stable
         doubt = f"{100 * moving.sum() / ground.sum():.0f} % of the ground off the outlines moves, and is not stable."
     elif len(still) == 2:
         moving = ground
@@ -89,7 +117,7 @@ def check_outlined_ground(velocity: xr.Dataset, outlined: Mask, beside: Mask) ->
         moving = ground
         speed = f" steadily at {drift:.0f} m/yr" if drift > 0 else ""
         doubt = f"The ground off the outlines moves{speed}."
-    return CheckedGround(sample.expand(stable) & (outlined | beside), sample.expand(moving), doubt)
+    return CheckedGround(sample.expand(stable) & allowed, sample.expand(moving), doubt)
 
 
 def _find_commonest(sample: Sample, cells: Mask) -> Mask:

@@ -137,7 +137,9 @@ def _test_ground(config: RunConfig, grid: xr.Dataset, outlined: xr.DataArray, ve
     if with_small_buffer is None:
         with_small_buffer = outlined
     beside_ice = with_small_buffer.values & ~outlined.values
-    stable, moving, doubt = check_outlined_ground(velocity, outlined.values, beside_ice)
+    without_buffer = mask_outlined_ground(config, grid, buffer=0.0)
+    off_ice = None if without_buffer is None else without_buffer.values
+    stable, moving, doubt = check_outlined_ground(velocity, outlined.values, beside_ice, off_ice)
     mask = outlined.copy(data=stable).assign_coords(moving=(("y", "x"), moving))
     return mask.assign_attrs(doubt=doubt, outlines=_hash_mask(outlined))
 
