@@ -252,7 +252,7 @@ for module, names in ((os, "pwrite pread fdatasync getuid"), (sys, "abiflags")):
         vars(module).pop(name, None)
 sys.stdout = io.TextIOWrapper(sys.stdout.buffer, "cp1252")
 from ogive import cli, write
-from ogive.invert._numerics.median import median
+from ogive.core._jit.median import median
 from ogive.testing.fakes.stores import lazy_velocity
 assert median(numpy.ones(3), 3) == 1
 write(lazy_velocity(), "v.zarr", progress=False)

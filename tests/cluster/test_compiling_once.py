@@ -9,7 +9,7 @@ import pytest
 from numba.core import event
 
 import ogive as og
-from ogive.invert._numerics.median import median
+from ogive.core._jit.median import median
 from support.chaos import archive
 from support.pods import _machine, pods, worker
 

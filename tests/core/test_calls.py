@@ -12,9 +12,9 @@ import pytest
 
 from ogive.core._jit import sharing
 from ogive.core._jit.cache import njit
+from ogive.core._jit.median import median
 from ogive.core._jit.references import borrow
 from ogive.core._storage.file_locks import lock_now
-from ogive.invert._numerics.median import median
 
 
 class Work(NamedTuple):

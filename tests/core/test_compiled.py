@@ -29,7 +29,7 @@ from support import ROOT
 
 CALLER = """
 from .core._jit.cache import njit
-from .invert._numerics.median import median
+from .core._jit.median import median
 
 @njit(cache=True)
 def twice(values, count):
@@ -158,7 +158,7 @@ def test_what_compiled_code_is_made_of(monkeypatch: pytest.MonkeyPatch) -> None:
     assert changed(start, "SERIES_SHORT_DAYS", start.SERIES_SHORT_DAYS * 2)
     assert changed(compiled, "targetoptions", compiled.targetoptions | {"fastmath": True})
     texts = cache._checksum
-    for name, counts in {"invert/_numerics/median.py": True, "errors.py": False, "invert/annual.py": False}.items():
+    for name, counts in {"core/_jit/median.py": True, "errors.py": False, "invert/annual.py": False}.items():
         other = PACKAGE / name
         assert changed(cache, "_checksum", lambda path, other=other: texts(path) + "x" * (path == other)) == counts
 
@@ -266,7 +266,7 @@ def test_the_wheel_requires_its_compiler_only_where_its_code_fits(tmp_path: Path
 @pytest.mark.slow
 def test_code_in_the_wheel_is_used_only_where_it_fits(tmp_path: Path) -> None:
     """With one function; `make bench-first-run` does it with all."""
-    program = "import numpy as np; from ogive.invert._numerics.median import median; from ogive.core._jit import simd\n"
+    program = "import numpy as np; from ogive.core._jit.median import median; from ogive.core._jit import simd\n"
     program += "print(median(np.arange(5.0), 5), sum(median.stats.cache_hits.values()), simd.WIDTH)"
     runpy.run_path(str(ROOT / "deploy/build_wheel.py"))["build_wheel"]([[sys.executable, "-c", program]], tmp_path)
     shutil.unpack_archive(next(tmp_path.glob("*.whl")), tmp_path / "site", "zip")

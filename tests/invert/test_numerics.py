@@ -4,10 +4,10 @@ from itertools import product
 
 import numpy as np
 
+from ogive.core._jit.median import median
 from ogive.core._jit.simd import TWO
 from ogive.invert._numerics import skyline
 from ogive.invert._numerics.banded import PIVOTS, factorise, pad_width, solve
-from ogive.invert._numerics.median import median
 
 
 def test_bands_of_any_size():

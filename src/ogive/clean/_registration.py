@@ -21,6 +21,7 @@ from ..core._datasets import standard_input
 from ..core._datasets.needs import provide
 from ..core._statistics import MAD_TO_SIGMA
 from ..core._velocity.error_parts import PARTS, REGISTRATION, ErrorPart, list_outer_parts, subtract_parts
+from ..core._velocity.short_pairs import MATCH, MAX_SHORT_YEARS, find_short_pairs
 from ..core._velocity.vector_errors import is_corrected, sensor_error
 from ..core.provenance import record
 from ..cube import masks
@@ -201,7 +202,7 @@ def estimate_registration(velocity: xr.Dataset, sample: xr.Dataset | None, rock:
     network = _build_network(velocity, order)
     corrected = rock.corrected[order]
     years = network.days / grid.YEAR_DAYS
-    ice = None if sample is None else _fit_ice(sample.isel(mid_date=order), network.days)
+    ice = None if sample is None else _fit_ice(sample, velocity)
     # 1. The offsets.
     errors = np.stack([network.sensor_error] * 2)
     source = np.full(order.size, RegistrationSource.SENSOR, np.uint8)
@@ -320,19 +321,54 @@ def fit_cell_correlation(vectors: xr.Dataset, z: Float) -> Correlation | None:
     return fit_correlation(z, vectors["y"].values, vectors["x"].values, float(np.median(chips)))
 
 
+def _list_hours(velocity: xr.Dataset, order: NDArray[np.intp]) -> NDArray[np.datetime64]:
+    """Return the hours of the pairs' first images, and then those of their second images."""
+    # Tiles of one overpass are seconds apart, and share their misregistration.
+    return np.concatenate([velocity[f"acquisition_date_img{k}"].values[order].astype("M8[h]") for k in (1, 2)])
+
+
 def _build_network(velocity: xr.Dataset, order: NDArray[np.intp]) -> OffsetNetwork:
     days = grid.pair_days(velocity).values[order]
-    # Tiles of one overpass are seconds apart, and share their misregistration.
-    hours = [velocity[f"acquisition_date_img{k}"].values[order].astype("M8[h]") for k in (1, 2)]
-    first, second = np.unique(np.concatenate(hours), return_inverse=True)[1].reshape(2, -1)
+    first, second = np.unique(_list_hours(velocity, order), return_inverse=True)[1].reshape(2, -1)
     return OffsetNetwork(first, second, days, sensor_error(velocity).values[order] * days / grid.YEAR_DAYS)
 
 
-def _fit_ice(sample: xr.Dataset, days: Float) -> _IceFit:
+def drop_stuck_baselines(sample: xr.Dataset, velocity: xr.Dataset) -> xr.Dataset:
+    """Blank the longer pairs of each sampled cell that loses its surface within a season; `velocity` gives the dates.
+
+    The steady flow comes from a cell's longer pairs. If these were stuck, the motion in the short ones would pass for
+    offsets of their images.
+    """
+    order = date_order(velocity)
+    network = _build_network(velocity, order)
+    years = network.days / grid.YEAR_DAYS
+    flow = (sample["vx"].values + 1j * sample["vy"].values)[order]
+    hours = np.unique(_list_hours(velocity, order))
+    intervals = np.diff(hours, prepend=hours[0]) / np.timedelta64(1, "D") / grid.YEAR_DAYS
+    pixel = float(masks.image_pixel(velocity))
+    matches = np.zeros(order.size, MATCH)
+    matches["first"] = network.first
+    matches["second"] = network.second
+    matches["baseline"] = years
+    matches["travel"] = years
+    matches["variance"] = network.sensor_error**2  # the errors of the vectors are not calibrated yet
+    is_kept = np.ones(flow.shape, np.bool_)
+    for cell, vectors in enumerate(flow.T):
+        matches["displacement"] = vectors * years
+        limit = find_short_pairs(matches[np.isfinite(vectors)], intervals, MAX_SHORT_YEARS, pixel).limit
+        if limit < MAX_SHORT_YEARS:
+            is_kept[order, cell] = years < limit
+    return sample.assign({name: sample[name].where(is_kept) for name in COMPONENTS})
+
+
+def _fit_ice(sample: xr.Dataset, velocity: xr.Dataset) -> _IceFit:
     """Fit steady flow. Only the cross-flow residuals count as error: changes of speed do not affect them."""
     counts = np.isfinite(sample["vx"].values).sum(0)
     # Every cell with half the maximum count of pairs is eligible, so that the best corner does not dominate the fit.
     sample = sample.isel(cell=select_evenly(np.flatnonzero(counts >= counts.max(initial=0) / 2), MAX_FIT_CELLS))
+    order = date_order(velocity)
+    sample = drop_stuck_baselines(sample, velocity).isel(mid_date=order)
+    days = grid.pair_days(velocity).values[order]
     years = days[:, None] / grid.YEAR_DAYS
     displacements: Complex = (sample["vx"].values.astype(np.float64) + 1j * sample["vy"].values) * years
     fit = fit_steady(displacements, days)

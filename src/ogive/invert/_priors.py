@@ -6,6 +6,7 @@ that they share is defined here once. Where they differ, both values stand side 
 """
 
 from ..core._jit.cache import njit
+from ..core._velocity.short_pairs import MAX_SHORT_YEARS
 from ._numerics.structs import JIT
 
 DEGREES_OF_FREEDOM = 4.0
@@ -17,10 +18,10 @@ MAX_STUCK_PRIOR = 0.98
 
 # The map pools the short pairs of a whole neighbourhood and wants many: all within one season. The series starts from a
 # running median, which has to follow a surge and can only do so with pairs of a few weeks.
-MAP_SHORT_YEARS = 0.4
-"""The map starts from pairs below this baseline. They seldom stick, so they tell whether longer ones do."""
+MAP_SHORT_YEARS = MAX_SHORT_YEARS
+"""The map starts from pairs below this baseline, unless they stick sooner in a cell (`find_short_pairs`)."""
 SERIES_SHORT_DAYS = 50.0
-"""The series starts from pairs up to this baseline. Few surfaces are lost in this time."""
+"""The series starts from pairs up to this baseline, unless they stick sooner in a cell."""
 
 # The map must find icefalls, where nearly all long pairs stick, and its neighbours guard it against false alarms. The
 # series has no such guard, and a run gives it pairs from which the map has already removed the stuck ones.

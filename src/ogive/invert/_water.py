@@ -25,9 +25,9 @@ from numpy.typing import NDArray
 
 from .. import flags
 from ..core._jit.cache import njit
+from ..core._jit.median import copy, make_full, median
 from ..core._jit.references import borrow
 from ..core.grid import YEAR_DAYS
-from ._numerics.median import copy, make_full, median
 from ._numerics.structs import JIT
 from ._observations import Arrays, Observations, Screening
 from ._series_fit.model import ENOUGH

@@ -10,11 +10,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ..core._jit.cache import njit
+from ..core._jit.median import median, median_of_copy
 from ..core._sensor_files import list_groups
 from ..core._statistics import MAD_TO_SIGMA
 from ..core.grid import YEAR_DAYS
 from ..errors import ParameterError
-from ._numerics.median import median, median_of_copy
 from ._numerics.structs import JIT
 from ._observations import (
     DIRECTION,

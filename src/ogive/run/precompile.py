@@ -22,6 +22,7 @@ from scipy import ndimage
 
 from .. import elevation, structure
 from ..clean import filters
+from ..clean._registration import drop_stuck_baselines, sample_ice
 from ..core._jit.cache import PACKAGE
 from ..core._jit.function import Compiled
 from ..errors import OgiveError
@@ -109,6 +110,7 @@ def _list_series_steps() -> Steps:
     velocity, _ = velocity_cube("100")
     for apply_filter in (filters.outliers, filters.local_median, filters.vector_median, filters.fill, filters.median):
         yield apply_filter.__name__, partial(_filter, apply_filter, velocity)
+    yield "registration on ice", lambda: drop_stuck_baselines(sample_ice(velocity).compute(), velocity)
     yield "mean map", lambda: mean_map(velocity)
     years = {"start": "2017-01-01", "end": "2019-01-01"}  # whole years: the pairs begin and end within a year
     for method in METHODS:

@@ -29,6 +29,8 @@ F = TypeVar("F", bound=Callable[..., Any])
 PACKAGE = Path(__file__).resolve().parents[2]
 IMPORT = re.compile(rb"^[ \t]*from (\.+)([\w.]*) import (\([^)]*\)|[^\n#]*)", re.MULTILINE)
 """A relative import, the only form in which files of the package import each other."""
+JIT: dict[str, Any] = {"nogil": True, "cache": True, "error_model": "numpy", "fastmath": False}
+"""The options of `njit` for the fits, with strict arithmetic."""
 _CACHE_DIR_LOCK = threading.Lock()
 
 

@@ -11,11 +11,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
+from ...core._jit.median import median
 from ...core._jit.simd import ONE
 from ...core._statistics import MAD_TO_SIGMA
 from .._calendar import JULIAN_YEAR
 from .._numerics.banded import PIVOTS, factorise, solve, stride_of
-from .._numerics.median import median
 from .._numerics.structs import GAP, SCREENED, TOO_FEW, Annual, Years
 from .._observations import MISSING, Arrays
 

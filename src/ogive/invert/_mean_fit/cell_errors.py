@@ -7,7 +7,7 @@ import math
 from typing import NamedTuple
 
 from ...core._jit.cache import njit
-from .._numerics.median import clear, square
+from ...core._jit.median import clear, square
 from .._numerics.structs import JIT
 from .model import ACROSS_FRACTION, OWN_CHANGE_SHARE, UNSTEADY_FRACTION, Cell, Estimate, Float, Model, Scratch
 from .pairs import Pairs

@@ -6,12 +6,12 @@ from typing import NamedTuple
 import numpy as np
 
 from ...core._jit.cache import njit
+from ...core._jit.median import square
+from ...core._jit.records import Records
 from ...core._jit.references import borrow
-from .._numerics.median import square
-from .._numerics.records import Records
+from ...core._velocity.short_pairs import MATCH, Match, find_short_pairs
 from .._numerics.structs import JIT
 from .._priors import MAP_IMAGE_SHARE, MAP_SHORT_YEARS, MAP_STUCK_PRIOR
-from .._short_pairs import MATCH, Match, find_short_pairs
 from .cell_errors import split_errors
 from .classes import classify, count_classes, estimate_median, is_random, measure_unsteadiness
 from .gains import fit_gain, measure_coverage, set_travel_times

@@ -4,7 +4,7 @@ import math
 from typing import NamedTuple
 
 from ...core._jit.cache import njit
-from .._numerics.median import median, square
+from ...core._jit.median import median, square
 from .._numerics.structs import JIT
 from .._priors import (
     DEGREES_OF_FREEDOM,

@@ -6,7 +6,7 @@ away. Either may be right: the longer pairs may be stuck, or the short ones may 
 
 import numpy as np
 
-from .._short_pairs import AGREEMENT_FRACTION, MOTION_SIGMAS
+from ...core._velocity.short_pairs import AGREEMENT_FRACTION, MOTION_SIGMAS
 from .model import Complex, Fits, Mask
 from .neighbours import RADIUS_CELLS
 from .relief import Hidden

@@ -13,8 +13,8 @@ from typing import NamedTuple
 import numpy as np
 
 from ...core._jit.cache import njit
+from ...core._jit.median import clear, square
 from ...core.grid import YEAR_DAYS
-from .._numerics.median import clear, square
 from .._numerics.structs import JIT
 from .._pace.curve import Pace
 from .classes import compute_rotation

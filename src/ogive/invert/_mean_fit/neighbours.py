@@ -14,10 +14,10 @@ from numpy.lib.recfunctions import structured_to_unstructured, unstructured_to_s
 from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
+from ...core._jit.median import clear, square
 from ...core._jit.references import borrow
 from ...core._jit.simd import FOUR
 from .._numerics.banded import PIVOTS, factorise, pad_width, solve
-from .._numerics.median import clear, square
 from .._numerics.structs import JIT
 from .classes import compute_student_weight
 from .model import Complex, Float, Mask

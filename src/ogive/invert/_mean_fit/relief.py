@@ -10,7 +10,7 @@ from typing import NamedTuple
 import numpy as np
 
 from ...core._jit.cache import njit
-from .._numerics.median import square
+from ...core._jit.median import square
 from .._numerics.structs import JIT
 from .classes import compute_rotation
 from .model import HIDDEN_PX_PER_YEAR, UNSTEADY_FRACTION, Cell, Complex, Float

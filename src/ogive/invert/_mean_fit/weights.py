@@ -8,7 +8,7 @@ give the weights, at a cost that grows only with the number of pairs. `reference
 from typing import NamedTuple
 
 from ...core._jit.cache import njit
-from .._numerics.median import clear
+from ...core._jit.median import clear
 from .._numerics.structs import JIT
 from .model import Cell, Estimate, Float, Model, Scratch
 from .pairs import Pairs

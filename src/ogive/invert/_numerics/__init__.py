@@ -1,1 +1,1 @@
-"""Compiled numerics of the estimators: band matrices, medians and splines."""
+"""Compiled numerics of the estimators: band matrices and splines."""

@@ -10,8 +10,8 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from ...core._jit.cache import njit
+from ...core._jit.median import make_full
 from ...core._jit.simd import EIGHT, load, multiply_add, store
-from .median import make_full
 from .structs import JIT
 
 TILE = 8

@@ -6,6 +6,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ... import flags
+from ...core._jit.cache import JIT as JIT
 
 Float = NDArray[np.float64]
 Complex = NDArray[np.complex128]
@@ -13,7 +14,6 @@ Integers = NDArray[np.int64]
 
 FASTMATH = {"contract", "nsz"}
 """Floating-point operations may be fused, but not re-ordered, so sums do not depend on how a loop is compiled."""
-JIT: dict[str, Any] = {"nogil": True, "cache": True, "error_model": "numpy", "fastmath": False}
 FUSED: dict[str, Any] = {**JIT, "fastmath": FASTMATH}
 
 TOO_FEW, GAP, SCREENED = (np.uint16(bit) for bit in (flags.TOO_FEW_PAIRS, flags.GAP, flags.SCREENED))

@@ -4,10 +4,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
+from ...core._jit.median import make_full, median
+from ...core._jit.records import Records
 from ...core.grid import YEAR_DAYS
 from .._calendar import DECEMBER_SOLSTICE_DAY, JULIAN_YEAR, OMEGA
-from .._numerics.median import make_full, median
-from .._numerics.records import Records
 from .._numerics.structs import JIT, Float, Integers
 from .._observations import Arrays
 from .model import (

@@ -9,7 +9,7 @@ import math
 from typing import NamedTuple
 
 from ...core._jit.cache import njit
-from .._numerics.median import make_full, square
+from ...core._jit.median import make_full, square
 from .._numerics.structs import JIT, Float
 from .._priors import (
     MAX_STUCK_PRIOR,

@@ -6,9 +6,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
+from ...core._jit.median import make_full
+from ...core._jit.records import Records
 from .._calendar import MONTH_DAYS
-from .._numerics.median import make_full
-from .._numerics.records import Records
 from .._numerics.structs import JIT, Float, Integers
 from .model import ENOUGH, LEAST_SEEN, Cell, Image, Windows
 

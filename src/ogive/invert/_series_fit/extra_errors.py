@@ -6,9 +6,9 @@ from typing import NamedTuple
 import numpy as np
 
 from ...core._jit.cache import njit
+from ...core._jit.median import make_full
 from ...core.grid import YEAR_DAYS
 from .._calendar import MONTH_DAYS
-from .._numerics.median import make_full
 from .._numerics.skyline import TILE
 from .._numerics.structs import JIT, Float, Integers
 from .model import BEND_SHARE, Cell, Estimate

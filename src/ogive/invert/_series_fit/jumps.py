@@ -8,9 +8,9 @@ large, and so is the response.
 import numpy as np
 
 from ...core._jit.cache import njit
+from ...core._jit.median import make_full
 from ...core._jit.simd import EIGHT, lanes_of, load, store
 from ...core.grid import YEAR_DAYS
-from .._numerics.median import make_full
 from .._numerics.skyline import TILE, whiten
 from .._numerics.structs import JIT, Float, Integers
 from .model import Cell

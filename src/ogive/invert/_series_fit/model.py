@@ -13,7 +13,7 @@ from typing import Annotated, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from .._numerics.records import Records, make_dtype
+from ...core._jit.records import Records, make_dtype
 from .._numerics.structs import Float, Integers
 
 MIN_PAIRS = 2

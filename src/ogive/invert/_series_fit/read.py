@@ -17,8 +17,8 @@ from typing import NamedTuple
 import numpy as np
 
 from ...core._jit.cache import njit
+from ...core._jit.median import clear, make_full
 from ...core._jit.simd import EIGHT, lanes_of, load, store
-from .._numerics.median import clear, make_full
 from .._numerics.skyline import TILE, make_aligned, whiten
 from .._numerics.structs import JIT, Float
 from .cell import fill_ice_shapes

@@ -7,10 +7,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
+from ...core._jit.median import make_full
+from ...core._jit.records import make_dtype
 from ...core.grid import YEAR_DAYS
 from .._calendar import JULIAN_YEAR, MONTH_DAYS, QUARTER_DAYS
-from .._numerics.median import make_full
-from .._numerics.records import make_dtype
 from .._numerics.skyline import TILE
 from .._numerics.structs import JIT, Float
 from .jumps import measure_responses

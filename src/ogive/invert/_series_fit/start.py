@@ -5,11 +5,11 @@ from typing import NamedTuple
 import numpy as np
 
 from ...core._jit.cache import njit
-from .._numerics.median import make_full, median, median_of_copy, square
-from .._numerics.records import Records
+from ...core._jit.median import make_full, median, median_of_copy, square
+from ...core._jit.records import Records
+from ...core._velocity.short_pairs import MATCH, Match, find_short_pairs
 from .._numerics.structs import JIT, Complex, Float, Integers
 from .._priors import SERIES_SHORT_DAYS
-from .._short_pairs import MATCH, Match, find_short_pairs
 from .model import Cell, Image, Pair, Settings
 
 _LENGTHENING = 1.5

@@ -11,8 +11,8 @@ unknown k in column c is at k * TILE + c.
 from typing import NamedTuple
 
 from ...core._jit.cache import njit
+from ...core._jit.median import make_full
 from ...core._jit.simd import EIGHT, add_to, load, total
-from .._numerics.median import make_full
 from .._numerics.skyline import TILE, Skyline, allocate, colour, factorise, invert, locate, make_aligned, whiten
 from .._numerics.structs import JIT, Float, Integers
 from .model import N_SHAPES, Cell, Pair, State

@@ -3,8 +3,8 @@
 import numpy as np
 
 from ...core._jit.cache import njit
+from ...core._jit.records import Records
 from .._calendar import MONTH_DAYS
-from .._numerics.records import Records
 from .._numerics.skyline import TILE
 from .._numerics.structs import JIT, Integers
 from .model import ANCHOR, EVENT, N_SHAPES, OVERTONE, RADAR, SHAPES, SLOW, TERM, WALK, Image, Layout, Term

@@ -7,8 +7,8 @@ pairs reach that far. So each group of satellites fills tiles of its own, and so
 from typing import NamedTuple
 
 from ...core._jit.cache import njit
-from .._numerics.median import make_full
-from .._numerics.records import Records
+from ...core._jit.median import make_full
+from ...core._jit.records import Records
 from .._numerics.skyline import TILE
 from .._numerics.structs import JIT, Integers
 from .model import Image

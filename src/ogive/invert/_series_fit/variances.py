@@ -11,8 +11,8 @@ import math
 import numpy as np
 
 from ...core._jit.cache import njit
-from .._numerics.median import make_full
-from .._numerics.records import Records
+from ...core._jit.median import make_full
+from ...core._jit.records import Records
 from .._numerics.structs import JIT, Complex, Float
 from .._priors import SERIES_IMAGE_SHARE
 from .classes import FULL_WEIGHT_CHI_SQUARE

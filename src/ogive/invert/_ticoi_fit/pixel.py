@@ -6,10 +6,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
+from ...core._jit.median import make_full, median
 from ...core._jit.simd import EIGHT, ONE, VECTOR
 from ...core.grid import YEAR_DAYS
 from .._numerics.banded import PIVOTS, factorise, solve, stride_of
-from .._numerics.median import make_full, median
 from .._numerics.spline import bends, factorise_spline, row_of_window, value
 from .._numerics.structs import FASTMATH, GAP, SCREENED, TOO_FEW
 from .._observations import Arrays, Screened

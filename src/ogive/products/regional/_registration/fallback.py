@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 
 from ....clean._geometry import list_jumps, read_geometries
 from ....clean._ground.steady import fit_steady
-from ....clean._registration import MAX_FIT_CELLS, Rock, date_order, estimate_registration
+from ....clean._registration import MAX_FIT_CELLS, Rock, date_order, drop_stuck_baselines, estimate_registration
 from ....core import grid as grids
 from ....core import ground
 from ....core._crs import get_transformer
@@ -90,6 +90,7 @@ def register_unit(
     if (table["stable_shift_flag"] == ShiftSource.NONE).any():
         order = date_order(pairs)
         jumps = list_jumps(read_geometries(pairs, epochs), grids.pair_days(pairs).values)[:, order]
+        sample = drop_stuck_baselines(sample, pairs)
         table = _tie_to_ice(table.iloc[order], sample.isel(mid_date=order), per_pixel[order], jumps).sort_index()
     for k in "12":
         table[f"epoch{k}"] = [epochs.get(scene, "") for scene in pairs[f"image_id{k}"].values]

@@ -5,8 +5,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from ...core._jit.cache import njit
-from .structs import JIT
+from .cache import JIT, njit
 
 
 @njit(**JIT)

@@ -1,4 +1,4 @@
-"""Which pairs of a cell count as short. The mean map and the series both start from these.
+"""Which pairs of a cell count as short. The mean map, the series and the registration on ice all start from these.
 
 A surface lasts for a summer in the Alps, and for a week or two on a fast outlet. So each cell is asked. Its pairs
 enter in *rungs* of similar baselines, the shortest first, until they agree on a motion. Each further rung is then
@@ -6,17 +6,23 @@ tested: ice does not flow backwards, so a pair must move at least as far as the 
 first rung that fails is no longer short. The test compares the same days, so a change of speed does not fail it.
 
 Vectors are complex, east + i north, and variances are those of one component. Times may have any one unit.
-`_mean_fit.reference.find_short_pairs` has the same rule in plain NumPy.
+`invert._mean_fit.reference.find_short_pairs` has the same rule in plain NumPy.
 """
 
 import math
 from typing import NamedTuple
 
-from ..core._jit.cache import njit
-from ._numerics.median import make_full, median, square
-from ._numerics.records import Records, make_dtype
-from ._numerics.structs import JIT, Float
+import numpy as np
+from numpy.typing import NDArray
 
+from .._jit.cache import JIT, njit
+from .._jit.median import make_full, median, square
+from .._jit.records import Records, make_dtype
+
+Float = NDArray[np.float64]
+
+MAX_SHORT_YEARS = 0.4
+"""No longer pair is short, on any ice: it reaches beyond one season."""
 RUNG_RATIO = math.sqrt(2)
 """The baselines of a rung differ by less than this factor, so one, two and three repeat cycles are separate rungs."""
 MIN_MOTION_PX = 0.25
@@ -109,10 +115,10 @@ def find_short_pairs(matches: Records[Match], intervals: Float, max_limit: float
 
 @njit(**JIT)
 def _find_next_baseline(matches: Records[Match], least: float) -> float:
-    """Return the shortest baseline from `least` on; infinite if there is none."""
+    """Return the shortest positive baseline from `least` on; infinite if there is none."""
     shortest = math.inf
     for match in matches:
-        if match.baseline >= least:
+        if match.baseline >= least and match.baseline > 0:
             shortest = min(shortest, match.baseline)
     return shortest
 
