@@ -5,7 +5,7 @@ import pytest
 
 from ogive.invert._mean_fit import cells, gains, reference, sample
 from ogive.invert._mean_fit.classes import classify
-from ogive.invert._mean_fit.model import Estimate, Gain, Model
+from ogive.invert._mean_fit.model import Estimate, Gain, Model, Vectors, make_priors
 from ogive.invert._mean_fit.neighbours import Estimates, Ties, pool_neighbours
 from ogive.invert._mean_fit.offsets import build_network
 from ogive.invert._mean_fit.pairs import describe_pairs
@@ -58,6 +58,35 @@ def make_cell(rng, pairs):
 
 def read_track(cell):
     return reference.Track(cell.displacement, cell.gained, GAIN)
+
+
+def test_the_short_pairs_of_a_cell():
+    """Cells of all speeds, with few or many pairs, whose surfaces last from a week to a year."""
+    rng = np.random.default_rng(0)
+    days = 17_000 + np.sort(rng.choice(200, 14, replace=False)).astype(float)
+    first, second = np.triu_indices(days.size, 1)
+    fields = {"t1": days[first], "t2": days[second], "image1": first, "image2": second}
+    pairs = describe_pairs(fields, np.zeros((2, first.size)), np.zeros((0, first.size)))
+    pairs = pairs._replace(gained=pairs.years * rng.uniform(-0.2, 0.2, (1, first.size)))
+    shape = (300, first.size)
+    speed, lasts, valid_share = (
+        np.exp(rng.uniform(*np.log(span), (300, 1))) for span in ([5, 1e4], [0.02, 1], [0.2, 1])
+    )
+    noise = make_vectors(rng, *shape) * rng.choice([1, 1, 1, 1, 40], shape) / pairs.years
+    flow = speed * (0.6 + 0.8j) * (pairs.years < lasts * rng.uniform(0.5, 1.5, shape)) + noise
+    flow = np.where(rng.random(shape) < valid_share, flow, np.nan).astype(np.complex64)
+    variances = np.tile(pairs.years**-2, (2, 300, 1)).astype(np.float32)
+    fits = cells.fit_cells(Vectors(flow, variances), pairs, make_priors(np.zeros(300, np.intp)), 10.0).fits
+    outcomes = set()
+    for fit, vectors in zip(fits, flow, strict=True):
+        valid = np.flatnonzero(np.isfinite(vectors))
+        track = reference.Track((vectors * pairs.years)[valid], pairs.gained[0, valid], 1.0)
+        limit, consensus = reference.find_short_pairs(track, np.ones(valid.size), pairs.select(valid), 10.0)
+        assert (fit["short_years"], fit["is_consensus_firm"]) == (limit, consensus.is_firm)
+        assert complex(fit["consensus_vx"], fit["consensus_vy"]) == pytest.approx(consensus.flow)
+        assert fit["consensus_variance"] == pytest.approx(consensus.variance, rel=1e-5)
+        outcomes.add((consensus.n_pairs > 0, consensus.is_firm, limit < 0.4))
+    assert len(outcomes) == 4
 
 
 @pytest.mark.parametrize("known", [Estimate(28 + 37j, 9.0), Estimate(-5 + 60j, 2000.0)])

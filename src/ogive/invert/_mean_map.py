@@ -118,9 +118,11 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
     xr.Dataset
         dims (y, x), in memory: `vx`, `vy`, `v` and their errors [meter/year]; the parts `vx_common_error`,
         `vx_smoothing_error`, `vx_stuck_error` and those of `vy`; `count` of good pairs, their `months`, and
-        `stuck_count`. `flag` is INTERPOLATED where a value rests on neighbours alone, and tells why a cell has none.
-        `quality` marks means of one season (`seasonal`) or of some years (`some_years`), and ice that reads zero
-        although it may move (`maybe_stuck`). `outline` numbers the paces, which `read_pace` lists, and `pace_gain`
+        `stuck_count`; `short_days`, the baseline below which the cell's pairs count as short.
+        `flag` is INTERPOLATED where a value rests on neighbours alone, and tells why a cell has none.
+        `quality` marks means of one season (`seasonal`) or of some years (`some_years`), ice that reads zero
+        although it may move (`maybe_stuck`), and values far from their own shortest pairs (`contradicted`).
+        `outline` numbers the paces, which `read_pace` lists, and `pace_gain`
         tells how far a cell follows its pace. With outlines, `glacier` numbers them.
         With several sizes of pixels, `coarse_stuck` marks where the coarser long pairs read too slow beside the finest,
         and were left out.

@@ -30,7 +30,8 @@ MIN_MOTION_PX = 0.25
 MOTION_SIGMAS = 3.0
 """A motion is significant above this many standard errors."""
 FIRM_SIGMAS = 5.0
-"""The pairs of a firm consensus together show the motion by this many standard errors."""
+"""The pairs of a firm consensus together show the motion by this many standard errors. A longer pair is tested
+only if it should have moved by as many of its own, so that noise does not pass for sticking."""
 AGREEMENT_FRACTION = 0.5
 """Velocities agree if they differ by less than this fraction of the speed. Seasons do, and a stuck pair does not."""
 MAX_FAILED_SHARE = 0.25
@@ -199,7 +200,7 @@ def _fails(
     for match in matches:
         if rung_start <= match.baseline < rung_end:
             distance = path[match.second] - path[match.first]
-            if distance > max(MIN_MOTION_PX * pixel, MOTION_SIGMAS * math.sqrt(match.variance)):
+            if distance > max(MIN_MOTION_PX * pixel, FIRM_SIGMAS * math.sqrt(match.variance)):
                 along_flow = (match.displacement * consensus.flow.conjugate()).real / speed
                 n_tested += 1
                 n_failed += along_flow < distance / 2

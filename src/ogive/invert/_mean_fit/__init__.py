@@ -21,11 +21,14 @@ Read `reference` first: it has the equations in plain NumPy, and the tests hold 
       weights        v, by generalised least squares
     cell_errors    the parts of the error of that v
     relief         the error from stuck pairs that may have passed as good
+    conflicts      the error and the mark of a v that is far from the cell's shortest pairs
     neighbours     v of the cells in a window together, each tied to the adjacent ones
 
     shared         x (`pace`) and b (`offsets`), from a fixed `sample` of cells
     passes         cells and neighbours twice: short pairs first, because they seldom stick, then all
     blocks         the variables of a velocity, turned into the input of `cells`
 
-So a value depends on the sample, and on the pairs within `passes.REACH_CELLS`.
+Which pairs are short depends on the cell: see `core._velocity.short_pairs`.
+
+A value depends on the sample, and on the pairs within `passes.REACH_CELLS`.
 """

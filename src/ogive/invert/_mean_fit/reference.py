@@ -9,7 +9,9 @@ from typing import NamedTuple
 import numpy as np
 from scipy import linalg
 
-from .._priors import DEGREES_OF_FREEDOM, MAP_WILD_PRIOR, STUCK_FRACTION
+from ...core._velocity import short_pairs
+from ...core._velocity.short_pairs import Consensus, ShortPairs
+from .._priors import DEGREES_OF_FREEDOM, MAP_SHORT_YEARS, MAP_WILD_PRIOR, STUCK_FRACTION
 from . import model
 from .model import Complex, Estimate, Float, Gain, Mask, Model
 from .neighbours import JUMP_VARIANCES, RADIUS_CELLS, ROUNDS, Estimates, Ties
@@ -31,6 +33,61 @@ class Track(NamedTuple):
 def compute_travel(track: Track, pairs: Pairs) -> Float:
     """Return each pair's effective duration: its expected displacement divided by the cell's mean velocity [years]."""
     return np.maximum(pairs.years + track.gain * track.gained, model.MIN_PACE * pairs.years)
+
+
+def find_short_pairs(track: Track, stated_variance: Float, pairs: Pairs, pixel: float) -> ShortPairs:
+    """Return the baseline from which a cell's pairs stick [years], and the velocity that the shorter ones agree on."""
+    images = np.arange(len(pairs.interval_years))
+    covers = (images > pairs.image1[:, None]) & (images <= pairs.image2[:, None])
+    speeds = np.abs(track.displacement) / pairs.years
+    noise = np.maximum(short_pairs.MIN_MOTION_PX * pixel, short_pairs.FIRM_SIGMAS * np.sqrt(stated_variance))
+    consensus = Consensus(0j, np.inf, 0, False, 0.0)
+    agrees = np.zeros(len(speeds), np.bool_)
+    rung_end = 0.0
+    for rung_start in np.sort(pairs.years[pairs.may_be_short]):
+        if rung_start < rung_end:
+            continue
+        rung_end = min(short_pairs.RUNG_RATIO * rung_start, MAP_SHORT_YEARS)
+        # How far the shorter pairs have seen the ice move within the dates of each pair.
+        interval_speeds = speeds[agrees] @ covers[agrees] / np.maximum(covers[agrees].sum(0), 1)
+        distance = covers @ (interval_speeds * pairs.interval_years)
+        is_tested = (pairs.years >= rung_start) & (pairs.years < rung_end) & (distance > noise)
+        falls_short = (track.displacement * np.exp(-1j * np.angle(consensus.flow))).real < distance / 2
+        if consensus.is_firm and is_tested.any() and falls_short[is_tested].mean() >= short_pairs.MAX_FAILED_SHARE:
+            can_overrule = consensus.n_pairs >= short_pairs.MIN_OVERRULING_PAIRS
+            return ShortPairs(rung_start if can_overrule else MAP_SHORT_YEARS, consensus)
+        wider, agrees_with_wider = _find_consensus(track, stated_variance, pairs, rung_end, pixel)
+        if wider.is_firm or consensus.n_pairs == 0:
+            consensus = wider
+            agrees = agrees_with_wider
+    return ShortPairs(MAP_SHORT_YEARS, consensus)
+
+
+def _find_consensus(
+    track: Track, stated_variance: Float, pairs: Pairs, limit: float, pixel: float
+) -> tuple[Consensus, Mask]:
+    """Return the consensus of the pairs below a baseline, and the pairs that agree with their median."""
+    travel = compute_travel(track, pairs)
+    velocity = track.displacement / travel
+    is_asked = pairs.years < limit
+    voters = velocity[is_asked]
+    if voters.size % 2 == 0:
+        voters = np.delete(voters, np.abs(voters).argmin())
+    flow = complex(np.median(voters.real), np.median(voters.imag))
+    motion_px = abs(flow) * travel / pixel
+    is_near = np.abs(velocity - flow) < short_pairs.AGREEMENT_FRACTION * abs(flow)
+    agrees = is_asked & is_near & (motion_px > short_pairs.MIN_MOTION_PX)
+    share = agrees.sum() / is_asked.sum()
+    if share >= 0.5:
+        n_distinct = min(len(set(pairs.image1[agrees])), len(set(pairs.image2[agrees])))
+        variance = 1 / (n_distinct * np.mean(travel[agrees] ** 2 / stated_variance[agrees]))
+        sigmas = abs(flow) / np.sqrt(variance)
+        is_unanimous = share == 1 and agrees.sum() > 1
+        is_majority = share > 0.5 and n_distinct >= short_pairs.MIN_OVERRULING_PAIRS
+        is_firm = bool((is_unanimous or is_majority) and sigmas > short_pairs.FIRM_SIGMAS)
+        if is_firm or (sigmas > short_pairs.MOTION_SIGMAS and motion_px[agrees].max() > 1):
+            return Consensus(flow, float(variance), n_distinct, is_firm, limit), agrees
+    return Consensus(0j, np.inf, 0, False, limit), agrees
 
 
 def classify(
