@@ -71,6 +71,7 @@ def test_a_named_outlet_is_stated_and_drawn_at_its_trunk(mean):
         ("flag", flags.INTERPOLATED, "too few pairs"),
         ("flag", flags.BEYOND_FRONT, "on water"),
         ("quality", Remark.MAYBE_STUCK, "bumps"),
+        ("quality", Remark.CONTRADICTED, "contradict"),
         ("v", 77, "does not move"),
     ],
 )

@@ -44,6 +44,9 @@ reported as an upper bound."""
 _SEASON_DAYS = 270
 """Length of period above which the summary reports values that cover only one season [day]. Readers would take the mean
 of such a period for an annual mean."""
+_GRAVE_CONTRADICTION = 0.1
+"""Contradicted cells are a doubt of the whole run if their errors add up to this fraction of all speeds. Their share
+of the area would not tell: the trunk of an outlet may fill a hundredth of its box."""
 
 
 class Speed(NamedTuple):
@@ -63,6 +66,8 @@ class Speed(NamedTuple):
     stuck : str
         The note of `areas.table` on how much of the ice may be stuck at zero displacement; "" if there is no such note.
         With a note, the mean is a lower bound.
+    contradiction : str
+        A clause on the cells that their own shortest pairs contradict, if these matter to the whole run; else "".
     """
 
     v: float
@@ -72,6 +77,7 @@ class Speed(NamedTuple):
     cover: float
     area: float
     stuck: str = ""
+    contradiction: str = ""
 
 
 def measure_speed(mean: xr.Dataset, place: BaseGeometry, *, is_ice: bool) -> Speed:
@@ -127,7 +133,7 @@ def _find_fastest(
 
 def tabulate_speed(speed: Speed) -> pd.DataFrame:
     """Return the speed as a table of one row, for `RunResult.tables`."""
-    table = pd.DataFrame([speed._asdict()]).drop(columns="stuck")
+    table = pd.DataFrame([speed._asdict()]).drop(columns=["stuck", "contradiction"])
     table.attrs["units"] = dict.fromkeys(("v", "v_error", "v_fastest", "v_fastest_error"), "m/yr") | {"area": "m2"}
     return table
 
@@ -171,6 +177,14 @@ def summarize(
         "Change": describe_change(find_pace(mean, area, glaciers)),
         "Measured": f"{format_percent(speed.cover)} of the {what} ({format_value(speed.area / 1e6, digits=2)} km²)",
     }
+    is_contradicted = inside & (mean["quality"].values & Remark.CONTRADICTED != 0)
+    if is_contradicted.any():
+        percent = format_percent(is_contradicted.sum() / inside.sum())
+        clause = f"the shortest pairs contradict the map on {percent} of the {what}"
+        if mean["v_error"].values[is_contradicted].sum() > _GRAVE_CONTRADICTION * np.nansum(mean["v"].values[inside]):
+            speed = speed._replace(contradiction=clause)
+        else:
+            rows["Measured"] += f"; {clause}"
     if not has_outlines:
         rows["Measured"] += ". Outlines would give the mean of the ice, and better speeds where it is narrow"
     if series is not None:

@@ -42,6 +42,14 @@ ICEFALL = Section(
     "`stuck_count` counts the stuck pairs that were recognised and left out.",
     remedy="Add images a few weeks apart. Until then, the speed is a lower bound.",
 )
+OUTLET = Section(
+    "A fast outlet that reads zero",
+    looks="Fast ice has still patches, or ends abruptly. Its surface changes within weeks, so only the shortest pairs "
+    "match it. Three of them overrule the stuck ones; fewer do not.",
+    flags="A wide error, and `quality` bit 128, `contradicted`. The first lines of a run give the share. Nothing flags "
+    "a cell in which even the shortest pairs stick.",
+    remedy="Add images a few days apart, or finer ones. Until then, read the speed from the shortest pairs.",
+)
 SHADOW = Section(
     "A moving shadow",
     looks="A gap, or false motion, follows the edge of a ridge's shadow. The edge moves with the sun.",
@@ -102,4 +110,4 @@ MISSING_PARTS = Section(
     flags="The report names each. In a region, `incomplete` marks the glaciers.",
     remedy="Mend the cause and run again; finished work is kept. Do not compare means of different ice.",
 )
-SECTIONS = (ICEFALL, SHADOW, SNOW, MARGIN, WINTER, MELANGE, OFFSETS, SEARCH, ERRORS, MISSING_PARTS)
+SECTIONS = (ICEFALL, OUTLET, SHADOW, SNOW, MARGIN, WINTER, MELANGE, OFFSETS, SEARCH, ERRORS, MISSING_PARTS)

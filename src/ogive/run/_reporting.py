@@ -141,7 +141,7 @@ def _report_stores(
         log.warning("%s", check.text)
 
     # 2. The answer, then the tables and the files for other programs.
-    doubts += [doubt for doubt in (speed.stuck, calving) if doubt]
+    doubts += [doubt for doubt in (speed.contradiction, speed.stuck, calving) if doubt]
     rows |= _qualify_answer(notes, doubts, check, lacks_series=series is None and config.invert is not None)
     begin_step("drawing figures and report")
     show_answer(rows)

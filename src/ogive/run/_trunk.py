@@ -61,6 +61,8 @@ def _find_fault(config: RunConfig, mean: xr.Dataset, point: shapely.Point) -> st
     cell = mean.assign(is_moving=(("y", "x"), is_moving)).sel(x=point.x, y=point.y, method="nearest")
     if math.isnan(cell["v"]) or flags.has(cell["flag"].values, flags.INTERPOLATED):
         return "too few pairs matched there"
+    if int(cell["quality"]) & Remark.CONTRADICTED:
+        return "the shortest pairs there contradict the map"
     if int(cell["quality"]) & Remark.MAYBE_STUCK:
         return "the pairs there may have matched bumps that stay in place"
     if not cell["is_moving"]:

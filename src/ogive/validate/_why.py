@@ -340,7 +340,9 @@ def _describe_mean(cell: xr.Dataset) -> str:
         text += f" The good pairs cover only {describe_months(int(cell['months']))}, so this is no annual mean."
     if quality & Remark.SOME_YEARS:
         text += " The good pairs miss more than a year, so this is no mean of the whole period."
-    if quality & Remark.MAYBE_STUCK:
+    if quality & Remark.CONTRADICTED:
+        text += " Its shortest pairs show a very different velocity, so the error covers both. Add more short pairs."
+    elif quality & Remark.MAYBE_STUCK:
         text += " The ice may be faster: long pairs may have matched standing relief. Add pairs of a few weeks."
     return text
 

@@ -56,6 +56,16 @@ def test_stuck_long_pairs_do_not_zero_the_mosaic():
     assert (means["count"] == [15] * 5 + [0]).all()
 
 
+@pytest.mark.parametrize("days", [np.arange(0, 150, 10), np.array([0, 10, 50, 90, 130, 140])], ids=["many", "two"])
+def test_short_pairs_of_a_fast_outlet_overrule_stuck_ones_or_mark_the_cell(days):
+    outlet = make_vectors(days, 4000.0)
+    is_short = (outlet.pairs["days"] == 10).to_numpy()
+    outlet.values["vx"][~is_short] -= 4000
+    cell = {name: values.item() for name, values in estimate(outlet, (2021,)).items()}
+    assert abs(cell["vx"] - 4000) < 1.96 * cell["vx_error"]
+    assert (cell["vx_error"] > 400) == bool(cell["quality"] & Quality.CONTRADICTED) == (is_short.sum() == 2)
+
+
 def test_ice_that_only_long_pairs_call_still_is_marked():
     still = make_vectors(np.array([0, 365, 730]), 0.0)
     assert estimate(still, (2022,))["quality"].item() == Quality.MAYBE_STUCK

@@ -70,7 +70,7 @@ def estimate_means(pairs: pd.DataFrame, read: Pieces, ground: Ground, years: tup
     examined = fitter.examined
     values["months"] = np.where(has_value, months >> _OWN_MONTHS_SHIFT, 0)
     values["flag"] = np.where(has_value, values["flag"], examined.gap_flag)
-    quality = values["quality"] & np.uint8(Quality.MAYBE_STUCK)  # only cells with a value have it
+    quality = values["quality"] & np.uint8(Quality.MAYBE_STUCK | Quality.CONTRADICTED)  # gaps have neither
     quality[has_value & ~_covers_year(months)] |= np.uint8(Quality.SEASONAL)
     quality[has_value & examined.is_off_rock] |= np.uint8(Quality.NO_STABLE_GROUND)
     quality[~has_value & examined.is_unreadable] |= np.uint8(Quality.INCOMPLETE)

@@ -15,7 +15,9 @@ from .layout import BLOCK_CELLS, PYRAMID_VARIABLES, Level, Quality, Tile, Values
 
 _AVERAGED = ("vx", "vy", "vx_error", "vy_error", "v_error", "count")
 """Errors are averaged like values: those of neighbouring cells are far from independent."""
-_INHERITED = np.uint8(Quality.SEASONAL | Quality.INCOMPLETE | Quality.NO_STABLE_GROUND | Quality.MAYBE_STUCK)
+_INHERITED = np.uint8(
+    Quality.SEASONAL | Quality.INCOMPLETE | Quality.NO_STABLE_GROUND | Quality.MAYBE_STUCK | Quality.CONTRADICTED
+)
 
 
 def renew_pyramid(output: Storage, store: MosaicStore, executor: Executor) -> None:

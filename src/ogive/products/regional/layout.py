@@ -63,6 +63,8 @@ class Quality(IntEnum):
     """Outside the outlines."""
     MAYBE_STUCK = Remark.MAYBE_STUCK
     """Long pairs show no motion, but may have matched relief that stays in place."""
+    CONTRADICTED = Remark.CONTRADICTED
+    """The value is far from what the cell's own shortest pairs agree on."""
 
 
 _OF_MEAN_MAP = _mean_map.VARIABLES

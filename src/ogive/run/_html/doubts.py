@@ -123,6 +123,10 @@ def _find_doubtful_cells(mean: xr.Dataset, has_value: NDArray[np.bool_]) -> list
             Doubt("a speed near zero may be false: the pairs may have matched bumps that stay in place", guide.ICEFALL),
         ),
         (
+            (quality & Remark.CONTRADICTED) != 0,
+            Doubt("the shortest pairs contradict the map, so its error covers both velocities", guide.OUTLET),
+        ),
+        (
             mean["flag"].values == flags.INTERPOLATED,
             Doubt("no pair was good, so the speed comes from neighbouring cells", guide.SNOW),
         ),
