@@ -34,11 +34,15 @@ MARK = "#d55e00"
 
 INTRODUCTION = (
     "Trust a pattern that ice can make: fast along the centre, slow at the edges, continuous downstream. Then look for "
-    "these six faults. `og.why(result.open_map(), x, y)` explains one cell, and the report links each of its doubts to "
+    "these seven faults. `og.why(result.open_map(), x, y)` explains one cell, and the report links each of its doubts to "
     "this text. In each picture, the label gives the speed and the flags of the circled cell."
 )
 PICTURES = {
     guide.ICEFALL: ("icefall", "Fiescher Glacier (Bern). The icefall reads almost zero until short pairs are added."),
+    guide.OUTLET: (
+        "outlet",
+        "The northern branch of Jakobshavn Isbræ, with two pairs of 11 days and with all of them.",
+    ),
     guide.SHADOW: ("shadow", "Trift Glacier, one pair. The shadow grew, and its edge was taken for ice."),
     guide.SNOW: ("snow", "Plaine Morte, a flat plateau that is often under snow. The dark patches are noise."),
     guide.MARGIN: ("margin", "Rhone Glacier. The edge reads faster than the centre, just where snow patches shrink."),
@@ -52,7 +56,8 @@ PICTURES = {
 CREDIT = (
     "`python docs/trust.py` draws the pictures. They contain modified Copernicus Sentinel data (2015–2018), from "
     "lgeibel/snowicesen. Sverdrup's Landsat images (USGS) and front are from Mohajerani, Wood, Velicogna and Rignot "
-    "(2019), doi:10.3390/rs11010074, CC BY 4.0."
+    "(2019), doi:10.3390/rs11010074, CC BY 4.0. The maps of Jakobshavn Isbræ are made from TerraSAR-X images (DLR) "
+    "of CaFFe (Gourmelon and others, 2022)."
 )
 
 
@@ -208,6 +213,20 @@ def draw_icefall() -> None:
     save_picture(guide.ICEFALL, [stuck, moving])
 
 
+def draw_outlet() -> None:
+    """Compare the map of a default run with one that has only two of its shortest pairs."""
+    spot = Spot(550_500, 7_680_700, (547_000, 7_677_500, 556_000, 7_685_000), (0.58, 0.89))
+    result = og.measure(source=DATA / "outlets/jakobshavn_2011/images", output="jakobshavn", invert=None, workers=1)
+    pairs = result.open_velocity()
+    days = pairs["date_dt"].values
+    chosen = np.union1d(np.flatnonzero(days < 12)[2:4], np.flatnonzero(days > 30))
+    stuck = draw_map(og.mean_map(pairs.isel(mid_date=chosen)), spot, 6000, "Two pairs under a month")
+    moving = draw_map(result.open_map(), spot, 6000, "All pairs")
+    for figure in (stuck, moving):
+        place_legend(figure, middle=0.5, columns=2)
+    save_picture(guide.OUTLET, [stuck, moving])
+
+
 def draw_shadow() -> None:
     """Show one corrected and filtered pair of a default run, beside its images."""
     spot = Spot(1710, 5_167_260, (700, 5_166_600, 2400, 5_168_200), (0.3, 0.1))
@@ -267,6 +286,7 @@ if __name__ == "__main__":
     (DOCS / "trust.md").write_text(compose_page(), encoding="utf-8")
     if "--text" not in sys.argv:
         draw_icefall()
+        draw_outlet()
         draw_shadow()
         draw_snow()
         rhone_run = measure_swiss("rhone")

@@ -46,7 +46,7 @@ ON_THE_SAMPLE = ("quickstart", REAL)
 """`make test` runs these and the study, `make long` all."""
 STUDY = "rhone"
 """It warns, as its text says, and has a test of its own. It finds the download and the matches of its page."""
-ANNOUNCED = {"spring_speed": ["invert: no mean map has corrected these pairs"]}
+ANNOUNCED = {"spring_speed": ["invert: no mean map has corrected these pairs"], "crevasses": ["If the glacier calves"]}
 """The beginnings of the warnings that the text of a notebook explains."""
 PAGE = ROOT / "docs" / "tutorial.md"
 
