@@ -178,6 +178,9 @@ class OffsetSolver:
         """Average the stuck vectors into one cell, whose only unknown is a slow creep."""
         # All or nothing: a little weight from each of many moving matches would add up, and pull the ice towards rest.
         is_used = (sample.p_stuck > 0.5) & use_stuck
+        # Pairs that stick within a season keep up to a tenth of the ice's motion, far more than the creep allows.
+        sticks_early = self.pairs.may_be_short & (self.pairs.years >= sample.fits["short_years"][:, None])
+        is_used &= ~sticks_early
         displacement = np.nan_to_num(sample.displacement)
         residual = displacement - self.pair_offsets
         weight = compute_robust_weights(np.where(is_used, sample.p_stuck, 0), residual, noise_variance)
