@@ -65,7 +65,7 @@ def test_a_change_in_a_file_that_is_only_called_reaches_compiled_code(copied: Pa
     first, second = (printed(copied, PROGRAM, **kept).stdout.split() for _ in range(2))
     assert (first, second) == (["4.0", "0"], ["4.0", "1"])  # the second process compiles nothing
     before = set((tmp_path / "kept").rglob("*twice*.nbc"))
-    called = copied / "invert" / "_numerics" / "median.py"
+    called = copied / "core" / "_jit" / "median.py"
     called.write_text(called.read_text().replace("return pivot", "return pivot + 100"))
     assert printed(copied, PROGRAM, **kept).stdout.split() == ["204.0", "0"]
     assert printed(copied, PROGRAM, **kept).stdout.split() == ["204.0", "1"]

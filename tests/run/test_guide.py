@@ -120,11 +120,11 @@ def test_every_doubt_of_a_region_has_a_link(tmp_path):
     assert guide.MELANGE.title in follow_links(page, "Surface speed in")
 
 
-def test_the_manual_shows_the_same_text_with_six_pictures():
+def test_the_manual_shows_the_same_text_with_seven_pictures():
     page = (ROOT / "docs/trust.md").read_text(encoding="utf-8")
     assert page == runpy.run_path(str(ROOT / "docs/trust.py"))["compose_page"](), "run python docs/trust.py --text"
     assert len(re.findall(r"\S*\w\S*", page)) < 1000
     pictures = re.findall(r"\((images/.*?)\)", page)
-    assert len(pictures) == 6
+    assert len(pictures) == 7
     assert all((ROOT / "docs" / picture).exists() for picture in pictures)
     assert {value for value in vars(guide).values() if isinstance(value, guide.Section)} == set(guide.SECTIONS)
