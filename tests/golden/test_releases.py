@@ -197,8 +197,8 @@ def test_fusions_areas_and_gates_keep_their_values_and_errors(results, make) -> 
     indirect=["results"],
 )
 def test_a_finished_run_is_reported_from_its_stores(results, output: str) -> None:
-    """A report estimates the mean map anew if that is missing, or was made by another version."""
-    before = {path: ledger(path) for path in Path(output).glob("*.zarr") if path.stem != "map"}
+    """A report estimates the mean map and its corrections anew if they are missing, or were made by another version."""
+    before = {path: ledger(path) for path in Path(output).glob("*.zarr") if path.stem not in ("map", "corrections")}
     result = run.report(output)
     assert Path(output, "report.html").is_file()
     assert np.isfinite(open_whole(Path(output, "map.zarr"))["v"]).any()
