@@ -34,8 +34,8 @@ MARK = "#d55e00"
 
 INTRODUCTION = (
     "Trust a pattern that ice can make: fast along the centre, slow at the edges, continuous downstream. Then look for "
-    "these seven faults. `og.why(result.open_map(), x, y)` explains one cell, and the report links each of its doubts to "
-    "this text. In each picture, the label gives the speed and the flags of the circled cell."
+    "these seven faults. `og.why(result.open_map(), x, y)` explains one cell, and the report links each of its doubts "
+    "to this text. In each picture, the label gives the speed and the flags of the circled cell."
 )
 PICTURES = {
     guide.ICEFALL: ("icefall", "Fiescher Glacier (Bern). The icefall reads almost zero until short pairs are added."),
