@@ -133,6 +133,71 @@ imagery/s2_berlin_arosics_2016:
   licence: 'data: Copernicus Sentinel terms; repository: Apache-2.0'
   credit: Contains Copernicus Sentinel data
 
+imagery/still_landsat_longavi:
+  content: 6 Landsat 8 and 9 scenes of the volcano Nevado de Longaví, February to April 2026; no cloud masks
+  source: MendozaVolcanic/Landsat-v1 at 00319fbdc148a82770d8b9e9fd90b35fdfbb2a20, docs/landsat/Nevado de Longavi;
+    April and metadata.csv at 0550be94edcef5fcfcf8a94c06cde0e9c417712f
+  licence: 'data: public domain; repository: MIT'
+  credit: Landsat images courtesy of the U.S. Geological Survey; pictures by MendozaVolcanic
+  converted: The red channel of 8-bit bilinear enlargements without georeference was restored to Landsat's grid by least
+    squares, and multiplied by 4. Snow and cloud are saturated. Mostly empty scenes are left out. The second date in a
+    name is a placeholder. The outline is made up of ellipses on the flanks, where the ground is taken as still; it was
+    not checked against an inventory.
+  converter: longavi
+
+imagery/still_landsat_san_pedro:
+  content: 6 Landsat 8 and 9 scenes of the volcano San Pedro, February to April 2026; no cloud masks
+  source: MendozaVolcanic/Landsat-v1 at 00319fbdc148a82770d8b9e9fd90b35fdfbb2a20, docs/landsat/San Pedro;
+    April and metadata.csv at 0550be94edcef5fcfcf8a94c06cde0e9c417712f
+  licence: 'data: public domain; repository: MIT'
+  credit: Landsat images courtesy of the U.S. Geological Survey; pictures by MendozaVolcanic
+  converted: As imagery/still_landsat_longavi
+  converter: san_pedro
+
+imagery/still_landsat_tatara:
+  content: 13 Landsat 8 and 9 scenes of the volcano Tatara-San Pedro, February to April 2026; no cloud masks
+  source: MendozaVolcanic/Landsat-v1 at 00319fbdc148a82770d8b9e9fd90b35fdfbb2a20, docs/landsat/Tatara-San Pedro;
+    April and metadata.csv at 0550be94edcef5fcfcf8a94c06cde0e9c417712f
+  licence: 'data: public domain; repository: MIT'
+  credit: Landsat images courtesy of the U.S. Geological Survey; pictures by MendozaVolcanic
+  converted: As imagery/still_landsat_longavi
+  converter: tatara
+
+imagery/still_s2_lascar:
+  content: 21 Sentinel-2 scenes of the volcano Láscar, April to August 2026, overcast ones too; no cloud masks
+  source: MendozaVolcanic/MOUNTS-Chile at 641461571b74fb235f3a417cde742f9c4a5c20a8, latest/lascar
+  licence: 'data: Copernicus Sentinel terms; pictures of MOUNTS: unknown; repository: MIT'
+  credit: Contains Copernicus Sentinel data, rendered by MOUNTS (Valade and others)
+  converted: The three 8-bit channels (bands 12, 11 and 8A) are summed; no pixel is resampled. The pictures have no
+    georeference, and were centred on the summit, perhaps a kilometre off. In the names, orbit and satellite are inferred
+    from the time; level, baseline, tile and band are placeholders. The outline is made up of ellipses on the flanks,
+    where the ground is taken as still; it was not checked against an inventory.
+  converter: lascar
+
+imagery/still_s2_planchon:
+  content: 38 Sentinel-2 scenes of the volcano Planchón-Peteroa, April to August 2026, overcast ones too; no cloud masks
+  source: MendozaVolcanic/MOUNTS-Chile at 641461571b74fb235f3a417cde742f9c4a5c20a8, latest/planchon-peteroa
+  licence: 'data: Copernicus Sentinel terms; pictures of MOUNTS: unknown; repository: MIT'
+  credit: Contains Copernicus Sentinel data, rendered by MOUNTS (Valade and others)
+  converted: As imagery/still_s2_lascar
+  converter: planchon
+
+imagery/still_s2_planchon_clear:
+  content: The 18 scenes of still_s2_planchon that show some ground
+  source: MendozaVolcanic/MOUNTS-Chile at 641461571b74fb235f3a417cde742f9c4a5c20a8, latest/planchon-peteroa
+  licence: 'data: Copernicus Sentinel terms; pictures of MOUNTS: unknown; repository: MIT'
+  credit: Contains Copernicus Sentinel data, rendered by MOUNTS (Valade and others)
+  converted: As imagery/still_s2_lascar
+  converter: planchon
+
+imagery/still_s2_planchon_nir:
+  content: Band 8A of the 18 scenes of still_s2_planchon_clear
+  source: MendozaVolcanic/MOUNTS-Chile at 641461571b74fb235f3a417cde742f9c4a5c20a8, latest/planchon-peteroa
+  licence: 'data: Copernicus Sentinel terms; pictures of MOUNTS: unknown; repository: MIT'
+  credit: Contains Copernicus Sentinel data, rendered by MOUNTS (Valade and others)
+  converted: As imagery/still_s2_lascar, but only the third channel is kept. It is saturated on sunlit snow.
+  converter: planchon_nir
+
 imagery/swiss_s2_fiescher_be:
   content: 16 Sentinel-2 dates of Fieschergletscher, and a published map
   source: lgeibel/snowicesen at 96d88a9dc06193215978850d5592735567f7a428, RGB_Polygons; the outline from data/outlines/rgi_copy.shp

@@ -13,10 +13,12 @@ import xarray as xr
 import yaml
 from affine import Affine
 from PIL import Image
+from rasterio.enums import Resampling
 
 from ogive.errors import OgiveError
 from support.conversions import CONVERTERS
 from support.conversions.content import hash_content
+from support.conversions.volcanoes import LONGAVI, SAN_PEDRO, TATARA
 
 
 @pytest.fixture
@@ -161,6 +163,53 @@ def test_the_program_that_unpacks_the_zones_is_named_if_it_is_missing(sources, m
     with pytest.raises(OgiveError) as raised:
         convert("crane", sources)
     assert raised.value.what == "bsdtar"
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "flanks"), [("lascar", 600, 4), ("planchon", 600, 3), ("planchon_nir", 250, 3)]
+)
+def test_the_channels_of_a_volcano_are_summed_and_its_orbits_are_named(sources, name, value, flanks):
+    picture = np.full((500, 501, 3), [150, 200, 250], "uint8")
+    picture[0, 0] = 0
+    (sources / "images").mkdir()
+    for stamp in ("20260703T142709", "20260703T143801"):
+        Image.fromarray(picture).save(sources / f"images/any_{stamp}_B12B11B8A_nir.png")
+    target = convert(name, sources)
+    later, earlier = sorted((target / "images").iterdir())
+    assert earlier.match("S2B_MSIL1C_20260703T142709_*_R053_*.tif")
+    assert later.match("S2A_MSIL1C_20260703T143801_*_R096_*.tif")
+    with rasterio.open(later) as image:
+        assert image.read(1)[0, :2].tolist() == [1, value]
+        outline = gpd.read_file(target / "outline.geojson").to_crs(image.crs)
+        footprint = shapely.box(*image.bounds)
+    assert len(outline) == flanks
+    assert outline.within(footprint).all()
+    north_west = outline.set_index("name").centroid["NW"]
+    offset = [north_west.x - footprint.centroid.x, north_west.y - footprint.centroid.y]
+    np.testing.assert_allclose(offset, [-2500, 2500])
+
+
+@pytest.mark.parametrize(("name", "site"), [("longavi", LONGAVI), ("san_pedro", SAN_PEDRO), ("tatara", TATARA)])
+def test_landsat_pixels_come_back_from_their_enlargement(sources, name, site):
+    left, top, right, bottom = site.window
+    west = 15 + 30 * (int(left) - 5)
+    north = 15 - 30 * (int(top) - 5)
+    ground = np.random.default_rng(0).uniform(10, 250, (360, 360))
+    write_raster(sources / "scene.tif", ground, crs="EPSG:32619", transform=Affine(30, 0, west, 0, -30, north))
+    (sources / "images").mkdir()
+    rows = "fecha,scene_id\n2026-02-03,LC09_L2SP_233085_20260203_02_T1\n2026-02-11,LC08_L2SP_233085_20260211_02_T1\n"
+    (sources / "metadata.csv").write_text(rows, encoding="utf-8")
+    with rasterio.open(sources / "scene.tif") as scene:
+        window = scene.window(15 + 30 * left, 15 - 30 * bottom, 15 + 30 * right, 15 - 30 * top)
+        picture = np.zeros((800, 800, 3), "uint8")
+        picture[..., 0] = scene.read(1, window=window, out_shape=(800, 800), resampling=Resampling.bilinear).round()
+        Image.fromarray(picture).save(sources / "images/2026-02-11_RGB.png")
+        (path,) = convert(name, sources).glob("images/*")
+        with rasterio.open(path) as image:
+            restored = image.read(1) / 4
+            original = scene.read(1, window=scene.window(*image.bounds))
+    assert path.name == "LC08_L2SP_233085_20260211_20260211_02_T1_SR_B4.tif"
+    np.testing.assert_allclose(restored, original, atol=1.5)
 
 
 def test_recorded_answers_give_their_items(sources):
