@@ -61,6 +61,14 @@ def test_many_dates_show_that_the_banks_of_an_ice_stream_move():
     assert "further in longer pairs" in mask.attrs["reason"]
 
 
+def test_banks_that_drift_by_under_a_pixel_are_used_with_a_warning(caplog):
+    velocity = matches(VALLEY + 0.005, scatter(12, 0.05))
+    mask = find_stable_ground(velocity)
+    assert mask.attrs["reason"].endswith("ice flows past it.")
+    stable_ground(velocity, mask)
+    assert "may be slow ice" in caplog.text
+
+
 def test_many_dates_show_ground_beside_which_nothing_moves_fast():
     creeping = np.where(GLACIER, 0.004 + 0j, 0)
     assert not find_stable_ground(matches(creeping)).any()

@@ -59,6 +59,20 @@ def test_ground_that_drifts_as_a_whole_is_not_stable():
     assert "moves steadily at 3" in doubt  # 36.5 m/yr
 
 
+def test_ground_that_drifts_by_under_a_pixel_stays_stable_as_snowy_rock_must():
+    stable, _, doubt = check(np.ones(SHAPE), 0.004, scatter(12, 0.05))
+    assert np.array_equal(stable, OUTLINED)
+    assert not doubt
+
+
+def test_a_neighbour_is_left_out_although_it_moves_by_under_a_pixel():
+    neighbour = COLUMN >= 30
+    stable, _, doubt = check(neighbour, 0.006, scatter(12, 0.1))
+    assert not stable[neighbour].any()
+    assert stable[OUTLINED & ~neighbour].mean() > 0.4
+    assert doubt
+
+
 def test_a_small_glacier_is_no_reason_for_doubt():
     assert not check(np.hypot(ROW - 30, COLUMN - 50) < 8, 0.1, scatter(4)).doubt
 

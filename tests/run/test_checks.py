@@ -58,7 +58,7 @@ def test_few_images_and_stagnant_ice_are_checked_on_withheld_ground(images, movi
     assert named.text.startswith("Withheld stable ground")
     assert not named.failed
     assert "independent" not in named.text
-    assert "not independent: this ground was chosen because it stands still" in found.text
+    assert "not independent: this ground was chosen by the same pairs" in found.text
 
 
 def test_no_check_comes_with_a_reason():

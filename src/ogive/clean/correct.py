@@ -19,6 +19,7 @@ from ..core._advice import advise
 from ..core._attrs import ATTRIBUTES, make_variable, map_attributes
 from ..core._datasets import standard_input
 from ..core._velocity.pair_error import modelled_error as modelled_error
+from ..core._velocity.rock_check import IS_ROCK, STABLE_GROUND, label_ground
 from ..core._velocity.vector_errors import has_matcher_errors
 from ..core.provenance import UNCORRECTED_PAIRS, record
 from ..cube import masks
@@ -26,10 +27,11 @@ from ..errors import MaskError, ParameterError
 from ._correlation import Correlation
 from ._error_parts import add_error_parts
 from ._ground.calibration import scale as scale
+from ._ground.drift import warn_of_drift
 from ._ground.find import find_stable_ground as find_stable_ground
 from ._ground.register import COLUMNS, MIN_COUNT, GroundCells, register_in_blocks
 from ._ground.rigid import largest_offsets
-from ._ground.stationarity import warn_of_drift, warn_of_ground
+from ._ground.stationarity import warn_of_ground
 from ._masks import read_mask
 from ._parallax.step import parallax as parallax
 from ._registration import (
@@ -118,6 +120,7 @@ def stable_ground(
         * `vx_error`: 1.4826 MAD of stable ground and the registration error, in quadrature;
         * `vx_error_scale`, never less than 1, and `vx_error_floor`, which includes the registration error.
 
+        The variable `stable_ground` (y, x) keeps the mask, on which `mean_map` and `invert` check their errors.
         The errors of single vectors, `vx_error_px`, are multiplied by the scale, and the floor is added in quadrature.
         The velocities stay lazy if they were. Stable ground and a sample of the ice are read once, during this call, so
         that a block of the result needs no other block.
@@ -201,7 +204,8 @@ def stable_ground(
 
     # 3. Record what was done.
     corrected = _add_count_and_flag(corrected, statistics["count"], stationary, max_count)
-    warn_of_drift(corrected, pixel)
+    corrected[STABLE_GROUND] = label_ground(mask.values, is_rock=IS_ROCK in mask.attrs)
+    warn_of_drift(corrected)
     settings = {"min_count": min_count, "max_count": max_count, "floor": floor, "floor_scale": floor_scale}
     corrected = record(
         corrected, "correct.stable_ground", **settings, max_offset=max_offset, **_describe_masks(mask, ignore)

@@ -28,6 +28,7 @@ from ..core._datasets import standard_input
 from ..core._datasets.values import LENGTH, decode_array
 from ..core._inputs.arguments import accepts_text
 from ..core._runtime.words import format_count
+from ..core._velocity.rock_check import IS_ROCK
 from ..errors import MaskError, ParameterError
 from ..scenes._places.inventory import is_rgi_id
 from ..scenes.aoi import resolve_aoi
@@ -325,6 +326,8 @@ def stable(
         raise MaskError("stable", rule=NO_GROUND_LEFT, value=f"buffer {buffer:g} m", fix=fix)
     mask = _georeference(is_stable, geobox, "stable ground")
     mask.name = "stable"
+    if rock is not None:
+        mask.attrs[IS_ROCK] = 1
     return mask
 
 

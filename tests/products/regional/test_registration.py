@@ -7,7 +7,7 @@ import pytest
 
 from ogive.clean._ground.register import fit_tilt
 from ogive.products.regional._registration.fallback import _borrow, _move_planes
-from ogive.products.regional._registration.rock import _measure_drift
+from ogive.products.regional._registration.rock import measure_rock_drift
 from ogive.products.regional._registration.table import COVARIANCE, GRADIENT, ShiftSource, evaluate_planes
 from ogive.products.regional.ownership import UnitArea
 
@@ -75,4 +75,6 @@ def test_ground_that_moves_steadily_is_not_stable(speed):
     dates, spans = pd.Timestamp("2020-07-01") + pd.to_timedelta(days, "D"), (days[second] - days[first]).astype(float)
     shifts = (position[second] - position[first]) / spans * 365
     table = make_table(list(zip(dates[first], dates[second], strict=True)), ShiftSource.ROCK, vx_shift=shifts)
-    assert _measure_drift(table, table, spans, 10.0) == pytest.approx(speed, abs=2 * bool(speed))
+    drift = measure_rock_drift(table, 10.0)
+    assert drift.is_motion == bool(speed)
+    assert abs(drift.to_velocity(10.0)) == pytest.approx(speed, abs=2 * bool(speed))

@@ -16,7 +16,8 @@ from ...core import grid, ground
 from ...core._datasets import standard_input
 from ...cube import masks
 from ...errors import ParameterError
-from .rigid import MAX_OFFSET_PX, Complex, Population, find_populations, fit_drift, median
+from .drift import measure_drift
+from .rigid import MAX_OFFSET_PX, NEGLIGIBLE_PX, Complex, Population, find_populations, median
 
 Mask = NDArray[np.bool_]
 
@@ -35,8 +36,6 @@ MIN_FLOW_PX = 0.5
 """Minimum displacement relative to the ground that counts as flow [px]."""
 USUAL_OFFSET_PX, LARGE_OFFSET_PX = 0.5, 2.0
 """Largest offsets accepted without a test in time [px]: for ground on one side of flowing ice, and on both sides."""
-NEGLIGIBLE_PX = 0.05
-"""Displacement between two images that is too small for a match to resolve [px]."""
 AMPLE_CELLS = 2 * MIN_CELLS
 """Cells of ground with which a pair can still be corrected if it matches only half of them."""
 _MIN_SHORTEST_PAIRS = 3
@@ -51,15 +50,6 @@ class _Candidate(NamedTuple):
 
     population: Population
     objection: str
-
-
-class GroundDrift(NamedTuple):
-    """The motion of supposedly stable ground, as its offsets over time show it."""
-
-    steady: float
-    """The speed of the ground [px/day] if it is significant and a pair resolves it, else 0."""
-    largest_px: float
-    """Upper bound of the ground's displacement in a pair of typical (rms) baseline [px]."""
 
 
 class Sample(NamedTuple):
@@ -94,14 +84,6 @@ class Sample(NamedTuple):
             np.ix_(*(np.minimum((np.arange(n) + stride // 2) // stride, (n - 1) // stride) for n in self.shape))
         ]
 
-    def measure_drift(self, offsets: Complex) -> GroundDrift:
-        """Test whether the pairs' offsets on some ground grow with the baseline; at least one must be finite."""
-        known = np.isfinite(offsets)
-        drift = fit_drift(offsets[known], self.first[known], self.second[known], self.days[known])
-        baseline = float(np.sqrt(np.mean(self.days[known] ** 2)))
-        is_steady = drift.speed > drift.margin and drift.speed * baseline > NEGLIGIBLE_PX
-        return GroundDrift(drift.speed * is_steady, (drift.speed + drift.margin) * baseline)
-
 
 @standard_input(directions="unused")
 def find_stable_ground(velocity: xr.Dataset) -> xr.DataArray:
@@ -131,8 +113,8 @@ def find_stable_ground(velocity: xr.Dataset) -> xr.DataArray:
     That margin is narrower if it would leave fewer than 100 cells. Cells that move in their shortest pairs are left
     out, whatever the longer ones show.
 
-    The ground is refused if its displacement grows with the baseline, and accepted if the dates bound such a drift to
-    less than half the offsets. With too few scenes for either, most pairs must show ice that flows past it, no second
+    The ground is refused if it drifts by more than a pixel in the period, or in a year. It is accepted if the dates
+    bound its drift to less than half the offsets. Otherwise most pairs must show ice that flows past it, no second
     rigid surface that could be the ground as well, and an offset of at most 0.5 px, or 2 px if it lies on both sides of
     the ice.
 
@@ -206,16 +188,17 @@ def find_in_sample(sample: Sample) -> tuple[Mask, str]:
     if fraction < MIN_FRACTION or not measured.any():
         return refuse("what may stand still is too small, or too near to moving ice")
     # 3. The test in time, else the evidence of single pairs.
-    drift = sample.measure_drift(offsets)
+    drift = measure_drift(offsets, sample.first, sample.second, days)
     offset = float(np.median(np.abs(offsets[measured])))
-    if drift.steady:
+    if drift.is_motion:
         return refuse("the stillest part of the area moves further in longer pairs, as ice does")
     if offset > MAX_OFFSET_PX:
         return refuse(f"the stillest part of the area moves by {offset:.1f} px in most pairs")
     if with_flow and fast.sum() >= MIN_CELLS:  # pairs that show no flow have lost the fast ice, and abstain too
         candidates = {k: c for k, c in candidates.items() if c.objection != _NO_FLOW}
     objections = [c.objection for c in candidates.values() if c.objection]
-    if drift.largest_px < max(offset / 2, NEGLIGIBLE_PX):
+    typical_days = np.sqrt(np.mean(days[measured] ** 2))
+    if not drift.velocity and drift.max_speed * typical_days < max(offset / 2, NEGLIGIBLE_PX):
         evidence = "no further in longer pairs"
     elif 2 * len(objections) <= len(candidates):
         evidence = "ice flows past it"

@@ -10,8 +10,8 @@ import numpy as np
 import xarray as xr
 from scipy import ndimage
 
-from ...core import grid
 from ...cube import masks
+from .drift import Drift, measure_drift
 from .find import (
     AMPLE_CELLS,
     MIN_FRACTION,
@@ -44,11 +44,11 @@ class CheckedGround(NamedTuple):
 
 
 class _Part(NamedTuple):
-    """Cells that move as one: their usual offset [px], and their drift [px/day] if the dates show one, else 0."""
+    """Cells that move as one: their usual offset [px], and its drift over the dates."""
 
     cells: Mask
     offset: float
-    drift: float
+    drift: Drift
 
 
 def check_outlined_ground(
@@ -87,11 +87,13 @@ def check_outlined_ground(
     parts = _describe(sample, slow & ~others)
     if is_large(rival := _find_commonest(sample, slow & others), MIN_FRACTION):
         parts += _describe(sample, rival)
-    drift = parts[0].drift * masks.image_pixel(velocity) * grid.YEAR_DAYS if parts else 0.0
-    if (others & far).sum() < MIN_MOVING_FRACTION * far.sum() and not is_large(rival, 1) and not drift:
+    drift = parts[0].drift if parts else Drift()
+    is_uniform = (others & far).sum() < MIN_MOVING_FRACTION * far.sum() and not is_large(rival, 1)
+    if is_uniform and not drift.is_motion:
         return passed
-    # 2. Rock does not drift, and is offset least.
-    still = sorted((part for part in parts if not part.drift), key=lambda part: part.offset)
+    # 2. Rock does not move. Of two such parts it is the one without any drift, or else the one that is offset least.
+    still = sorted((part for part in parts if not part.drift.is_motion), key=lambda part: part.offset)
+    still = [part for part in still if not part.drift.velocity] or still
     if len(still) == 2 and still[1].offset < 2 * still[0].offset:
         still = [part for part in still if is_large(part.cells, LARGE_FRACTION)]
     elif len(still) == 2:
@@ -115,8 +117,9 @@ def check_outlined_ground(
         doubt = "Two parts of the ground off the outlines move against each other; either may be rock."
     else:
         moving = ground
-        speed = f" steadily at {drift:.0f} m/yr" if drift > 0 else ""
-        doubt = f"The ground off the outlines moves{speed}."
+        speed = abs(drift.to_velocity(masks.image_pixel(velocity)))
+        manner = f" steadily at {speed:.0f} m/yr" if drift.is_motion else ""
+        doubt = f"The ground off the outlines moves{manner}."
     return CheckedGround(sample.expand(stable) & allowed, sample.expand(moving), doubt)
 
 
@@ -141,4 +144,5 @@ def _describe(sample: Sample, cells: Mask) -> list[_Part]:
     offsets = measure_offsets(sample.displacements, cells)
     if not (is_measured := np.isfinite(offsets)).any():
         return []
-    return [_Part(cells, float(np.median(np.abs(offsets[is_measured]))), sample.measure_drift(offsets).steady)]
+    drift = measure_drift(offsets, sample.first, sample.second, sample.days)
+    return [_Part(cells, float(np.median(np.abs(offsets[is_measured]))), drift)]

@@ -1,4 +1,4 @@
-"""Tests that distinguish an offset of two scenes from motion: it is rigid, small, and does not grow with the baseline.
+"""Tests that distinguish an offset of two scenes from motion: it is rigid and small. `drift` tests it over time.
 
 Displacements are complex numbers here, east + i north [px of the images], NaN where there is none.
 """
@@ -8,9 +8,6 @@ from typing import Any, NamedTuple
 import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
-from scipy import sparse
-from scipy.sparse.csgraph import connected_components
-from scipy.sparse.linalg import lsqr
 
 from ...scenes import sensors
 
@@ -26,6 +23,8 @@ Normal noise reaches it at 1.8 sigma; ice that shears spreads along a line and h
 MAX_OFFSET_PX, MAX_OFFSET_M = 3.0, 30.0
 """Two scenes of an archive are offset by at most the larger of these. Sentinel-2 before its geometric refinement
 and reprocessed radar scenes reach 2 px; Landsat's Tier 1 is within 12 m."""
+NEGLIGIBLE_PX = 0.05
+"""Displacement between two images that is too small for a match to resolve [px]."""
 _MAX_VECTORS, _MAX_PROBES = 2500, 250
 """Most vectors that are counted, and most trial centres (probes) to count around: a cluster of 3 % has seven."""
 
@@ -105,44 +104,3 @@ def largest_offsets(velocity: xr.Dataset, pixel: float, max_offset: float | None
         codes = zip(*(map(str, velocity[name].values) for name in names), strict=True)
         limits[[code not in well_georeferenced for code in codes]] = np.inf
     return limits
-
-
-class Drift(NamedTuple):
-    """Steady motion in the offsets of pairs, and its margin of error at 99 % confidence [px/day]."""
-
-    speed: float
-    margin: float
-
-
-def fit_drift(offsets: Complex, first: NDArray[Any], second: NDArray[Any], days: NDArray[np.float64]) -> Drift:
-    """Fit the part of the offsets that grows with the baseline.
-
-    Pairs that share a scene share its misregistration, so the line is fitted to the positions of the scenes, each
-    counted once. Two scenes cannot distinguish motion from misregistration: the margin is infinite.
-
-    Parameters
-    ----------
-    offsets : (pairs,) complex
-    first, second : (pairs,)
-        Identifiers of the scenes, such as their dates.
-    days : (pairs,)
-
-    Examples
-    --------
-    >>> first, second = np.array([0, 10, 0, 30]), np.array([10, 30, 30, 40])
-    >>> days = (second - first).astype(float)
-    >>> np.round(fit_drift(0.1j * days, first, second, days), 3).tolist()
-    [0.1, 0.0]
-    """
-    scenes, columns = np.unique(np.concatenate([first, second]), return_inverse=True)
-    rows = np.tile(np.arange(offsets.size), 2)
-    network = sparse.csr_array((np.repeat([-1.0, 1.0], offsets.size), (rows, columns)), (offsets.size, scenes.size))
-    dof = scenes.size - connected_components(network.T @ network, directed=False)[0] - 1
-    if dof < 1:
-        return Drift(0.0, np.inf)
-    east, north, time = (lsqr(network, np.asarray(b, np.float64))[0] for b in (offsets.real, offsets.imag, days))
-    positions = east + 1j * north
-    rate = positions @ time / (time @ time)
-    residual = float(np.sum(np.abs(positions - rate * time) ** 2))
-    # The F test of two parameters against 2 * dof residuals has this closed form.
-    return Drift(float(abs(rate)), float(np.sqrt(residual / (time @ time) * (0.01 ** (-1 / dof) - 1))))

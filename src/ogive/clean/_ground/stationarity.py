@@ -6,15 +6,12 @@ independently, so that its correction does not change when others are added.
 
 import logging
 from enum import IntEnum
-from typing import Any
 
 import numpy as np
-import xarray as xr
 from numpy.typing import NDArray
 
-from ...core import grid
 from ...core._runtime.words import format_count
-from .rigid import RADII_PX, Complex, Population, count_neighbours, find_populations, fit_drift
+from .rigid import RADII_PX, Complex, Population, count_neighbours, find_populations
 
 log = logging.getLogger("ogive")
 
@@ -136,28 +133,3 @@ def warn_of_ground(
     ):
         if pairs.any():
             log.warning("%d of %s %s: %s", pairs.sum(), format_count(pairs.size, "pair"), problem, fix)
-
-
-def measure_drift(
-    shifts: Complex, first: NDArray[Any], second: NDArray[Any], days: NDArray[Any], pixel: float
-) -> float:
-    """Return the speed of ground whose offsets grow with the baseline, else 0. Speed and `shifts` are in meter/year.
-
-    The drift must exceed a pixel in the longest pair, as shadows wander by a fraction of a pixel through a season.
-    """
-    if not shifts.size:
-        return 0.0
-    drift = fit_drift(shifts * days / grid.YEAR_DAYS / pixel, first, second, days)
-    moves = drift.speed > drift.margin and drift.speed * days.max() > MOTION_THRESHOLD_PX
-    return drift.speed * pixel * grid.YEAR_DAYS if moves else 0.0
-
-
-def warn_of_drift(corrected: xr.Dataset, pixel: float) -> None:
-    """Log if the shifts that were subtracted grow with the baseline: the entire mask is then on ice."""
-    used = corrected["stable_shift_flag"].values == 1
-    days = grid.pair_days(corrected).values[used]
-    rates = corrected["vx_stable_shift"].values[used] + 1j * corrected["vy_stable_shift"].values[used]
-    first, second = (corrected[f"acquisition_date_img{k}"].values[used] for k in (1, 2))
-    if speed := measure_drift(rates, first, second, days, pixel):
-        message = "the stable ground moves steadily at %.3g m/yr, which the correction takes from all velocities: %s"
-        log.warning(message, speed, _MASK_ADVICE)

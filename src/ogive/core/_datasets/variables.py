@@ -15,6 +15,7 @@ from .. import kinds
 from .._attrs import PAIR_ATTRIBUTES, flag_attributes, with_attrs
 from .._velocity.corrections import LAYERS
 from .._velocity.error_parts import MAP, PARTS
+from .._velocity.rock_check import STABLE_GROUND
 
 MASK_NO_DATA = 16
 """`cube.quality.NO_DATA`, which cannot be imported from its higher layer."""
@@ -28,6 +29,7 @@ CELL_VARIABLE_PATTERN = re.compile(
     r"n_(pairs|screened|rejected|prior)|dt_max|count0|outlier_percent|kappa|residual|shared|passes"
     r"|(quarter|year)_error_ratio|(next|far)_year_correlation"
     r"|v[xy]?(0|_amp|_phase)(_error)?|dv[xy]?_dt(_error)?|landice|floatingice|"
+    + f"{STABLE_GROUND}|"
     + "|".join([*LAYERS, *(name for part in PARTS if part.dims.get("series") == MAP for name in part.variables)])
 )
 """Variables with one value for each cell, whatever the time."""

@@ -18,6 +18,7 @@ from .. import provenance
 from .._attrs import make_variable
 from ..provenance import MAP_STEP
 from .error_parts import OFFSETS, REGISTRATION, STUCK, subtract_parts
+from .rock_check import MAP_CHECK, STILL_GROUND
 
 CORRECTIONS = "corrections.zarr"
 """The store beside a run's `velocity.zarr`."""
@@ -30,8 +31,10 @@ IS_STUCK, STUCK_VECTOR = "stuck", "{}_stuck"
 GLACIER = "glacier"
 """The variable that numbers the outlines of the ice from 1 on, the largest first."""
 PACE_LAYERS = ("outline", "vx_mean", "vy_mean", "v_mean_noise", "pace_gain", "pace_share")
-LAYERS = (*PACE_LAYERS, *STUCK.variables, GLACIER)
+LAYERS = (*PACE_LAYERS, *STUCK.variables, GLACIER, STILL_GROUND)
 """On (y, x): what corrected pairs carry of their map, for a series and for another map."""
+_MAP_ATTRIBUTES = (PACES, MAP_CHECK)
+"""The attributes that corrected pairs carry of their map."""
 _COMPONENTS = ("vx", "vy")
 _PAIR_VARIABLES = (
     *(pattern.format(name) for pattern in (OFFSET, OFFSET_ERROR, OFFSET_PRIOR) for name in _COMPONENTS),
@@ -69,8 +72,8 @@ def apply_corrections(velocity: xr.Dataset, corrections: xr.Dataset) -> xr.Datas
     if findings["stuck"]:
         is_stuck = found[IS_STUCK] == 1
         out = drop_vectors(out.assign(_keep_stuck(out, is_stuck)), is_stuck)
-    paces = {PACES: corrections.attrs[PACES]} if PACES in corrections.attrs else {}
-    return provenance.record(out.assign_attrs(paces), MAP_STEP, **findings)
+    of_map = {name: corrections.attrs[name] for name in _MAP_ATTRIBUTES if name in corrections.attrs}
+    return provenance.record(out.assign_attrs(of_map), MAP_STEP, **findings)
 
 
 def remove_offsets(velocity: xr.Dataset) -> xr.Dataset:
@@ -96,7 +99,7 @@ def undo_corrections(velocity: xr.Dataset) -> xr.Dataset:
         out = _shift(out, 1.0, removed=OFFSET_ERROR, added=OFFSET_PRIOR)
         out = out.drop_vars(_PAIR_VARIABLES, errors="ignore")
     out = out.drop_vars([*stuck_names, *LAYERS], errors="ignore")
-    out.attrs = {name: value for name, value in out.attrs.items() if name != PACES}
+    out.attrs = {name: value for name, value in out.attrs.items() if name not in _MAP_ATTRIBUTES}
     return provenance.remove_step(out, MAP_STEP)
 
 

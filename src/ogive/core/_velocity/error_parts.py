@@ -185,7 +185,15 @@ PACE = ErrorPart(
     "v_pace_error",
     "part of the errors of vx and vy that the cells of an outline share: the pace, and the level of the mean map",
 )
-PARTS = [MATCHING, REGISTRATION, SMOOTHING, GEOMETRY, OFFSETS, PARALLAX, SUNLIGHT, DRIFT, COMMON, STUCK, PACE]
+ROCK = ErrorPart(
+    "Rock",
+    "The mean map reads [false motion on stable ground](#the-check-on-rock); there, this is in the common part",
+    Sharing.ALL_PAIRS,
+    {"series": MAP},
+    "{}_rock_error",
+    "part of {}_error from the false motion that the mean map shows on stable ground; it does not average out",
+)
+PARTS = [MATCHING, REGISTRATION, SMOOTHING, GEOMETRY, OFFSETS, PARALLAX, SUNLIGHT, DRIFT, COMMON, STUCK, PACE, ROCK]
 """All rows."""
 
 

@@ -7,6 +7,7 @@ from numpy.typing import NDArray
 
 from ... import flags, store
 from ...clean._geometry import describe_geometries
+from ...clean._ground.drift import describe_drift, measure_removed_drift
 from ...clean._pixel_sizes import list_rows_by_pixel
 from ...clean._registration import RegistrationSource
 from ...core import grid as grids
@@ -161,19 +162,25 @@ def _describe_annual_pairs(choices: Choices, max_days: float) -> str:
 
 def stable_ground(config: RunConfig, velocity: xr.Dataset) -> str:
     """Say where the stable ground of a run comes from, or why it has none."""
-    uncorrected = _describe_uncorrected_pairs(velocity)
+    remarks = f"{_describe_drift(velocity)} {_describe_uncorrected_pairs(velocity)}".strip()
     mask = load_ground(config, velocity)
     if mask is not None and "reason" not in mask.attrs:
         if not mask.any():
             return "The pairs are uncorrected, because no stable ground passed the test: their offsets look like flow."
         outlined = "outside the outlines of the ice" if config.stable.rock is None else "in the outlines of the rock"
         limit = ", except where it moves" if mask.attrs.get("doubt") else ""
-        return f"It is the ground {outlined}{limit}. {uncorrected}".strip()
+        return f"It is the ground {outlined}{limit}. {remarks}".strip()
     if mask is not None and mask.any():
-        return f"{mask.attrs['reason']} {uncorrected}".strip()
+        return f"{mask.attrs['reason']} {remarks}".strip()
     remedy = "take more rock into the area" if config.stable.named else "name outlines in stable.ice or stable.rock"
     why = "The run does not look for stable ground (stable.find)." if mask is None else mask.attrs["reason"]
     return f"The pairs are uncorrected: the offset between two images looks like flow. {why} To correct them, {remedy}."
+
+
+def _describe_drift(velocity: xr.Dataset) -> str:
+    """Say what the correction on drifting ground has taken from the velocities; "" if the ground does not drift."""
+    text = describe_drift(measure_removed_drift(velocity), masks.image_pixel(velocity))
+    return f"{text[0].upper()}{text[1:]}." if text else ""
 
 
 def _describe_uncorrected_pairs(velocity: xr.Dataset) -> str:
@@ -204,6 +211,7 @@ def list_doubts(notes: dict[str, str], velocity: xr.Dataset) -> list[str]:
     doubts = {
         "ice narrower than the square chips reads too slow": SQUARE_CHIPS in notes,
         "ground off the outlines moves": MOVING_GROUND in notes,
+        "the stable ground drifts, as snowy rock and slow ice do": bool(measure_removed_drift(velocity).velocity),
         "the outlines are not those of the matches": CHANGED_OUTLINES in notes,
         "no pair is corrected on stable ground": provenance.correction(velocity).state == "none",
     }

@@ -196,7 +196,7 @@ def _qualify_ground(stable: xr.DataArray) -> str:
     """
     if not (stable.attrs.get("reason") or stable.attrs.get("doubt")):
         return ""
-    return "The check is not independent: this ground was chosen because it stands still in these pairs."
+    return "The check is not independent: this ground was chosen by the same pairs."
 
 
 def _explain_absence(images: int, *, has_ground: bool) -> str:

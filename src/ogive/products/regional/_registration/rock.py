@@ -7,9 +7,9 @@ import pandas as pd
 import xarray as xr
 from numpy.typing import NDArray
 
+from ....clean._ground.drift import Drift, measure_drift
 from ....clean._ground.register import COLUMNS, MIN_COUNT, PLANE, VARIABLES, GroundCells, register_pairs
 from ....clean._ground.rigid import largest_offsets
-from ....clean._ground.stationarity import measure_drift
 from ....clean.correct import FLOOR_M
 from ....core import grid as grids
 from ....core import ground
@@ -37,17 +37,19 @@ def measure_rock(output: str, unit: str, version: str, rock: Cells, max_offset: 
     pairs = matches.pairs
     pixel = masks.image_pixel(matches.pairs)
     table = _list_pairs(pairs)
-    drift = 0.0
+    speed = 0.0
     if rock[0].size >= MIN_COUNT:
         limits = largest_offsets(pairs, pixel, max_offset)
         fits = [_fit_batch(matches, number, rows, rock, limits[rows]) for number, rows in matches.batches()]
         fitted = pd.concat(fits, ignore_index=True)
-        drift = _measure_drift(fitted, table, grids.pair_days(pairs).values, pixel)
-        if not drift:
+        drift = measure_rock_drift(fitted.join(table[["t1", "t2"]]), pixel)
+        if drift.is_motion:
+            speed = round(abs(drift.to_velocity(pixel)), 1)
+        else:
             table.update(fitted[fitted["stable_shift_flag"] == ShiftSource.ROCK])
     checksum = write_table(storage_of(output), unit, ROCK, table)
     on_rock = int((table["stable_shift_flag"] == ShiftSource.ROCK).sum())
-    return {"checksum": checksum, "pairs": len(table), "on_rock": on_rock, "drift": drift}
+    return {"checksum": checksum, "pairs": len(table), "on_rock": on_rock, "drift": speed}
 
 
 def _list_pairs(pairs: xr.Dataset) -> pd.DataFrame:
@@ -93,9 +95,10 @@ def _fit_batch(matches: Matches, batch: int, rows: slice, rock: Cells, limits: F
     return table
 
 
-def _measure_drift(fitted: pd.DataFrame, pairs: pd.DataFrame, days: Float, pixel: float) -> float:
-    """Return the speed of ground whose shifts grow with the baseline: it is ice that the outlines lack; else 0."""
-    used = (fitted["stable_shift_flag"] == ShiftSource.ROCK).to_numpy()
-    shifts: Any = (fitted["vx_shift"] + 1j * fitted["vy_shift"]).to_numpy()
-    first, second = (pairs[name].to_numpy()[used] for name in ("t1", "t2"))
-    return round(measure_drift(shifts[used], first, second, days[used], pixel), 1)
+def measure_rock_drift(table: pd.DataFrame, pixel: float) -> Drift:
+    """Return the drift in the shifts that the pairs of a unit's table have on its own rock."""
+    first = table["t1"].to_numpy()
+    second = table["t2"].to_numpy()
+    days = (second - first) / np.timedelta64(1, "D")
+    shifts = (table["vx_shift"] + 1j * table["vy_shift"]).where(table["stable_shift_flag"] == ShiftSource.ROCK)
+    return measure_drift(shifts.to_numpy() * days / grids.YEAR_DAYS / pixel, first, second, days)
