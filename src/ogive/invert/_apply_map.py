@@ -16,11 +16,13 @@ from ..core._datasets import standard_input
 from ..core._velocity import corrections
 from ..core._velocity.corrections import GLACIER, IS_STUCK, PACE_LAYERS, PACES
 from ..core._velocity.error_parts import OFFSETS, STUCK, find_parts, read_parts
+from ..core._velocity.rock_check import MAP_CHECK, STILL_GROUND, read_check
 from ..errors import GridError, ParameterError
 from ._coarse_pairs import COARSE_STUCK, find_coarse_long
 from ._from_mean import read_own_error, spans_pairs
 from ._image_offsets import find_offsets, state_registration
 from ._mean_map import GLACIER_ATTRIBUTES, VARIABLES, mean_map, summarize_findings
+from ._on_rock import STILL_ATTRIBUTES
 from ._outlines import OUTLINE
 from ._pace import outputs as pace_outputs
 from ._pace.curve import Pace, read_paces
@@ -45,6 +47,7 @@ _ATTRIBUTES = {
     **VARIABLES,
     **{name: pace_outputs.VARIABLES[name][2] for name in (pace_outputs.SHARE, *pace_outputs.MEAN_FLOW)},
     GLACIER: GLACIER_ATTRIBUTES,
+    STILL_GROUND: STILL_ATTRIBUTES,
     IS_STUCK: {"long_name": "1 where a long pair matched relief which stays in place"},
 }
 
@@ -71,8 +74,8 @@ def apply_mean_map(velocity: xr.Dataset, mean: xr.Dataset | None = None, *, ice:
         The pairs; lazy if they were. Long pairs that lie nearer to zero than to the flow of their time are NaN with
         the flag AMBIGUOUS, in the cells where the map found such; `vx_stuck` and `vy_stuck` keep their values.
         `vx_image_offset` and `vy_image_offset` were subtracted, and the errors hold what that leaves. The pairs also
-        carry the map's paces and its `vx_stuck_error`, which `invert` uses. Figures, exports and flow lines that need
-        one map of such pairs take their mean map.
+        carry the map's paces, its `vx_stuck_error` and its check on stable ground, which `invert` uses. Figures,
+        exports and flow lines that need one map of such pairs take their mean map.
 
     Raises
     ------
@@ -141,6 +144,9 @@ def find_corrections(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
     arrays += [cells for cells in (flow, is_coarse_stuck) if cells.any()]
     if (short_days[flow != 0] < _MAX_SHORT_DAYS).any():
         arrays.append(short_days)
+    check = read_check(mean.attrs)
+    if check is not None and check.added.any():
+        arrays.append(check.added)
     findings["crc"] = _hash_corrections(arrays, pace_attrs.get(PACES, ""))
 
     is_stuck = _find_stuck(velocity, offsets, flow, short_days, layers, paces)
@@ -149,6 +155,8 @@ def find_corrections(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
         is_stuck |= is_coarse_vector & xr.Variable(("y", "x"), is_coarse_stuck)
     if GLACIER in maps:
         layers[GLACIER] = maps[GLACIER].astype(np.uint16)
+    if STILL_GROUND in maps:
+        layers[STILL_GROUND] = maps[STILL_GROUND].astype(np.uint8)
     variables = {name: xr.Variable(("y", "x"), values) for name, values in layers.items()}
     variables[IS_STUCK] = is_stuck.astype(np.uint8).transpose(*velocity["vx"].dims)
     for name, variable in variables.items():
@@ -161,6 +169,7 @@ def find_corrections(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
             corrections.FINDINGS: json.dumps(findings),
             corrections.PAIRS_CHECKSUM: corrections.hash_pairs(velocity),
             **pace_attrs,
+            **({} if check is None else {MAP_CHECK: check.to_json()}),
         },
     )
 
@@ -181,7 +190,8 @@ def _read_maps(velocity: xr.Dataset, mean: xr.Dataset) -> Layers:
         raise ParameterError("mean", rule="needs the maps vx, vy and stuck_count", value=list(mean), fix=fix)
     if not all(np.isin(velocity[axis].values, mean[axis].values).all() for axis in ("y", "x")):
         raise GridError("mean", rule="must hold every cell of the velocity", value=dict(mean.sizes), fix=fix)
-    names = [name for name in (*VARIABLES, COARSE_STUCK, GLACIER) if name in mean and mean[name].ndim == 2]
+    wanted = (*VARIABLES, COARSE_STUCK, GLACIER, STILL_GROUND)
+    names = [name for name in wanted if name in mean and mean[name].ndim == 2]
     maps = mean[names].sel(y=velocity["y"].values, x=velocity["x"].values).transpose("y", "x").compute()
     return {name: np.nan_to_num(np.ascontiguousarray(maps[name].values)) for name in names}
 

@@ -28,6 +28,7 @@ from ._from_mean import add_stuck_errors, read_map_layers, read_own_error, warn_
 from ._guide import read_guide
 from ._jumps import JumpEstimator
 from ._observations import Method, Observations, Screening, Variable
+from ._on_rock import check_and_widen_series, inherit_map_error
 from ._pace import outputs as pace_outputs
 from ._pace.curve import Pace
 from ._pairs import flatten_pixels, make_operands, read_pair_fields, to_epoch_days
@@ -119,7 +120,9 @@ def invert(
     Of pairs that a mean map has corrected, the methods "adaptive" and "annual" start from the map's pace (the relative
     speed of a whole glacier over time), and fit each cell's departure from it. `v_pace_error` is then the part of the
     errors that a glacier shares. Where the map only suspects that pairs are stuck at zero displacement, its
-    `vx_stuck_error` and `vy_stuck_error` widen the errors.
+    `vx_stuck_error` and `vy_stuck_error` widen the errors. So does the map's check on stable ground: `vx_rock_error`.
+    A sample of that ground is inverted during this call, and each window's errors grow until 95 % of it is inside.
+    A crop without stable ground lacks this second check, so crop the series rather than the pairs.
 
     Months, quarters and years begin on their first day, and weeks on Monday; `every="YS-OCT"` gives years from 1
     October. In a window that is cut to the images, a cell needs pairs on three quarters of the days. Acquisitions of
@@ -176,11 +179,14 @@ def invert(
     if jumps.size:
         estimator = replace(estimator, estimate=JumpEstimator(estimator.estimate, jumps))
         estimator = _add_variables(estimator, JUMP_VARIABLES)
-    # 3. The fit, at once or lazily.
+    estimator = inherit_map_error(estimator, velocity)
+    # 3. The fit, at once or lazily. A sample of the stable ground comes first, and shows if the errors must be wider.
     setup = InversionSetup(estimator, pairs, to_epoch_days(windows.bounds), options, screening, paces)
     job = InversionJob(setup, baselines, cut=windows.cut, names=tuple(arrays))
     outputs: dict[str, Any]
     with use_cores():
+        estimator, check = check_and_widen_series(estimator, job, arrays.values(), velocity)
+        job = replace(job, setup=setup._replace(method=estimator))
         if arrays["vx"].chunks is None and arrays["vy"].chunks is None:
             outputs = job(*(array.values for array in arrays.values()))
         else:
@@ -194,7 +200,7 @@ def invert(
         "screening": None if screening is None else asdict(screening),
         "guided": guide is not None,
     }
-    series.attrs = describe_series(velocity, method, parameters, windows.attrs, np.concatenate([t1, t2]))
+    series.attrs = describe_series(velocity, method, parameters, windows.attrs, np.concatenate([t1, t2]), check)
     if partial:
         log_end_windows(series)
     return series

@@ -27,6 +27,7 @@ from ..core._velocity import not_asked
 from ..core._velocity.baselines import baselines_of
 from ..core._velocity.corrections import GLACIER, OFFSET, drop_vectors, undo_corrections
 from ..core._velocity.error_parts import COMMON, REGISTRATION, STUCK
+from ..core._velocity.rock_check import MAP_CHECK, STILL_GROUND
 from ..core._velocity.vector_errors import total_error
 from ..core.ground import LENGTHS
 from ..core.provenance import MAP_FIT, correction_attributes, record
@@ -39,6 +40,7 @@ from ._mean_fit.neighbours import RADIUS_CELLS
 from ._mean_fit.pairs import describe_pairs
 from ._mean_fit.passes import REACH_CELLS, Ground, Remark, Variables, estimate_map
 from ._mean_fit.shared import Sample, estimate_shared, renumber
+from ._on_rock import STILL_ATTRIBUTES, check_and_widen_map
 from ._outlines import OUTLINE, draw_sample, number_outlines
 from ._pace.curve import Pace, describe_paces, read_paces
 from ._pairs import read_pair_fields, split_pair_errors
@@ -102,6 +104,7 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
     Long pairs that have matched relief which stays in place are recognised by the short ones, and left out. The offsets
     of images that no stable ground has corrected are removed. Cells with noisy pairs draw on their neighbours.
     Where the cells of a glacier clearly speed up and slow down together, each pair is judged by that *pace*.
+    If `correct.stable_ground` has corrected the pairs, the errors are widened until 95 % of that ground is inside.
 
     Parameters
     ----------
@@ -124,6 +127,7 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
         although it may move (`maybe_stuck`), and values far from their own shortest pairs (`contradicted`).
         `outline` numbers the paces, which `read_pace` lists, and `pace_gain`
         tells how far a cell follows its pace. With outlines, `glacier` numbers them.
+        `still_ground` marks the cells of the check on stable ground, and the attribute `map_on_rock` has its result.
         With several sizes of pixels, `coarse_stuck` marks where the coarser long pairs read too slow beside the finest,
         and were left out.
 
@@ -137,7 +141,8 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
     Notes
     -----
     A value depends on the pairs within 8 cells, and on a fixed sample of cells that gives offsets and paces; never on
-    chunks. Where only pairs of one season saw the ice, the error includes 15 % of the speed for other seasons.
+    chunks. An error also depends on all stable ground. Where only pairs of one season saw the ice, it includes 15 % of
+    the speed for other seasons.
 
     Examples
     --------
@@ -213,19 +218,23 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
     is_free = find_uncorrected(pairs)[order] & survey.n_vectors.any()
     needs_offsets = bool(is_free.any())
     (rows, columns), sample_outline = draw_sample(glacier, survey.n_vectors > 0, len(order), for_offsets=needs_offsets)
-    sample = Sample(fitter.read_vectors(_read_sample(layers, order, rows, columns)), sample_outline)
+    vectors = fitter.read_vectors(_read_sample(layers, order, rows, columns))
+    sample = Sample(vectors, sample_outline, scales.cell * (columns + 1j * rows), read_correlation(velocity.attrs))
     offsets, paces = estimate_shared(sample, fitter.pairs, _select_fields(fields, order), is_free, scales.pixel)
     fitter = replace(fitter, pairs=offsets.pairs, offsets=offsets.velocity)
     outline = renumber(glacier, list(paces))
 
     # 2. All cells are fitted.
-    correlation = read_correlation(velocity.attrs) or assume_correlation(scales, scales.cell)
+    correlation = sample.correlation or assume_correlation(scales, scales.cell)
     ground = Ground(glacier > 0, scales.cell, scales.pixel, correlation, outline=outline, paces=tuple(paces.values()))
     maps = _estimate_in_strips(layers, order, fitter, ground)
     maps[OUTLINE] = np.where(np.isfinite(maps["v"]), outline, 0).astype(np.uint16)
     _mark_gaps(maps, survey)
 
-    # 3. The arrays become a dataset.
+    # 3. The stable ground shows whether the errors are large enough.
+    check = check_and_widen_map(maps, velocity, is_ice=(glacier > 0) & (ice is not None))
+
+    # 4. The arrays become a dataset.
     attrs = _describe_map(velocity, t1.min(), t2.max(), correlation, scales.cell)
     if needs_offsets:
         attrs |= describe_offsets(offsets, pairs, order)
@@ -233,6 +242,9 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
     attrs["provenance"] = velocity.attrs.get("provenance", "{}")
     variables = {name: _label_map(maps[name], variable_attrs) for name, variable_attrs in VARIABLES.items()}
     mean = xr.Dataset(variables, _read_map_coordinates(velocity), attrs)
+    if check is not None:
+        mean[STILL_GROUND] = _label_map(maps[STILL_GROUND], STILL_ATTRIBUTES)
+        mean.attrs[MAP_CHECK] = check.to_json()
     if ice is not None:
         numbers = np.minimum(glacier, np.iinfo(np.uint16).max).astype(np.uint16)
         mean[GLACIER] = _label_map(numbers, GLACIER_ATTRIBUTES)

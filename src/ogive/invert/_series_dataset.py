@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 from ..clean._correlation import correlation_attributes
 from ..core import grid
 from ..core._attrs import IMAGE_DATES, TIME
+from ..core._velocity.rock_check import MAP_CHECK, SERIES_CHECK, RockCheck
 from ..core.ground import LENGTHS
 from ..core.provenance import carry_over, correction_attributes
 from ._observations import Method
@@ -43,6 +44,7 @@ def describe_series(
     parameters: Mapping[str, Any],
     end_windows: Mapping[str, str],
     image_times: NDArray[np.datetime64],
+    check: RockCheck | None,
 ) -> dict[str, Any]:
     """Return the global attributes of a series.
 
@@ -57,6 +59,8 @@ def describe_series(
         The attributes that name the windows which were cut or left out.
     image_times : datetime64 array
         Acquisition times of the images, in any order and with repeats.
+    check : RockCheck or None
+        What the series reads on stable ground.
     """
     image_days = np.unique(image_times.astype("M8[D]"))
     return {
@@ -69,7 +73,8 @@ def describe_series(
         **end_windows,
         IMAGE_DATES: " ".join(image_days.astype(str)),
         "year_length_days": grid.YEAR_DAYS,
-        **{name: velocity.attrs[name] for name in (LENGTHS, "projection") if name in velocity.attrs},
+        **{name: velocity.attrs[name] for name in (LENGTHS, "projection", MAP_CHECK) if name in velocity.attrs},
+        **({} if check is None else {SERIES_CHECK: check.to_json()}),
         **correction_attributes(velocity),
         **correlation_attributes(velocity.attrs),
         "provenance": carry_over(velocity),

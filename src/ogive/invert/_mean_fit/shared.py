@@ -9,6 +9,8 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from ...clean._correlation import Correlation
+from ...core.grid import YEAR_DAYS
 from .._outlines import MIN_CELLS
 from .._pace.curve import Pace
 from .gains import remove_gain_prior
@@ -33,6 +35,11 @@ from .sample import Classed, Flow, compute_robust_weights, pool_pairs
 
 _MOVING_SIGMAS = 2.5
 """A cell informs its glacier's speed history only if its speed exceeds this many sigmas."""
+_MIN_TRAVEL_PX = 2.0
+"""A glacier has a speed history only if its ice travels this far from the first image to the last. Snow and shadows
+shift rock by a pixel or more, and not steadily."""
+_PATCH_CHIPS = 2.0
+"""Cells up to this many chips apart may lie in one patch of snow or shadow, whose false motion they all share."""
 _OFFSET_ITERATIONS = 6
 """The number of iterations over the sample if the image offsets of any pair must be estimated."""
 _PACE_ITERATIONS = 3
@@ -58,6 +65,10 @@ class Sample(NamedTuple):
     """The measured velocities, with the offsets still in them."""
     outline: Indices
     """(cells,): the number of each cell's glacier outline, from 1; 0 for cells that get no speed history."""
+    position: Complex
+    """(cells,): the place of each cell on the map [m]."""
+    correlation: Correlation | None
+    """The spatial correlation of the errors, if it was measured."""
 
 
 class Shared(NamedTuple):
@@ -143,10 +154,13 @@ def _fit_paces(
     sample: Sample, classed: Classed, pairs: Pairs, fields: Mapping[str, Any], *, short_only: bool
 ) -> dict[int, Pace]:
     """Return the paces of the outlines that have one, by the number of the outline."""
+    period_years = (fields["t2"].max() - fields["t1"].min()) / YEAR_DAYS
+    min_speed = _MIN_TRAVEL_PX * fields["pixel"] / period_years
     paces = {}
     for number in np.unique(sample.outline[sample.outline > 0]).tolist():
-        pooled = _pool_outline(classed.select(sample.outline == number), pairs)
-        if pooled is None:
+        is_inside = sample.outline == number
+        pooled = _pool_outline(classed.select(is_inside), pairs, sample.position[is_inside], sample.correlation)
+        if pooled is None or pooled.speed < min_speed:
             continue
         pace = fit_pace(pooled, fields, short_only=short_only)
         if pace is not None:
@@ -154,7 +168,7 @@ def _fit_paces(
     return paces
 
 
-def _pool_outline(cells: Classed, pairs: Pairs) -> Pooled | None:
+def _pool_outline(cells: Classed, pairs: Pairs, position: Complex, correlation: Correlation | None) -> Pooled | None:
     """Pool the cells of an outline pair by pair, with robust weights; None if too few of them move."""
     flow = _read_paced_flow(cells.fits)
     if np.count_nonzero(flow.change) < MIN_CELLS:
@@ -163,6 +177,8 @@ def _pool_outline(cells: Classed, pairs: Pairs) -> Pooled | None:
     displacement = np.nan_to_num(cells.displacement)
     variance = cells.matching_variance + np.abs(MIN_GAIN_SIGMA * cells.motion) ** 2
     independent_share = min(1 / CELLS_PER_CHIP, _MAX_CELLS_FOR_PACE / len(displacement))
+    if correlation is not None:
+        independent_share = min(independent_share, _measure_independence(flow, position, correlation))
     prior_weight = _rate_vectors(cells, pairs) * independent_share
     offset_variance = pairs.registration_variance + (pairs.shared**2).sum(0) + 1e-12
 
@@ -181,6 +197,14 @@ def _pool_outline(cells: Classed, pairs: Pairs) -> Pooled | None:
     error = pooled.precision**-0.5 / pairs.years
     speed = float(np.average(np.abs(flow.mean), weights=influence))
     return Pooled(pace, error, speed)
+
+
+def _measure_independence(flow: Flow, position: Complex, correlation: Correlation) -> float:
+    """Return the fraction of an independent observation that a moving cell is. One patch of them counts as one."""
+    is_moving = flow.change != 0
+    speed = np.abs(flow.change[is_moving])
+    is_same_patch = np.abs(position[is_moving, None] - position[is_moving]) <= _PATCH_CHIPS * correlation.chip
+    return float(speed @ speed / (speed @ is_same_patch @ speed))
 
 
 def _read_paced_flow(fits: Fits) -> Flow:

@@ -17,6 +17,7 @@ from ...core._storage._ledger import COMPLETE, STATUS, attributes_of, is_store
 from ...core._storage.objects import Folder
 from ...core._storage.paths import AnyPath, BucketPath
 from ...core._velocity.corrections import CORRECTIONS
+from ...core._velocity.rock_check import SERIES_CHECK, read_check
 from ...store._append_state import APPENDED
 from ...store._lost import is_intact
 from ..config import MAP, SERIES
@@ -61,6 +62,7 @@ def _count_new_pairs(old: xr.Dataset, series: xr.Dataset) -> int | None:
     can_extend = (
         all(old.attrs[name] == series.attrs[name] for name in ("method", "parameters"))
         and set(old.variables) == set(series.variables)
+        and not (_is_widened(old) or _is_widened(series))
         and old_steps[: len(steps)] == steps
         and all(step["step"] == "update" for step in old_steps[len(steps) :])
         and appends[: len(old_appends)] == old_appends
@@ -70,6 +72,12 @@ def _count_new_pairs(old: xr.Dataset, series: xr.Dataset) -> int | None:
     if not can_extend:
         return None
     return sum(int(entry["pairs"]) for entry in appends[len(old_appends) :])
+
+
+def _is_widened(series: xr.Dataset) -> bool:
+    """Return True if the check on stable ground has widened the errors, which new pairs then change in all tiles."""
+    check = read_check(series.attrs, SERIES_CHECK)
+    return check is not None and bool(check.added.any())
 
 
 def _find_touched_tiles(new: xr.Dataset) -> NDArray[np.bool_]:
