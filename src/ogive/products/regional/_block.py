@@ -4,6 +4,7 @@ Cells with the same owners are estimated together, from just these units' pairs,
 halo of `REACH_CELLS`, no value then depends on the block, or on a unit that does not own the cell.
 """
 
+import json
 import math
 from collections.abc import Iterator, Sequence
 from functools import partial
@@ -19,10 +20,12 @@ from ...clean._correlation import assume_correlation
 from ...clean._scales import scales_of
 from ...core import grid as grids
 from ...core import ground
+from ...core._storage import storage_of
+from ...core._velocity.rock_check import RockCheck, widen_errors
 from ...invert._mean_fit.blocks import Layers
 from ...invert._mean_fit.passes import REACH_CELLS, Ground
 from ..fuse import jacobian
-from ._matches import open_matches
+from ._matches import UNITS, open_matches
 from ._means import estimate_means
 from ._vectors import Points, UnitState, Vectors, correct_across_orbits, list_pairs, read_vectors, turn_pairs
 from .layout import MARGIN_M, RIM_M, Quality, Values, make_empty
@@ -32,6 +35,8 @@ Float = NDArray[np.float64]
 Indices = NDArray[np.intp]
 Mask = NDArray[np.bool_]
 
+ON_ROCK = "on_rock.json"
+"""File of a unit: the fields of a `RockCheck` for each year that has one."""
 _CONTEXT_M = 1000.0
 """A cell needs the outlines within this distance."""
 _SLIVER_M = 10.0
@@ -102,6 +107,7 @@ def compute_block(
         pairs = pd.concat([turn_pairs(output, unit, crs) for unit in group_units], ignore_index=True)
         read = partial(reader.read, np.arange(start, start + group.size), unit_numbers)
         means = estimate_means(pairs, read, _describe_ground(output, group_units, grid, ice_map), years)
+        means |= widen_errors(means, _read_added_errors(output, group_units, years, crs)[..., None, None])
         for name, values in means.items():
             block[name][:, cells[group]] = values.reshape(len(years), -1)[:, cells[group]]
         start += group.size
@@ -113,6 +119,40 @@ def compute_block(
         if unit.has_failed:
             block["quality"][:, cells[owners[unit.area.name]]] |= np.uint8(Quality.INCOMPLETE)
     return {name: values.reshape(len(years), *shape)[without_halo].copy() for name, values in block.items()}
+
+
+def map_ground(output: str, unit: UnitState, grid: GeoBox, is_rock: Mask, years: tuple[int, ...]) -> Values:
+    """Estimate the variables (years, y, x) of some cells of rock, on a part of a unit's own grid."""
+    cells = np.flatnonzero(is_rock)
+    # Rock far from the ice has no margin, and so is read like the inside of an outline.
+    around = grid.extent.geom.buffer(2 * _CONTEXT_M / ground.map_unit(str(grid.crs)))
+    everywhere = _Ice(np.array([around]), str(grid.crs))
+    reader = _Reader(output, grid, everywhere, [unit], cells, np.ones((1, cells.size), np.bool_), MAX_READ_VECTORS)
+    read = partial(reader.read, np.arange(cells.size), [0])
+    without_ice = _describe_ground(output, [unit], grid, np.zeros_like(is_rock))
+    return estimate_means(list_pairs(output, unit), read, without_ice, years)
+
+
+def _read_added_errors(output: str, units: Sequence[UnitState], years: tuple[int, ...], crs: str) -> Float:
+    """Return the errors (2, years) that the rock of these units adds to their cells on this map.
+
+    Snow and sun are the same for all units, so the errors do not shrink with their number. Each counts by its pairs.
+    """
+    variances = np.zeros((2, len(years)))
+    weights = np.zeros(len(years))
+    for unit in units:
+        try:
+            checks = json.loads(storage_of(output).get(f"{UNITS}/{unit.area.name}/{ON_ROCK}"))
+        except FileNotFoundError:  # programs that call `build_mosaic` themselves make no check
+            continue
+        n_pairs = len(list_pairs(output, unit))
+        for position, year in enumerate(years):
+            if str(year) in checks:
+                added = RockCheck(*checks[str(year)]).added
+                # The axes of another map are turned against those of the check.
+                variances[:, position] += n_pairs * (added if unit.area.crs == crs else added.max()) ** 2
+                weights[position] += n_pairs
+    return np.asarray(np.sqrt(variances / np.maximum(weights, 1)))
 
 
 def _mark_edges(block: Values, cells: Indices, is_ice: Mask, is_inner: Mask) -> None:

@@ -20,9 +20,11 @@ from ...core._crs import get_transformer
 from ...core._runtime.progress import begin_step
 from ...core._runtime.words import format_count
 from ...core._storage.objects import Storage
+from ...core._velocity.rock_check import RockCheck
 from ...invert._mean_fit.passes import REACH_CELLS
-from ._block import compute_block, measure_context
+from ._block import ON_ROCK, compute_block, measure_context
 from ._matches import UNITS
+from ._on_rock import check_unit
 from ._pyramid import renew_pyramid
 from ._registration.cleaning import SUNLIGHT, measure_sunlight
 from ._registration.fallback import register_unit
@@ -38,7 +40,7 @@ from .ownership import UnitArea, find_owners
 
 Mask = NDArray[np.bool_]
 
-_METHOD = 5
+_METHOD = 6
 """The version of the estimates. It is raised with every change of them, so that an update computes all blocks again."""
 _LARGE_RADIUS_M = 20_000.0
 """An outline with a larger radius, such as an ice sheet, is projected once, and not for each of its blocks."""
@@ -177,6 +179,35 @@ def renew_sunlight(
 
     inputs = {name: hash_pairs(unit) for name, unit in by_name.items()}
     return renew(output, "sunlight", inputs, measure_sunlight, arguments, executor, f"{UNITS}/{{}}/{SUNLIGHT}")
+
+
+def renew_rock_checks(
+    output: Storage,
+    units: Sequence[UnitState],
+    years: tuple[int, ...],
+    find_rock: Callable[[str], Mask],
+    executor: Executor,
+    *,
+    is_named: bool,
+) -> list[RockCheck]:
+    """Check the annual maps of the units whose pairs have changed on their rock; return the checks of all units.
+
+    `find_rock` returns the mask of a unit's stable ground, and `is_named` says that the user has named it as rock.
+
+    Raises
+    ------
+    StoreError
+        Tasks failed.
+    """
+    begin_step("checking the errors on stable ground")
+    by_name = {unit.area.name: unit for unit in units if unit.matches}
+
+    def arguments(name: str) -> tuple[Any, ...]:
+        return output.name, by_name[name], years, find_rock(name), is_named
+
+    inputs = {name: hash_values(hash_pairs(unit), years) for name, unit in by_name.items()}
+    results = renew(output, "checks", inputs, check_unit, arguments, executor, f"{UNITS}/{{}}/{ON_ROCK}")
+    return [RockCheck(*fields) for checks in results.values() for fields in checks.values()]
 
 
 def _sample(mask: Mask) -> Cells:

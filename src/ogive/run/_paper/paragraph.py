@@ -37,6 +37,7 @@ from .data import (
 )
 from .document import Methods, quote
 from .phrases import fill_phrase, format_days, join, name_with_parameters
+from .rock import describe_rock
 
 _LIBRARIES = {"numpy": "NumPy {}[@harris2020]", "numba": "Numba {}[@lam2015]", "xarray": "xarray {}[@hoyer2017]"}
 _REGION = (
@@ -145,11 +146,17 @@ def describe_run(
     map_positions = [k for k, sentence in enumerate(sentences) if sentence.startswith(MAP_FITTED)]
     first_use = min([*map_positions, inversion_position])
     sentences.insert(first_use, describe_pair_errors(history, pairs, state))
-    return _join_with_software([*sentences, *analyses, describe_inventory(glaciers)], [history])
+    on_rock = describe_rock(dataset.attrs)
+    return _join_with_software([*sentences, on_rock, *analyses, describe_inventory(glaciers)], [history])
 
 
-def describe_region(units: Sequence[xr.Dataset], glaciers: Sequence[str], *, across_orbits: bool) -> Methods:
-    """Write the methods paragraph of a region's mosaic, from the registered and filtered pairs of its units."""
+def describe_region(
+    units: Sequence[xr.Dataset], glaciers: Sequence[str], *, across_orbits: bool, on_rock: str = ""
+) -> Methods:
+    """Write the methods paragraph of a region's mosaic, from the registered and filtered pairs of its units.
+
+    `on_rock` describes the check of the errors on stable ground.
+    """
     histories = [_read_history(unit) for unit in units]
     unknown = provenance.Correction("unknown")
     sentences = [
@@ -161,7 +168,7 @@ def describe_region(units: Sequence[xr.Dataset], glaciers: Sequence[str], *, acr
         sentences += [_describe_step(step, unknown) for step in history.get("steps", [])]
     if across_orbits:
         sentences.append(phrases.STEPS["correct.parallax"])
-    sentences += [_REGION, describe_inventory(glaciers)]
+    sentences += [_REGION, on_rock, describe_inventory(glaciers)]
     distinct_sentences = list(dict.fromkeys(sentences))
     return _join_with_software(distinct_sentences, histories)
 

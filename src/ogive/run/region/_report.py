@@ -31,6 +31,7 @@ _SECTIONS = {
     "Unreadable": guide.MISSING_PARTS,
     "Glaciers": guide.WINTER,
     "Registration": guide.OFFSETS,
+    "Errors": guide.ERRORS,
 }
 """The section of the guide for each of a region's notes that can state a doubt, and is no alert."""
 _FILES = {

@@ -23,6 +23,7 @@ from ...core._storage import open_ledger, storage_of
 from ...core._storage.lock import only_writer
 from ...core._storage.objects import Folder, Storage
 from ...errors import StoreError, command
+from ...products.regional._block import ON_ROCK
 from ...products.regional._cogs import renew_cogs
 from ...products.regional._matches import MATCHES, UNITS
 from ...products.regional._registration.cleaning import DEFAULT_CLEANING, SUNLIGHT
@@ -32,7 +33,14 @@ from ...products.regional._store import MosaicStore
 from ...products.regional._table import CSV, PARQUET
 from ...products.regional._tasks import STATE, Executor, has_object, hash_values, read_state, write_state
 from ...products.regional._vectors import UnitState, describe_mixed_pairs
-from ...products.regional.build import MatchedUnit, Registered, build_mosaic, register_units, renew_sunlight
+from ...products.regional.build import (
+    MatchedUnit,
+    Registered,
+    build_mosaic,
+    register_units,
+    renew_rock_checks,
+    renew_sunlight,
+)
 from ...products.regional.layout import MOSAIC
 from ...scenes import sensors
 from ...scenes._antimeridian import project_to_lonlat
@@ -40,6 +48,7 @@ from ...scenes._remote.kept import keep_searches
 from .._advice import RUN_FILE
 from .._paper import FILES, describe_region
 from .._paper.phrases import name_with_parameters
+from .._paper.rock import describe_rock_of_units
 from .._run import client_of
 from .._schema.region import RUN
 from .._selection import SceneSource
@@ -147,10 +156,12 @@ def _write_products(
     years = config.region.list_years()
     states = [replace(outcome.state, cleaning=cleaning) for outcome in registered.values()]
     sunlight_note = _fit_sunlight(plan, output, states, executor) if cleaning.sunlight else None
+    rock_note = _check_on_rock(plan, output, states, executor)
     mosaic, glaciers = build_mosaic(output, grid, years, plan.outlines, states, executor, strips=plan.strips)
     units = _tabulate_units(plan, output, registered)
 
     notes = list_notes(plan, outcomes, registered, glaciers)
+    notes["Errors"] = rock_note
     if sunlight_note is not None:
         notes["Sunlight"] = sunlight_note
     if cleaning.filters != DEFAULT_CLEANING.filters:
@@ -180,6 +191,17 @@ def _fit_sunlight(plan: RegionPlan, output: Storage, states: Sequence[UnitState]
     return describe_step("Corrected", reasons)
 
 
+def _check_on_rock(plan: RegionPlan, output: Storage, states: Sequence[UnitState], executor: Executor) -> str:
+    """Check the errors of each unit on its stable ground, and return the note on that."""
+
+    def find_rock(name: str) -> NDArray[np.bool_]:
+        return plan.members[name].unpack_rock_cells()
+
+    years = plan.config.region.list_years()
+    checks = renew_rock_checks(output, states, years, find_rock, executor, is_named=plan.config.stable.rock is not None)
+    return describe_rock_of_units(checks)
+
+
 def _write_series(plan: RegionPlan, result: RegionResult, states: Sequence[UnitState], executor: Executor) -> str:
     """Renew the series of the units, and return the note on them; "" if the run file asks for none."""
 
@@ -204,7 +226,8 @@ def _renew_report(output: Storage, mosaic: MosaicStore, result: RegionResult, ti
         return
     matched = units[units["on_rock"].notna()]
     pairs = [result.open_unit(name) for name in matched["unit"]]
-    methods = describe_region(pairs, glaciers["id"].tolist(), across_orbits=bool(matched["cross_orbit_pairs"].any()))
+    across_orbits = bool(matched["cross_orbit_pairs"].any())
+    methods = describe_region(pairs, glaciers["id"].tolist(), across_orbits=across_orbits, on_rock=notes["Errors"])
     write_report(output, mosaic, glaciers, units, title, notes, methods)
     write_state(output, _REPORT, state)
 
@@ -320,7 +343,7 @@ def clear_region(plan: RegionPlan, output: Storage) -> None:
     for name in names:
         if has_other_settings or not _has_same_cells(output, plan.members.get(name)):
             store.remove(storage_of(f"{output.name}/{UNITS}/{name}/{MATCHES}"))
-        for file in (ROCK, REGISTRATION, SUNLIGHT, RECORD):
+        for file in (ROCK, REGISTRATION, SUNLIGHT, ON_ROCK, RECORD):
             output.delete(f"{UNITS}/{name}/{file}")
 
 

@@ -15,10 +15,11 @@ from numpy.typing import ArrayLike, NDArray
 from ... import store
 from ...core._storage import storage_of
 from ...core._storage._ledger import is_store
+from ...core._velocity.rock_check import STABLE_GROUND, label_ground
 from ...errors import ParameterError, StoreError, join_names
 from ...products.regional._matches import MATCHES, UNITS
 from ...products.regional._registration.cleaning import DEFAULT_CLEANING, Cleaner, Cleaning
-from ...products.regional._registration.table import REGISTRATION, read_table
+from ...products.regional._registration.table import REGISTRATION, ShiftSource, read_table
 from ...products.regional._table import CSV
 from ...products.regional._tasks import read_state
 from ...products.regional.layout import MOSAIC
@@ -101,7 +102,11 @@ class RegionResult:
             )
         raw = store.open_store(f"{self.output}/{UNITS}/{name}/{MATCHES}")
         table = read_table(storage_of(self.output), name, REGISTRATION)
-        return Cleaner(self.output, name, table, self.cleaning).clean(raw)
+        pairs = Cleaner(self.output, name, table, self.cleaning).clean(raw)
+        if not (table["stable_shift_flag"] == ShiftSource.ROCK).any():
+            return pairs
+        (unit,) = load_units(storage_of(self.output), [name])
+        return pairs.assign({STABLE_GROUND: label_ground(unit.unpack_rock_cells())})
 
     def find_owners(self, x: ArrayLike, y: ArrayLike, crs: Any) -> dict[str, NDArray[np.bool_]]:
         """Return for each unit, by name, a mask of the points that take their velocity from it.

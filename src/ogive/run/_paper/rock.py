@@ -1,0 +1,68 @@
+"""The words for the checks on stable ground, in a run's summary, its report and its methods paragraph."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import numpy as np
+
+from ...core._runtime.words import format_count, format_percent
+from ...core._velocity.rock_check import SERIES_CHECK, RockCheck, read_check
+from ..report import format_value
+
+
+def summarize_rock(attrs: Mapping[Any, Any]) -> str:
+    """Give the scatter on stable ground of a map with these attributes as a clause; "" if it was not checked."""
+    check = read_check(attrs)
+    if check is None:
+        return ""
+    text = f"on stable ground the map scatters by {_format(check.rms)} m/yr"
+    if check.added.any():
+        return f"{text}, and its errors were widened to hold that"
+    return f"{text}, within its errors"
+
+
+def describe_rock(attrs: Mapping[Any, Any]) -> str:
+    """Describe the checks of the map and of the series that these attributes record; "" if there are none."""
+    sentences = []
+    of_map = read_check(attrs)
+    if of_map is not None:
+        sentences.append(_describe_scatter("mean map", of_map))
+        if of_map.added.any():
+            added = f"{_format(of_map.added_x)} and {_format(of_map.added_y)} m/yr"
+            sentences.append(f"So {added} were added in quadrature to the errors of vx and vy.")
+    of_series = read_check(attrs, SERIES_CHECK)
+    if of_series is not None:
+        sentences.append(_describe_scatter("time series", of_series))
+        if of_series.added.any():
+            added = f"up to {_format(of_series.added.max())} m/yr"
+            sentences.append(f"The errors of windows with less than 95 % inside were widened by {added}.")
+    return " ".join(sentences)
+
+
+def describe_rock_of_units(checks: Sequence[RockCheck]) -> str:
+    """Describe the checks of a region, which has one for each unit and year with enough stable ground."""
+    if not checks:
+        return "No annual map had enough stable ground for a check of its errors."
+    rms = [check.rms for check in checks]
+    text = (
+        f"On stable ground, {format_count(len(checks), 'annual map')} of single units had a root mean square speed of "
+        f"{_format(np.median(rms))} m/yr (median; at most {_format(max(rms))})."
+    )
+    added = [check.added.max() for check in checks if check.added.any()]
+    if not added:
+        return f"{text} Their 95 % intervals held that ground."
+    return (
+        f"{text} The errors of {len(added)} were widened by up to {_format(max(added))} m/yr, so that their 95 % "
+        "intervals hold that ground."
+    )
+
+
+def _describe_scatter(subject: str, check: RockCheck) -> str:
+    return (
+        f"In {check.cells} cells of stable ground, the {subject} had a root mean square speed of {_format(check.rms)} "
+        f"m/yr, and {format_percent(check.inside)} of its values lay within their 95 % interval."
+    )
+
+
+def _format(speed: float | np.floating[Any]) -> str:
+    return format_value(float(speed), digits=2)

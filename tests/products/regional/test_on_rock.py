@@ -1,0 +1,68 @@
+"""A unit's rock widens the errors of the ice that it owns in the mosaic."""
+
+import numpy as np
+import pytest
+import shapely
+import xarray as xr
+
+import ogive as og
+from ogive.core._storage import storage_of
+from ogive.core._velocity.rock_check import RockCheck
+from ogive.products.regional._block import compute_block
+from ogive.products.regional._on_rock import _choose_squares, check_unit
+from ogive.products.regional._registration.rock import measure_rock
+from ogive.products.regional._registration.table import REGISTRATION, read_table, write_table
+from ogive.products.regional._registration.table import ROCK as ROCK_TABLE
+from ogive.products.regional._vectors import UnitState
+from ogive.products.regional.ownership import UnitArea
+from support.coasts import matches, scatter
+from support.snow import ICE, ROCK, make_patches
+
+pytestmark = pytest.mark.slow
+
+GLACIER = shapely.box(490_000, 7_000_000 - 38 * 80, 520_000, 7_000_000 - 23 * 80)
+
+
+def write_unit(output, flow):
+    """Write and register the matches of a unit; return it and its grid."""
+    raw = matches(flow, scatter(12, 0.03))
+    ones = xr.ones_like(raw["vx"]).drop_attrs(deep=False)
+    raw = raw.assign({f"{name}_error_px": ones * raw[f"{name}_error"] / 4 for name in ("vx", "vy")})
+    raw = raw.assign(corr=ones, chip_size_width=(320 * ones).astype("u2"))
+    raw = raw.assign_coords({f"orbit_img{k}": ("mid_date", np.full(raw.sizes["mid_date"], "1", object)) for k in "12"})
+    (output / "units/A").mkdir(parents=True)
+    raw = raw.assign({name: array.chunk() for name, array in raw.items() if array.ndim == 3})
+    og.write(raw, output / "units/A/matches.zarr", progress=False)
+    measure_rock(str(output), "A", "1", np.nonzero(ROCK), None)
+    storage = storage_of(output)
+    write_table(storage, "A", REGISTRATION, read_table(storage, "A", ROCK_TABLE))
+    grid = raw.odc.geobox
+    corners = tuple(grid.pad(20).extent.geom.envelope.exterior.coords)[:-1]
+    return UnitState(UnitArea("A", "A", 0, str(grid.crs), corners), "1", "1"), grid
+
+
+def test_false_motion_on_the_rock_of_a_unit_widens_the_errors_of_its_year(tmp_path):
+    unit, grid = write_unit(tmp_path, make_patches(25.0))
+
+    def compute(part):
+        return compute_block(str(tmp_path), part, (2020, 2021), np.array([GLACIER]), [unit])
+
+    def measure_inside(block):
+        return np.mean(np.abs(block["vx"][0, ICE]) < 1.96 * block["vx_error"][0, ICE])
+
+    unchecked = compute(grid)
+    checks = check_unit(str(tmp_path), unit, (2020, 2021), ROCK, is_named=False)
+    checked = compute(grid)
+    assert list(checks) == ["2020"]
+    assert RockCheck(*checks["2020"]).rms == pytest.approx(25 * np.sqrt(2), rel=0.25)
+    assert measure_inside(unchecked) < 0.75
+    assert measure_inside(checked) > 0.9
+    np.testing.assert_array_equal(checked["vx"], unchecked["vx"])
+    np.testing.assert_array_equal(compute(grid[25:35, 10:30])["v_error"], checked["v_error"][:, 25:35, 10:30])
+
+
+def test_the_sample_of_a_large_unit_takes_few_squares():
+    sparse = np.zeros((1000, 1000), bool)
+    sparse[::20, ::20] = True
+    assert len(_choose_squares(sparse)) == 8
+    assert _choose_squares(np.ones((100, 300), bool)) == [np.s_[0:100, 0:128]]
