@@ -18,6 +18,7 @@ from .. import areas, flags
 from ..areas._means import MAYBE_STUCK_NOTE, MIN_COVER
 from ..core import grid, ground, provenance
 from ..core._runtime.words import format_count, format_percent
+from ..core._velocity.rock_check import STILL_GROUND
 from ..cube import masks
 from ..cube._bands import PREFIX
 from ..invert._mean_fit.passes import Remark
@@ -57,8 +58,8 @@ class Speed(NamedTuple):
     v, v_error : float
         The mean of the outlined ice and its error (1 sigma); NaN without outlines, or below a cover of one half.
     v_fastest, v_fastest_error : float
-        The median speed and error of the fastest twentieth of the ice, if its motion is significant. For a well-known
-        outlet without outlines, those of the point on its trunk.
+        The median speed and error of the fastest twentieth of the ice, if its motion is significant, and clearly faster
+        than the same twentieth of the rock. For a well-known outlet without outlines, those of the point on its trunk.
     cover : float
         The measured share of the ice; without outlines, of the area.
     area : float
@@ -68,6 +69,8 @@ class Speed(NamedTuple):
         With a note, the mean is a lower bound.
     contradiction : str
         A clause on the cells that their own shortest pairs contradict, if these matter to the whole run; else "".
+    is_like_rock : bool
+        True if the fastest ice seems to move, but is not named, because the rock seems to move nearly as fast.
     """
 
     v: float
@@ -78,6 +81,7 @@ class Speed(NamedTuple):
     area: float
     stuck: str = ""
     contradiction: str = ""
+    is_like_rock: bool = False
 
 
 def measure_speed(mean: xr.Dataset, place: BaseGeometry, *, is_ice: bool) -> Speed:
@@ -92,17 +96,19 @@ def measure_speed(mean: xr.Dataset, place: BaseGeometry, *, is_ice: bool) -> Spe
     error = mean["v_error"].values
     is_measured = inside & np.isfinite(speed) & ~flags.has(mean["flag"].values, flags.INTERPOLATED)
     is_moving = is_measured & find_significant(speed, error)
+    candidates = is_measured if is_ice else is_moving & (is_moving.sum() >= _MIN_MOVING_CELLS)
+    v_fastest, v_fastest_error = _measure_fastest(speed, error, candidates, is_moving)
+    is_like_rock = bool(v_fastest - _SIGMAS * v_fastest_error <= _measure_fastest_rock(mean))
+    if is_like_rock:
+        v_fastest = v_fastest_error = np.nan
     if not is_ice:
-        has_motion = is_moving.sum() >= _MIN_MOVING_CELLS
-        candidates = is_moving if has_motion else np.zeros_like(is_moving)
-        v_fastest, v_fastest_error = _find_fastest(speed, error, candidates, is_moving)
         n_cells = max(int(inside.sum()), 1)
         area = n_cells * ground.pixel_size(geobox) ** 2
-        return Speed(np.nan, np.nan, v_fastest, v_fastest_error, cover=is_measured.sum() / n_cells, area=area)
+        cover = is_measured.sum() / n_cells
+        return Speed(np.nan, np.nan, v_fastest, v_fastest_error, cover, area, is_like_rock=is_like_rock)
 
     with suppress_log():  # the notes of the run already contain these warnings
         row = areas.table(mean, polygon, min_cover=0).iloc[0]
-    v_fastest, v_fastest_error = _find_fastest(speed, error, is_measured, is_moving)
     has_mean = row["cover"] >= MIN_COVER
     return Speed(
         v=float(row["v"]) if has_mean else np.nan,
@@ -112,28 +118,44 @@ def measure_speed(mean: xr.Dataset, place: BaseGeometry, *, is_ice: bool) -> Spe
         cover=float(row["cover"]),
         area=float(row["area"]),
         stuck=next((part for part in row["note"].split("; ") if MAYBE_STUCK_NOTE in part), ""),
+        is_like_rock=is_like_rock,
     )
 
 
-def _find_fastest(
-    speed: NDArray[np.floating], error: NDArray[np.floating], ice: NDArray[np.bool_], is_moving: NDArray[np.bool_]
-) -> tuple[float, float]:
-    """Return the median speed and error of the fastest cells of `ice`; NaN if most of them do not clearly move.
+def _select_fastest(speed: NDArray[np.floating], error: NDArray[np.floating]) -> NDArray[np.intp]:
+    """Return the indices of the fastest twentieth of some cells.
 
     Cells are ranked by their speed minus twice its error, so that noisy cells are not mistaken for fast ones.
     """
-    lower_bound = speed[ice] - 2 * error[ice]
-    order = np.argsort(-lower_bound, kind="stable")
-    n_fastest = int(np.ceil(FASTEST_SHARE * len(order)))
-    fastest = order[:n_fastest]
-    if not n_fastest or is_moving[ice][fastest].mean() < 0.5:
+    order = np.argsort(_SIGMAS * error - speed, kind="stable")
+    return order[: int(np.ceil(FASTEST_SHARE * len(order)))]
+
+
+def _measure_fastest(
+    speed: NDArray[np.floating], error: NDArray[np.floating], ice: NDArray[np.bool_], is_moving: NDArray[np.bool_]
+) -> tuple[float, float]:
+    """Return the median speed and error of the fastest cells of `ice`; NaN if most of them do not clearly move."""
+    fastest = _select_fastest(speed[ice], error[ice])
+    if not fastest.size or is_moving[ice][fastest].mean() < 0.5:
         return np.nan, np.nan
     return float(np.median(speed[ice][fastest])), float(np.median(error[ice][fastest]))
 
 
+def _measure_fastest_rock(mean: xr.Dataset) -> float:
+    """Return the median speed of the fastest cells of a map's still ground; NaN if it was not checked on any.
+
+    Selecting the fastest cells finds a speed in any noise. Ice that stands still exceeds this one half of the time.
+    """
+    if STILL_GROUND not in mean:
+        return np.nan
+    is_still = mean[STILL_GROUND].values == 1
+    speed = mean["v"].values[is_still]
+    return float(np.median(speed[_select_fastest(speed, mean["v_error"].values[is_still])]))
+
+
 def tabulate_speed(speed: Speed) -> pd.DataFrame:
     """Return the speed as a table of one row, for `RunResult.tables`."""
-    table = pd.DataFrame([speed._asdict()]).drop(columns=["stuck", "contradiction"])
+    table = pd.DataFrame([speed._asdict()]).drop(columns=["stuck", "contradiction", "is_like_rock"])
     table.attrs["units"] = dict.fromkeys(("v", "v_error", "v_fastest", "v_fastest_error"), "m/yr") | {"area": "m2"}
     return table
 
@@ -174,7 +196,7 @@ def summarize(
         "Images": f"{name_sensors(sensors)}: {format_count(raw.sizes['mid_date'], 'pair')} of {scenes}",
         "Period": _describe_period(mean, inside),
         "Speed": headline,
-        "Change": describe_change(find_pace(mean, area, glaciers)),
+        "Change": describe_change(find_pace(mean, area, glaciers)) if _has_motion(speed) else "",
         "Measured": f"{format_percent(speed.cover)} of the {what} ({format_value(speed.area / 1e6, digits=2)} km²)",
     }
     is_contradicted = inside & (mean["quality"].values & Remark.CONTRADICTED != 0)
@@ -193,6 +215,11 @@ def summarize(
         windows = f"{format_count(len(days), 'window')} of {describe_baselines(days)}"
         rows["Series"] = f"{windows}; on average, a window covers {format_percent(share)} of the {what}"
     return {topic: text for topic, text in rows.items() if text}, speed
+
+
+def _has_motion(speed: Speed) -> bool:
+    """Return True if the headline states that some ice moves. Nothing else can have changed its speed."""
+    return bool(np.isfinite(speed.v_fastest) or speed.v > _SIGMAS * speed.v_error)
 
 
 def find_pace(mean: xr.Dataset, area: BaseGeometry, glaciers: gpd.GeoDataFrame | None) -> GlacierPace | None:
@@ -227,12 +254,11 @@ def describe_speed(speed: Speed, *, has_outlines: bool) -> str:
     has_mean = np.isfinite(speed.v)
     is_moving = np.isfinite(speed.v_fastest)
     fastest = f"{format_speed(speed.v_fastest, speed.v_fastest_error)} on the fastest ice"
+    noise = "the stable ground seems to" if speed.is_like_rock else "its error"
     if has_mean:
         average = f"{_describe_average(speed)} on average"
-        return (
-            f"{average}, {fastest}" if is_moving else f"{average}; no single cell moves by clearly more than its error"
-        )
-    text = f"{fastest} that was measured" if is_moving else "no cell moves by clearly more than its error"
+        return f"{average}, {fastest}" if is_moving else f"{average}; no single cell moves by clearly more than {noise}"
+    text = f"{fastest} that was measured" if is_moving else f"no cell moves by clearly more than {noise}"
     return f"{text}; too little was measured for a mean" if has_outlines else text
 
 

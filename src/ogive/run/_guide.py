@@ -53,7 +53,8 @@ OUTLET = Section(
 SHADOW = Section(
     "A moving shadow",
     looks="A gap, or false motion, follows the edge of a ridge's shadow. The edge moves with the sun.",
-    flags="Nothing. Such matches can pass every filter. The mean map outvotes them only if it has enough other pairs.",
+    flags="No flag: such matches can pass every filter. If the rock shows them too, the errors of the map and the "
+    "series grow, and the row “Errors” says so.",
     remedy="Prefer the mean map to single pairs. Look at the images, and name bad ones in `search.leave_out`.",
 )
 SNOW = Section(
@@ -89,7 +90,7 @@ MELANGE = Section(
 OFFSETS = Section(
     "Shifted images",
     looks="The whole map drifts one way, rock included.",
-    flags="The title “uncorrected”, or a warning that ground off the outlines moves.",
+    flags="The title “uncorrected”, or a warning that ground off the outlines moves or drifts.",
     remedy="Include rock in the area, and name all ice in `stable.ice`.",
 )
 SEARCH = Section(
@@ -101,8 +102,8 @@ SEARCH = Section(
 ERRORS = Section(
     "Errors that are too small",
     looks="Pairs disagree by more than their errors.",
-    flags="The row “Errors”. Its check cannot see a bias in the speed.",
-    remedy="Multiply the errors by the factor in the report. Compare with stakes.",
+    flags="The row “Errors”. Its checks cannot see a bias that only ice has.",
+    remedy="Multiply the errors of pairs by the factor in the report. Compare with stakes.",
 )
 MISSING_PARTS = Section(
     "Missing parts",

@@ -13,6 +13,7 @@ from ..core._advice import advise_in
 from ..core._inputs.arguments import accepts_text
 from ..core._runtime.progress import begin_step
 from ..core._storage.paths import AnyPath, as_path
+from ..core._velocity.rock_check import STILL_GROUND
 from ..errors import ParameterError, command
 from ..invert import apply_mean_map
 from . import summary
@@ -23,6 +24,7 @@ from ._display import Receiver, get_receiver
 from ._html import reasons
 from ._html.doubts import summarize_map
 from ._html.ice import CALVING_ADVICE, MELANGE_ADVICE, describe_calving, describe_ice, describe_melange
+from ._paper.rock import describe_rock, summarize_rock
 from ._schema.region import is_region
 from ._steps.areas import choose_dataset
 from ._steps.cells import find_matched_cells
@@ -136,13 +138,14 @@ def _report_stores(
             log.warning("%s", notes[topic])
     check = check_errors(raw, velocity, stable, ice, max_offset=config.stable.max_offset)
     doubts = reasons.list_doubts(notes, velocity)
-    notes |= _make_check_note(check, doubts)
+    on_rock = describe_rock(mean.attrs if series is None else mean.attrs | series.attrs)
+    notes |= _make_check_note(check, doubts, on_rock)
     if check.failed:
         log.warning("%s", check.text)
 
     # 2. The answer, then the tables and the files for other programs.
     doubts += [doubt for doubt in (speed.contradiction, speed.stuck, calving) if doubt]
-    rows |= _qualify_answer(notes, doubts, check, lacks_series=series is None and config.invert is not None)
+    rows |= _qualify_answer(notes, doubts, check, mean, lacks_series=series is None and config.invert is not None)
     begin_step("drawing figures and report")
     show_answer(rows)
     tables = {**(extra or {}), **summary.tables(raw, velocity, stable, ice)}
@@ -181,12 +184,13 @@ def _keep_matched(mask: xr.DataArray | None, matched: NDArray[np.bool_] | None) 
     return mask.copy(data=mask.values & matched)
 
 
-def _make_check_note(check: RunCheck, doubts: list[str]) -> dict[str, str]:
+def _make_check_note(check: RunCheck, doubts: list[str], on_rock: str) -> dict[str, str]:
     """Return the note on whether the stated errors are realistic, as {heading: text}. Any `doubts` begin the text."""
     topic = FAILED_CHECK if check.failed else CHECK
+    text = f"{check.text} {on_rock}".strip()
     if doubts:
-        return {topic: f"Take care: {', and '.join(doubts)}. {check.text}"}
-    return {topic: check.text}
+        return {topic: f"Take care: {', and '.join(doubts)}. {text}"}
+    return {topic: text}
 
 
 def _list_chapters(
@@ -202,16 +206,24 @@ def _list_chapters(
     return chapters
 
 
-def _qualify_answer(notes: dict[str, str], doubts: list[str], check: RunCheck, *, lacks_series: bool) -> dict[str, str]:
+def _qualify_answer(
+    notes: dict[str, str], doubts: list[str], check: RunCheck, mean: xr.Dataset, *, lacks_series: bool
+) -> dict[str, str]:
     """Return the summary's rows on how reliable the speed is. The run's notes have the details."""
+    on_rock = summarize_rock(mean.attrs)
     if "Warning" in notes:
         doubts = [*doubts, "the ice may have moved further than the search"]
     if check.failed:
-        doubts = [*doubts, "the errors are too small"]
+        doubts = [*doubts, "the errors of single pairs are too small" if on_rock else "the errors are too small"]
     rows = {}
     if lacks_series:
         rows["Series"] = notes["Time series"]
-    rows["Errors"] = f"± is one standard deviation; {check.verdict}"
+    if not on_rock:
+        rows["Errors"] = f"± is one standard deviation; {check.verdict}"
+    elif check.table is None:
+        rows["Errors"] = f"± is one standard deviation; {on_rock}"
+    else:
+        rows["Errors"] = f"± is one standard deviation; {on_rock}. In the pairs, {check.verdict}"
     if notes.get(ICE):
         rows[ICE] = notes[ICE]
     if doubts:
@@ -226,7 +238,8 @@ def open_results(output: str | Path) -> tuple[RunConfig, xr.Dataset, xr.Dataset 
     config = _read_config(output)
     velocity = store.open_velocity(output / VELOCITY)
     # Ignore a series left by an earlier run if the current settings produce none.
-    has_series = (output / SERIES).exists() and plan_series(config, velocity).series is not None
+    unchecked = velocity.drop_vars(STILL_GROUND, errors="ignore")  # so that the plan reads no vector
+    has_series = (output / SERIES).exists() and plan_series(config, unchecked).series is not None
     series = store.open_velocity(output / SERIES) if has_series else None
     return config, velocity, series
 

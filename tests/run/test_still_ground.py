@@ -1,0 +1,74 @@
+"""On ground that only seems to move, a run names no speed, no fastest ice and no change; real flow keeps all three."""
+
+import numpy as np
+import pytest
+import shapely
+
+import ogive as og
+from ogive.invert._pace.curve import read_paces
+from ogive.run._answer import describe_speed, measure_speed
+from ogive.run._paper.rock import summarize_rock
+from support.changing import list_days, make_changing, season
+from support.coasts import COLUMN
+from support.snow import ICE, PER_YEAR, make_map, make_pairs, make_patches
+
+pytestmark = pytest.mark.slow
+
+GLACIER = shapely.box(500_000, 7_000_000 - 38 * 80, 506_400, 7_000_000 - 23 * 80)
+
+
+@pytest.mark.parametrize("is_ice", [True, False])
+def test_the_fastest_ice_is_named_only_if_it_is_faster_than_the_fastest_rock(is_ice):
+    patch = ICE & (abs(COLUMN - 40) < 5)
+    still, flowing = (make_map(make_pairs(make_patches(25.0) + patch * speed / PER_YEAR)) for speed in (80, 200))
+    assert np.isfinite(measure_speed(still.drop_vars("still_ground"), GLACIER, is_ice=is_ice).v_fastest)
+    speed = measure_speed(still, GLACIER, is_ice=is_ice)
+    assert np.isnan(speed.v_fastest)
+    assert describe_speed(speed, has_outlines=is_ice).endswith("than the stable ground seems to")
+    assert measure_speed(flowing, GLACIER, is_ice=is_ice).v_fastest == pytest.approx(200, abs=60)
+
+
+def test_the_summary_and_the_methods_give_the_scatter_on_rock():
+    mean = make_map(make_pairs(make_patches(25.0)))
+    assert summarize_rock(mean.attrs).endswith("m/yr, and its errors were widened to hold that")
+    assert "cells of stable ground, the mean map had a root mean square speed of 3" in og.methods(mean).text
+    assert summarize_rock(make_map(make_pairs(0.1 * ICE)).attrs).endswith("within its errors")
+
+
+@pytest.mark.parametrize(("pixels", "has_pace"), [(1.5, False), (3.0, True)])
+def test_a_pace_needs_ice_that_has_travelled_two_pixels(pixels, has_pace):
+    speed = 10 * pixels
+    pairs = make_changing(list_days(1), lambda day: speed * (1 + 0.9 * season(day))).pairs
+    assert ("paces" in og.mean_map(pairs).attrs) == has_pace
+
+
+def test_one_patch_counts_as_one_observation_of_the_pace():
+    pairs = make_changing(list_days(1), lambda day: 60 + 10 * (np.abs(day - 227) < 30)).pairs
+
+    def measure_trust(chip):
+        correlation = {"error_correlation_chip": chip, "error_correlation_share": 0, "error_correlation_range": 1}
+        (pace,) = read_paces(og.mean_map(pairs.assign_attrs(correlation)).attrs)
+        return pace.trust
+
+    assert measure_trust(chip=20.0) > 0
+    assert measure_trust(chip=960.0) == 0
+
+
+@pytest.mark.real("imagery/still_s2_planchon_clear", "imagery/still_s2_planchon_nir")
+@pytest.mark.parametrize("name", ["clear", pytest.param("nir", marks=pytest.mark.long)])
+def test_a_snowy_mountain_gets_no_glacier(data, tmp_path, name):
+    folder = data / f"imagery/still_s2_planchon_{name}"
+    ice = folder / "outline.geojson"
+    result = og.measure(ice, source=folder / "images", ice=ice, output=tmp_path / "run", workers=1, progress=False)
+    assert result.summary["Speed"].startswith("under ")
+    assert "fastest" not in result.summary["Speed"]
+    assert "Change" not in result.summary
+    assert "Moving ground" not in result.notes
+    assert "on stable ground the map scatters by" in result.summary["Errors"]
+    assert result.open_velocity()["stable_shift_flag"].mean() > 0.8
+    for text in (result.report.read_text("utf-8"), og.methods(result).text):
+        assert "the mean map had a root mean square speed" in text
+        assert "the time series had a root mean square speed" in text
+    for dataset in (result.open_map(), result.open_series()):
+        sigmas = abs(dataset["vy"] / dataset["vy_error"]).where(og.masks.ice(ice, dataset))
+        assert (sigmas < 1.96).sum() / sigmas.count() > 0.88
