@@ -88,6 +88,15 @@ def test_pairs_with_too_few_vectors_are_counted(caplog):
     assert warning.startswith("2 of 6 pairs stay uncorrected, because they have fewer than 50 valid vectors")
 
 
+def test_pairs_without_any_vector_are_not_counted(caplog):
+    velocity = matches(VALLEY, scatter(4))
+    velocity["vx"][:2] = np.nan
+    velocity["vx"][2, :, 1:] = np.nan
+    stable_ground(velocity, mask_of(velocity, ~GLACIER))
+    (warning,) = caplog.messages
+    assert warning.startswith("1 of 4 pairs stay uncorrected")
+
+
 def test_a_mask_that_drifts_slowly_as_a_whole_shows_over_the_dates(caplog):
     corrected(VALLEY + 0.06, scatter(12, 0.1))
     (warning,) = caplog.messages

@@ -47,6 +47,21 @@ def test_appended_and_selected_pairs_are_counted_again(tmp_path):
     assert [correction(stored.isel(mid_date=k)).state for k in (0, 5)] == ["all", "none"]
 
 
+def test_pairs_without_any_vector_are_not_counted(tmp_path):
+    raw = velocity_of("none")
+    raw["vx"].values[:2] = np.nan
+    raw["vx"].values[2, ~GLACIER[:, :8]] = np.nan
+    velocity = og.correct.stable_ground(raw.chunk(y=30), mask_of(raw, ~GLACIER[:, :8]))
+    og.write(velocity, tmp_path / "velocity.zarr", progress=False)
+    stored = og.open_velocity(tmp_path / "velocity.zarr")
+    assert correction(stored) == correction(og.mosaic(stored)) == ("some", 1, 4)
+    assert [correction(stored, k).state for k in (0, 2, 3)] == ["unknown", "none", "all"]
+    assert correction(stored.isel(mid_date=[0, 1, 2])).label == "uncorrected"
+    assert correction(stored.isel(mid_date=[0, 1, 3])).state == "all"
+    # Earlier releases stored a shift of 0 for such pairs.
+    assert correction(stored.assign(vx_stable_shift=stored["vx_stable_shift"].fillna(0))) == ("some", 3, 6)
+
+
 def test_products_of_others_are_not_called_uncorrected():
     theirs = velocity_of("unknown")
     assert correction(og.fuse([velocity_of("all"), theirs])).label == ""

@@ -113,7 +113,8 @@ def stable_ground(
     xr.Dataset
         The input with corrected `vx`, `vy` and `v`, and these variables on mid_date (likewise for vy):
 
-        * `vx_stable_shift`, the shift that was subtracted, and `vx_stable_shift_error` [meter/year];
+        * `vx_stable_shift`, the shift that was subtracted, and `vx_stable_shift_error` [meter/year]. The shift is NaN
+          in a pair without any vector, which does not count as uncorrected;
         * `stable_count_stationary`, the number of stable vectors used;
         * `stable_shift_flag`: 1 if the pair has stationary ground, 0 if it has none and nothing was subtracted;
         * `vx_registration_error`, the offset that may be left, and `registration_source`, the evidence for it;
@@ -179,20 +180,22 @@ def stable_ground(
     days = grid.pair_days(velocity).values
     sampled_pairs = select_evenly(date_order(velocity), 2 * CORRELATION_PAIRS)
     not_ice = mask.values if ignore is None else mask.values | ignore.values
-    table, rock_sample, ice_sample = dask.compute(  # type: ignore[attr-defined,no-untyped-call]
+    table, has_vectors, rock_sample, ice_sample = dask.compute(  # type: ignore[attr-defined,no-untyped-call]
         register_in_blocks(
             stable.vectors, days, limits_px, cells=cells, floor=floor * floor_scale, min_count=min_count
         ),
+        velocity["vx"].notnull().any(("y", "x")).data,
         stable.vectors.isel(mid_date=sampled_pairs),
         sample_ice(velocity, not_ice) if has_matcher_errors(velocity) else None,
     )
     statistics = {name: xr.Variable("mid_date", column) for name, column in zip(COLUMNS, table.T, strict=True)}
     has_enough = statistics["count"].values >= min_count
     stationary = statistics["stationary"] > 0
-    warn_of_ground(statistics["ground"].values.astype(int), has_enough, limits_px * pixel, min_count)
+    states = statistics["ground"].values.astype(int)
+    warn_of_ground(states[has_vectors], has_enough[has_vectors], limits_px[has_vectors] * pixel, min_count)
 
     # 2. Subtract the shifts, and add the uncertainty of the registration to the errors.
-    corrected = _subtract_shifts(velocity, statistics, stationary)
+    corrected = _subtract_shifts(velocity, statistics, stationary, xr.Variable("mid_date", has_vectors))
     rock = _collect_rock_estimates(statistics, stationary.values)
     if ice_sample is not None:
         ice_sample = _subtract_from_sample(ice_sample, rock.shifts)
@@ -223,7 +226,9 @@ def _check_arguments(velocity: xr.Dataset, max_offset: float | None) -> None:
         raise ParameterError("max_offset", rule="must be positive [m]", value=max_offset, fix="leave it out")
 
 
-def _subtract_shifts(velocity: xr.Dataset, statistics: dict[str, xr.Variable], stationary: xr.Variable) -> xr.Dataset:
+def _subtract_shifts(
+    velocity: xr.Dataset, statistics: dict[str, xr.Variable], stationary: xr.Variable, has_vectors: xr.Variable
+) -> xr.Dataset:
     """Subtract the shifts of the stationary pairs, and use the scatter of their ground as their error."""
     old = velocity.variables
     new = {}
@@ -237,7 +242,8 @@ def _subtract_shifts(velocity: xr.Dataset, statistics: dict[str, xr.Variable], s
         error_name = ATTRIBUTES[f"{name}_error"]["long_name"]
         new[f"{name}_error"] = _with_velocity_attrs(error, error_name, _ERROR_DESCRIPTION)
         shift_name = f"shift subtracted from {name}: median of stable ground"
-        new[f"{name}_stable_shift"] = _with_velocity_attrs(shift, shift_name)
+        stated_shift = shift.where(has_vectors)
+        new[f"{name}_stable_shift"] = _with_velocity_attrs(stated_shift, shift_name)
         new[f"{name}_stable_shift_error"] = _with_velocity_attrs(shift_error, f"standard error of {name}_stable_shift")
     speed_attrs = old["v"].attrs if "v" in old else map_attributes("v")
     new["v"] = make_variable(np.hypot(new["vx"], new["vy"]), speed_attrs)

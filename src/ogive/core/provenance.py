@@ -147,7 +147,8 @@ class Correction(NamedTuple):
     state : {"none", "some", "all", "unknown"}
         The pairs that are corrected. Unknown for third-party products, which use other corrections.
     uncorrected, pairs : int
-        Number of uncorrected pairs and of all pairs; both 0 if they were not counted.
+        Number of uncorrected pairs and of all pairs; both 0 if they were not counted. Pairs in which
+        `correct.stable_ground` found no vector at all are in neither number.
     """
 
     state: Literal["none", "some", "all", "unknown"]
@@ -213,9 +214,7 @@ def _read_correction(ds: xr.Dataset, when: int | None) -> Correction:
     if "stable_shift_flag" in ds.variables and any(step.get("step") == _STABLE_GROUND for step in _list_steps(history)):
         if "source" in ds.coords and (ds["source"].values == "ITS_LIVE").any():
             return Correction("unknown")
-        flag = np.atleast_1d(ds["stable_shift_flag"].values)
-        flag = flag[[when]] if when is not None and "mid_date" in ds.dims else flag
-        return _from_counts(int((flag == 0).sum()), flag.size)
+        return _count_flags(ds.isel(mid_date=[when]) if when is not None and "mid_date" in ds.dims else ds)
     # 2. The count that a product took from its pairs; it does not hold for a selection of them.
     count = re.fullmatch(r"(\d+) of (\d+)", str(ds.attrs.get(UNCORRECTED_PAIRS, "")))
     if count and (not pairs or (pairs == int(count[2]) and when is None)):
@@ -237,6 +236,15 @@ def correction_attributes(ds: xr.Dataset, when: int | None = None) -> dict[str, 
     """
     state, uncorrected, pairs = correction(ds, when)
     return {} if state == "unknown" else {UNCORRECTED_PAIRS: f"{uncorrected} of {pairs}" if pairs else "all"}
+
+
+def _count_flags(ds: xr.Dataset) -> Correction:
+    """Count the pairs by their `stable_shift_flag`, except those without any vector, whose shift is NaN."""
+    is_uncorrected = ds["stable_shift_flag"].values == 0
+    is_empty = is_uncorrected & np.isnan(ds.get("vx_stable_shift", xr.DataArray(0.0)).values)
+    if is_empty.all():
+        return Correction("unknown")
+    return _from_counts(int((is_uncorrected & ~is_empty).sum()), int((~is_empty).sum()))
 
 
 def _from_counts(uncorrected: int, pairs: int) -> Correction:

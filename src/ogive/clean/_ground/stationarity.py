@@ -97,6 +97,8 @@ def warn_of_ground(
 ) -> None:
     """Log how many pairs stay uncorrected and why, and in how many a part of the mask moves.
 
+    The arrays hold only the pairs that have a vector: in the others there is nothing to correct.
+
     Parameters
     ----------
     ground : (pairs,) of Ground
