@@ -177,6 +177,40 @@ def test_files_of_numbered_bands_are_one_scene(tmp_path):
         pixels(items)
 
 
+def save_landsat(folder: Path, day: int, *layers: str) -> None:
+    for layer in layers:
+        save(folder / f"LC08_L2SP_233085_202107{day:02}_202107{day:02}_02_T1_{layer}.tif", texture(day))
+
+
+def test_the_only_band_of_a_sensor_is_matched_whichever_its_default_is(tmp_path, caplog):
+    save_landsat(tmp_path, 1, "SR_B4", "QA_PIXEL")
+    save_landsat(tmp_path, 17, "SR_B4")
+    items = local_items(tmp_path)
+    for scenes in (items, items[:1], search(None, source=write_items(items, tmp_path / "items.json"))):
+        assert og.open_cube(scenes).attrs["band_of_landsat"] == "red"
+    assert not caplog.messages
+    with pytest.raises(ItemError, match="has no band 'nir'"):
+        og.open_cube(items, "nir")
+    config = RunConfig(search={"source": str(tmp_path)}, kernel={"name": "ncc", "chip": 16, "search": 4}, invert=None)
+    assert prepare(config, check=False)[1].sizes["mid_date"] == 1
+
+
+def test_an_incomplete_download_is_not_matched_on_its_only_band(tmp_path, caplog):
+    save_landsat(tmp_path, 1, "SR_B4", "SR_B5")
+    save_landsat(tmp_path, 9, "SR_B4")
+    save_landsat(tmp_path, 17, "SR_B4", "SR_B5")
+    cube = og.open_cube(local_items(tmp_path))
+    assert (cube.sizes["time"], cube.attrs["band_of_landsat"]) == (2, "nir")
+    assert "1 of 3 scenes are left out" in caplog.text
+
+
+def test_a_scene_that_falls_back_on_another_band_is_named(tmp_path, caplog):
+    for day, names in ((1, ["red", "nir"]), (10, ["red"]), (20, ["red", "nir"])):
+        save(tmp_path / f"2021-07-{day:02}.tif", [texture() for _ in names], names=names)
+    og.open_cube(local_items(tmp_path))
+    assert "most scenes are read in nir, but these in red: 2021-07-10" in caplog.text
+
+
 def test_the_only_band_needs_no_name_that_is_known(tmp_path):
     save(tmp_path / "coastal_range_2021-07-01.tif", texture(1))
     save(tmp_path / "2021-08-01.tif", texture(2), names=["NDSI"])

@@ -1,11 +1,17 @@
 """The bands of a cube as global attributes, which the provenance carries into every store made from it."""
 
+import logging
+from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
 import pystac
 
+from ..core._advice import advise
 from ..core._inputs.untrusted import wrap_parse_errors
+from ..errors import join_names
 from ..scenes import _assets, sensors
+
+log = logging.getLogger("ogive")
 
 PREFIX = "band_of_"
 """Start of the attributes' names; the sensor follows."""
@@ -22,6 +28,21 @@ def band_attributes(items: Iterable[pystac.Item], band: Bands) -> dict[str, str]
         with wrap_parse_errors(f"item {item.id!r:.80}"):
             names.setdefault(sensors.sensor_of(item).name, set()).add(band_name(item, band))
     return {PREFIX + sensor: OR.join(sorted(bands)) for sensor, bands in sorted(names.items())}
+
+
+def warn_of_mixed_bands(items: Iterable[pystac.Item], band: Bands) -> None:
+    """Warn of scenes that are read in another band than most of their sensor, though their satellite has that band."""
+    scenes: dict[str, dict[str, list[pystac.Item]]] = defaultdict(lambda: defaultdict(list))
+    for item in items:
+        scenes[sensors.sensor_of(item).name][band_name(item, band)].append(item)
+    for by_band in scenes.values():
+        usual = max(by_band, key=lambda name: len(by_band[name]))
+        for name, others in by_band.items():
+            if name != usual and (ids := [item.id for item in others if usual in sensors.band_keys(item)]):
+                fix = advise("complete their files", "choose one band with {band=}")
+                log.warning(
+                    "most scenes are read in %s, but these in %s: %s. Fix: %s", usual, name, join_names(ids), fix
+                )
 
 
 def band_name(item: pystac.Item, band: Bands) -> str:

@@ -31,7 +31,7 @@ from ..scenes._remote.signing import Sign
 from ..scenes.aoi import resolve_aoi, sides_of
 from ..scenes.search import SEARCHED
 from . import quality
-from ._bands import band_attributes
+from ._bands import band_attributes, warn_of_mixed_bands
 from ._clip import load_aoi
 from ._grid import check_overlap, choose_grid
 from ._io.assets import Reader, check_asset_href
@@ -77,7 +77,7 @@ def open_cube(
     band : str, sequence of str or mapping, optional
         Common band name (`"nir"`, `"pan"`), or one per sensor (`{"sentinel-2": "nir", "landsat": "pan"}`), or several
         (`["red", "nir"]`), which `hs_robust` and `flow_net` compare at once.
-        Default: each sensor's default band for matching.
+        Default: each sensor's default band for matching, or the only band of local files.
     resolution : float, optional
         Pixel size [m]. Scenes with another size are resampled, and marked in `resampled`. Default: the finest size that
         two scenes have; `track` then matches coarser scenes on their own pixels (`own_pixel`).
@@ -180,6 +180,7 @@ def open_cube(
     footprints = _footprints.footprint_coords(ordered, scene_grids, geobox)
     if grid is None:
         _warn_of_area(aoi, items, footprints["footprint"][1], geobox)
+        warn_of_mixed_bands(ordered, band)
     scenes, resampled = adapt_scenes(scenes, geobox)
     # 2. Wrap images and masks in lazy arrays.
     reader = _choose_reader(loader)

@@ -30,6 +30,8 @@ BITS = "ogive:bits"
 """Asset field: the bands of a mask file that form its bits."""
 FILLED = "ogive:filled"
 """Asset field: True if the file has data in all four corners, so that its bounding box is its footprint."""
+ONLY_BAND = "ogive:only_band"
+"""Item property: the asset key of the only band that the scenes of its sensor have in its folder."""
 _DISPLAY_ROLES = {"visual", "overview", "thumbnail", "metadata"}
 """Roles of assets that are only for display."""
 

@@ -41,6 +41,7 @@ from ._files.grouping import Image, add_with_unique_ids, drop_images_without_crs
 from ._files.headers import Header, read_header
 from ._files.hillshades import HILLSHADE, is_hillshade
 from ._files.listing import File, Folder
+from ._files.only_band import mark_only_band
 from ._files.product_names import Recording
 from ._files.radar import radar_items
 
@@ -118,6 +119,7 @@ def local_items(
       and without names are `red`, `green` and `blue`.
     * A single band without a name is `pan`. Beside named bands of the same place, it is `pan` only if its pixels are
       finer.
+    * If all scenes of a sensor have the same single band, it is matched by default.
     * SPOT and Pléiades take their bands from the DIMAP document. SPOT 1 to 5 have `green`, `red`, `nir` and, from SPOT
       4 on, `swir16`. The `RGB` and `NED` files of Pléiades Neo form one scene, with `nir`, `rededge` and `coastal`
       (deep blue).
@@ -185,6 +187,7 @@ def read_folder(
         _raise_no_images(root, left_out, reader.errors)
     if relative_orbit is None:
         assume_orbits(items)
+    mark_only_band(items)
     items.sort(key=lambda item: (item.datetime, item.id))
     return pystac.ItemCollection(items, extra_fields={LEFT_OUT: left_out} if left_out else {}, clone_items=False)
 

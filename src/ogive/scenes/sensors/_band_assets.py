@@ -27,7 +27,7 @@ def band_asset(item: pystac.Item, band: str | None = None) -> str:
     band : str, optional
         Common name (`nir`, `pan`, `red` ...), an asset key of the provider, or a name of a band in a file of several.
         None = the band that is best matched: `nir` for Sentinel-2; for Landsat `pan` (15 m) where there is one, else
-        `nir`.
+        `nir`; for local files of a single band, that band.
 
     Returns
     -------
@@ -46,8 +46,9 @@ def band_asset(item: pystac.Item, band: str | None = None) -> str:
                 return key
         if declared := _assets.find_band(item, name):
             return declared
-    if band is None and (only := _assets.find_only_image(item)) and only != mask_asset(item):
-        return only
+    only = item.properties.get(_assets.ONLY_BAND) or _assets.find_only_image(item)
+    if band is None and only in item.assets and only != mask_asset(item):
+        return str(only)
     present = [name for name, keys in asset_keys.items() if any(key in item.assets for key in keys)]
     present += [common or native for asset in item.assets.values() for common, native in _assets.band_names(asset)]
     raise ItemError(
