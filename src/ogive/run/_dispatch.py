@@ -15,7 +15,7 @@ from ..errors import ParameterError, command
 from ._advice import RUN_FILE
 from ._analyses.steps import prepare_analyses, write_analyses, write_masks
 from ._chain import run_area
-from ._defaults.choices import UserKernel
+from ._defaults.choices import Choices, UserKernel, load_choices
 from ._search import align_scenes, find, open_run_cube, without_empty
 from ._steps.fronts import has_current_flags
 from ._steps.outlines import restore_outlines
@@ -113,9 +113,10 @@ def analyse(config: RunConfig, *, client: "Client | None" = None, progress: bool
 
 
 def _find_items(config: RunConfig) -> list[pystac.Item]:
-    """Search for the scenes of a run, align them, and drop those without a usable pixel."""
+    """Search for the scenes of a run, align them, and drop those that are overcast or have no usable pixel."""
     items = align_scenes(config, find(config))
     cube = open_run_cube(config, items)
-    cube = drop_scenes(cube, list_copies(items, cube))
+    overcast = (load_choices(config.output) or Choices()).overcast
+    cube = drop_scenes(cube, {*list_copies(items, cube), *overcast})
     usable_fraction = usable_share(items, cube, config.cube.band, sign=config.cube.sign)
     return select_items(items, without_empty(cube, usable_fraction))

@@ -21,7 +21,8 @@ from ..core._storage import storage_of
 from ..core._storage._ledger import is_store
 from ..core._storage.paths import as_path
 from ..cube._io.cache_policy import reserve_run
-from ..errors import PairError, ParameterError, StoreError
+from ..cube._overcast import find_overcast
+from ..errors import PairError, ParameterError, StoreError, join_names
 from ..track import radar, track
 from ..track._metres import read_lengths
 from ..track.ladder import candidate_pairs
@@ -101,7 +102,7 @@ class _Scenes:
     items: pystac.ItemCollection
     """All scenes that were found, with unreadable products replaced by their fallbacks."""
     cube: xr.Dataset
-    """The scenes that may be paired: those with a usable pixel that are not in `copies`."""
+    """The scenes that may be paired: those with a usable pixel that are neither overcast nor in `copies`."""
     copies: set[str]
     """The ids of scenes from other UTM zones that duplicate a tile in the run's own zone."""
     usable_fraction: pd.Series | None
@@ -174,14 +175,20 @@ def prepare_matching(
     scenes = _open_scenes(config, items)
     if check:
         scenes = _preview_scenes(config, scenes, fallbacks, choices)
+    history = read_history(config.output)
+    overcast = () if choices is None else choices.overcast
+    if check and choices is None and not history:
+        overcast = _screen_scenes(config, scenes)
+    scenes = replace(scenes, cube=drop_scenes(scenes.cube, overcast))
     cube = scenes.cube
 
     # 2. The choices. A begun run keeps those that it has saved.
-    history = read_history(config.output)
     ice, step = _resume_ice(config, cube, kernel) if history else choose_ice(config, cube, kernel)
     if choices is None:
         choices = choose(config, cube, kernel, partial(_survey_scenes, config, scenes))
-        choices = replace(choices, step=step, polygon=polygon, begun_since_0_2=began_since_0_2(history))
+        choices = replace(
+            choices, step=step, polygon=polygon, overcast=overcast, begun_since_0_2=began_since_0_2(history)
+        )
         if scenes.usable_fraction is not None:
             choices = choices.keep_previews(scenes.usable_fraction)
 
@@ -211,7 +218,7 @@ def prepare_matching(
         choices=choices,
         alignment=alignment,
         cells=cells,
-        left_out=list_left_out(config, scenes.items, cube, paired_ids, scenes.copies),
+        left_out=list_left_out(config, scenes.items, cube, paired_ids, scenes.copies, overcast),
         analyses=analyses,
     )
 
@@ -267,6 +274,20 @@ def _preview_scenes(config: RunConfig, scenes: _Scenes, fallbacks: Fallbacks, ch
             fix=advise("widen the dates", "set {cloud_mask=False} if the masks take snow for cloud"),
         )
     return _Scenes(items, without_empty(cube, usable_fraction), scenes.copies, usable_fraction)
+
+
+def _screen_scenes(config: RunConfig, scenes: _Scenes) -> tuple[str, ...]:
+    """Return and log the ids of the overcast scenes without a cloud mask; none if the run ignores clouds."""
+    if not config.cube.cloud_mask:
+        return ()
+    overcast = find_overcast(scenes.items, scenes.cube, config.cube.band)
+    if overcast:
+        n_scenes = format_count(scenes.cube.sizes["time"], "scene")
+        fix = advise("set {cloud_mask=False}")
+        log.warning(
+            "left out %d of %s as overcast: %s. To keep them, %s", len(overcast), n_scenes, join_names(overcast), fix
+        )
+    return tuple(overcast)
 
 
 def _survey_scenes(config: RunConfig, scenes: _Scenes, candidates: pd.DataFrame) -> Survey:

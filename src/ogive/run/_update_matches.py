@@ -86,11 +86,13 @@ class _CurrentScenes(NamedTuple):
     items: pystac.ItemCollection
     """The scenes, with user-supplied images aligned and unreadable products replaced."""
     cube: xr.Dataset
-    """The scenes on the grid of the run, except those in `copies` and new ones without a usable pixel."""
+    """The scenes on the grid of the run, without `copies`, `overcast` and new ones that have no usable pixel."""
     alignment: Alignment
     """The shifts of old and new user-supplied images."""
     copies: set[str]
     """The ids of scenes from other UTM zones that duplicate a tile in the run's own zone."""
+    overcast: tuple[str, ...]
+    """The ids of the scenes that the run has left out as overcast."""
 
 
 def update_matches(config: RunConfig, write_options: dict[str, Any]) -> UpdatedMatches:
@@ -117,7 +119,7 @@ def update_matches(config: RunConfig, write_options: dict[str, Any]) -> UpdatedM
     if new_pairs:
         begin_step(f"reading and matching {format_count(len(new_pairs), 'new pair')}")
     paired_ids = {scene for pair in (*stored.pairs, *new_pairs) for scene in pair}
-    save_left_out(list_left_out(config, scenes.items, cube, paired_ids, scenes.copies), output)
+    save_left_out(list_left_out(config, scenes.items, cube, paired_ids, scenes.copies, scenes.overcast), output)
     if new_pairs:
         save_alignment(scenes.alignment, output)
     elif stored.is_complete:  # otherwise `append` or `write` gives this warning
@@ -249,13 +251,15 @@ def _find_current_scenes(config: RunConfig, kernel: Kernel, stored: xr.Dataset, 
     # 4. Preview the new scenes.
     cube = _open_on_grid(config, items, image_grid)
     copies = list_copies(items, cube, keep=stored_ids)
-    readable_items, usable_fraction = preview_run(config, items, fallbacks, cube, skip=stored_ids | copies)
+    overcast = (load_choices(config.output) or Choices()).overcast
+    unwanted = {*copies, *overcast}
+    readable_items, usable_fraction = preview_run(config, items, fallbacks, cube, skip=stored_ids | unwanted)
     if readable_items is not items:
         cube = _open_on_grid(config, readable_items, image_grid)
     if config.cube.resolution is None and not find_enforced_pixel(config, cube):
         cube = mark_own_pixels(cube)
-    cube = without_empty(drop_scenes(cube, copies), usable_fraction)
-    return _CurrentScenes(readable_items, cube, alignment, copies)
+    cube = without_empty(drop_scenes(cube, unwanted), usable_fraction)
+    return _CurrentScenes(readable_items, cube, alignment, copies, overcast)
 
 
 def _select_stored(items: pystac.ItemCollection, stored_ids: set[str]) -> list[pystac.Item]:

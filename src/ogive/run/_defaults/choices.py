@@ -99,6 +99,9 @@ class Choices:
     empty : tuple of str
         The ids of the scenes without a usable pixel. `usable` cannot tell these: an earlier version rounded small
         shares to 0.
+    overcast : tuple of str
+        The ids of the scenes without a cloud mask that were overcast. Only a new run looks for them, so that no later
+        scene changes its pairs.
     keeps_shortest : bool
         Whether the ice is so fast that thinning keeps the shortest pair of each image. False in runs begun by an
         earlier version.
@@ -114,6 +117,7 @@ class Choices:
     begun_since_0_2: BegunSince02 = False
     usable: dict[str, float] = field(default_factory=dict)
     empty: tuple[str, ...] = ()
+    overcast: tuple[str, ...] = ()
     keeps_shortest: bool = False
 
     @property
