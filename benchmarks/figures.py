@@ -22,6 +22,7 @@ import figures_parts as parts
 from default_runs import DATA, make_parser, runs_folder
 from figures_pages import PAGES, FiguresError, list_blocks, make_stamp, write_blocks
 from real_pairs_methods import AutoRift
+from winter import SETS
 
 import ogive as og
 
@@ -48,6 +49,7 @@ PARTS = {
     "stakes": Part(parts.measure_stakes, ("stakes", "readme-stakes"), _STAKES, needs_autorift=True),
     "alps": Part(parts.measure_alps, ("alps",), _ALPS, needs_autorift=True),
     "outlets": Part(parts.measure_outlets, ("outlets",), _OUTLETS, needs_autorift=True),
+    "winter": Part(parts.measure_winter, ("winter",), tuple(SETS.values())),
     "gnss": Part(parts.measure_gnss, ("gnss", "readme-gnss"), ("truth/kaskawulsh_gnss",)),
     "errors": Part(parts.measure_errors, ("errors", "readme-errors"), _PAIRS),
     "narrow": Part(parts.measure_narrow, ("narrow-widths", "narrow-cases", "readme-narrow"), _TEXTURES),

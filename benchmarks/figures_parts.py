@@ -19,6 +19,7 @@ import real_pairs
 import region
 import region_widths
 import stakes
+import winter
 from default_runs import DATA
 from figures_pages import format_table
 from real_pairs_methods import AutoRift, default_chain
@@ -209,6 +210,22 @@ def measure_errors(folder: Path) -> Texts:
         f"rock, the 95 % intervals cover that error in {inside['rock']:.0f} % of the vectors."
     )
     return {"errors": format_table(rows, columns), "readme-errors": sentence}
+
+
+def measure_winter(folder: Path) -> Texts:
+    """Score the runs of mountains that stand still."""
+    columns = {
+        "Scenes": "{scenes}",
+        "Headline": "{headline}",
+        "Valid [%]": "{valid:.0f}",
+        "Bias": "{bias:.0f}",
+        "RMSE": "{RMSE:.0f}",
+        "Rock": "{rock:.0f}",
+        "Inside [%]": "{inside:.0f}",
+        "Width": "{width:.0f}",
+        "Series inside [%]": "{series:.0f}",
+    }
+    return {"winter": format_table(winter.tabulate(folder), columns, n_labels=2)}
 
 
 def measure_gnss(folder: Path) -> Texts:
