@@ -183,8 +183,6 @@ def test_a_real_ice_stream_is_kept_between_two_copies_of_an_earlier_image(site, 
 @pytest.mark.real("imagery/still_s2_planchon")
 def test_the_overcast_half_of_a_real_winter_is_found(data):
     folder = data / "imagery/still_s2_planchon/images"
-    if not folder.is_dir():
-        pytest.skip("needs imagery/still_s2_planchon")
     dates = [scene.split("_")[2][4:8] for scene in screen(folder)]
     assert len(dates) == 20
     assert not {"0606", "0807", "0812"} & set(dates)  # haze, one cloud, and gaps between clouds
