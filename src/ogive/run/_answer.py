@@ -98,7 +98,8 @@ def measure_speed(mean: xr.Dataset, place: BaseGeometry, *, is_ice: bool) -> Spe
     is_moving = is_measured & find_significant(speed, error)
     candidates = is_measured if is_ice else is_moving & (is_moving.sum() >= _MIN_MOVING_CELLS)
     v_fastest, v_fastest_error = _measure_fastest(speed, error, candidates, is_moving)
-    is_like_rock = bool(v_fastest - _SIGMAS * v_fastest_error <= _measure_fastest_rock(mean))
+    v_rock = _measure_fastest_rock(mean, None if is_ice else is_moving)
+    is_like_rock = bool(v_fastest - _SIGMAS * v_fastest_error <= v_rock)
     if is_like_rock:
         v_fastest = v_fastest_error = np.nan
     if not is_ice:
@@ -141,14 +142,17 @@ def _measure_fastest(
     return float(np.median(speed[ice][fastest])), float(np.median(error[ice][fastest]))
 
 
-def _measure_fastest_rock(mean: xr.Dataset) -> float:
+def _measure_fastest_rock(mean: xr.Dataset, is_moving: NDArray[np.bool_] | None) -> float:
     """Return the median speed of the fastest cells of a map's still ground; NaN if it was not checked on any.
 
     Selecting the fastest cells finds a speed in any noise. Ice that stands still exceeds this one half of the time.
+    Without outlines the fastest ice is selected among the cells of `is_moving`, and so is the rock if it has enough.
     """
     if STILL_GROUND not in mean:
         return np.nan
     is_still = mean[STILL_GROUND].values == 1
+    if is_moving is not None and (is_still & is_moving).sum() >= _MIN_MOVING_CELLS:
+        is_still &= is_moving
     speed = mean["v"].values[is_still]
     return float(np.median(speed[_select_fastest(speed, mean["v_error"].values[is_still])]))
 
