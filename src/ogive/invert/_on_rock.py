@@ -34,10 +34,8 @@ def check_and_widen_map(maps: Outputs, pairs: xr.Dataset, is_ice: Mask) -> RockC
     values = np.array([maps[name] for name in _COMPONENTS])
     errors = np.array([maps[f"{name}_error"] for name in _COMPONENTS])
     is_still = rock_check.find_still(values, errors, is_stable & ~is_ice & (maps["flag"] == 0))
-    drift = measure_removed_drift(pairs)
-    # Ground that clearly moves is used only if the user insists that it is rock.
-    velocity = 0j if drift.is_motion else drift.to_velocity(masks.image_pixel(pairs))
-    check = rock_check.check_map(values[:, is_still], errors[:, is_still], velocity)
+    drift = measure_removed_drift(pairs).to_velocity(masks.image_pixel(pairs))
+    check = rock_check.check_map(values[:, is_still], errors[:, is_still], drift)
     if check is None:
         return None
     maps |= rock_check.widen_errors(maps, check.added)
