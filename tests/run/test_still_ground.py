@@ -3,12 +3,13 @@
 import numpy as np
 import pytest
 import shapely
+from affine import Affine
 
 import ogive as og
 from ogive.invert._pace.curve import read_paces
 from ogive.run._answer import describe_speed, measure_speed
 from ogive.run._paper.rock import summarize_rock
-from support.changing import list_days, make_changing, season
+from support.changing import GRID, list_days, make_changing, season
 from support.coasts import COLUMN
 from support.snow import ICE, PER_YEAR, make_map, make_pairs, make_patches
 
@@ -42,16 +43,16 @@ def test_a_pace_needs_ice_that_has_travelled_two_pixels(pixels, has_pace):
     assert ("paces" in og.mean_map(pairs).attrs) == has_pace
 
 
-def test_one_patch_counts_as_one_observation_of_the_pace():
-    pairs = make_changing(list_days(1), lambda day: 60 + 10 * (np.abs(day - 227) < 30)).pairs
+def test_one_patch_that_may_be_false_counts_as_one_observation_of_the_pace():
+    pairs = make_changing(list_days(1), lambda day: 30 + 10 * (np.abs(day - 227) < 30)).pairs
 
-    def measure_trust(chip):
-        correlation = {"error_correlation_chip": chip, "error_correlation_share": 0, "error_correlation_range": 1}
-        (pace,) = read_paces(og.mean_map(pairs.assign_attrs(correlation)).attrs)
+    def measure_trust(pairs):
+        (pace,) = read_paces(og.mean_map(pairs).attrs)
         return pace.trust
 
-    assert measure_trust(chip=20.0) > 0
-    assert measure_trust(chip=960.0) == 0
+    far_apart = pairs.assign_coords(og.grid.georeference(GRID * Affine.scale(10)))
+    assert measure_trust(pairs) == 0
+    assert measure_trust(far_apart) > 0
 
 
 @pytest.mark.real("imagery/still_s2_planchon_clear", "imagery/still_s2_planchon_nir")

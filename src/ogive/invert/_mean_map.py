@@ -219,13 +219,13 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
     needs_offsets = bool(is_free.any())
     (rows, columns), sample_outline = draw_sample(glacier, survey.n_vectors > 0, len(order), for_offsets=needs_offsets)
     vectors = fitter.read_vectors(_read_sample(layers, order, rows, columns))
-    sample = Sample(vectors, sample_outline, scales.cell * (columns + 1j * rows), read_correlation(velocity.attrs))
+    sample = Sample(vectors, sample_outline, (columns + 1j * rows) * scales.cell / scales.pixel)
     offsets, paces = estimate_shared(sample, fitter.pairs, _select_fields(fields, order), is_free, scales.pixel)
     fitter = replace(fitter, pairs=offsets.pairs, offsets=offsets.velocity)
     outline = renumber(glacier, list(paces))
 
     # 2. All cells are fitted.
-    correlation = sample.correlation or assume_correlation(scales, scales.cell)
+    correlation = read_correlation(velocity.attrs) or assume_correlation(scales, scales.cell)
     ground = Ground(glacier > 0, scales.cell, scales.pixel, correlation, outline=outline, paces=tuple(paces.values()))
     maps = _estimate_in_strips(layers, order, fitter, ground)
     maps[OUTLINE] = np.where(np.isfinite(maps["v"]), outline, 0).astype(np.uint16)

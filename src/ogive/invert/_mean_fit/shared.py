@@ -9,7 +9,6 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from ...clean._correlation import Correlation
 from ...core.grid import YEAR_DAYS
 from .._outlines import MIN_CELLS
 from .._pace.curve import Pace
@@ -38,8 +37,10 @@ _MOVING_SIGMAS = 2.5
 _MIN_TRAVEL_PX = 2.0
 """A glacier has a speed history only if its ice travels this far from the first image to the last. Snow and shadows
 shift rock by a pixel or more, and not steadily."""
-_PATCH_CHIPS = 2.0
-"""Cells up to this many chips apart may lie in one patch of snow or shadow, whose false motion they all share."""
+_MAX_FALSE_TRAVEL_PX = 4.0
+"""If most moving cells travel less, their motion may be false. The worst patches on real snowy rock travel 3 px."""
+_PATCH_RADIUS_PX = 64.0
+"""Such cells share their false motion up to this distance: two chips."""
 _OFFSET_ITERATIONS = 6
 """The number of iterations over the sample if the image offsets of any pair must be estimated."""
 _PACE_ITERATIONS = 3
@@ -66,9 +67,7 @@ class Sample(NamedTuple):
     outline: Indices
     """(cells,): the number of each cell's glacier outline, from 1; 0 for cells that get no speed history."""
     position: Complex
-    """(cells,): the place of each cell on the map [m]."""
-    correlation: Correlation | None
-    """The spatial correlation of the errors, if it was measured."""
+    """(cells,): the place of each cell on the map [px]."""
 
 
 class Shared(NamedTuple):
@@ -155,12 +154,12 @@ def _fit_paces(
 ) -> dict[int, Pace]:
     """Return the paces of the outlines that have one, by the number of the outline."""
     period_years = (fields["t2"].max() - fields["t1"].min()) / YEAR_DAYS
-    min_speed = _MIN_TRAVEL_PX * fields["pixel"] / period_years
+    pixel_speed = fields["pixel"] / period_years  # of ice that travels one pixel in the period
     paces = {}
     for number in np.unique(sample.outline[sample.outline > 0]).tolist():
         is_inside = sample.outline == number
-        pooled = _pool_outline(classed.select(is_inside), pairs, sample.position[is_inside], sample.correlation)
-        if pooled is None or pooled.speed < min_speed:
+        pooled = _pool_outline(classed.select(is_inside), pairs, sample.position[is_inside], pixel_speed)
+        if pooled is None or pooled.speed < _MIN_TRAVEL_PX * pixel_speed:
             continue
         pace = fit_pace(pooled, fields, short_only=short_only)
         if pace is not None:
@@ -168,7 +167,7 @@ def _fit_paces(
     return paces
 
 
-def _pool_outline(cells: Classed, pairs: Pairs, position: Complex, correlation: Correlation | None) -> Pooled | None:
+def _pool_outline(cells: Classed, pairs: Pairs, position: Complex, pixel_speed: float) -> Pooled | None:
     """Pool the cells of an outline pair by pair, with robust weights; None if too few of them move."""
     flow = _read_paced_flow(cells.fits)
     if np.count_nonzero(flow.change) < MIN_CELLS:
@@ -177,8 +176,7 @@ def _pool_outline(cells: Classed, pairs: Pairs, position: Complex, correlation: 
     displacement = np.nan_to_num(cells.displacement)
     variance = cells.matching_variance + np.abs(MIN_GAIN_SIGMA * cells.motion) ** 2
     independent_share = min(1 / CELLS_PER_CHIP, _MAX_CELLS_FOR_PACE / len(displacement))
-    if correlation is not None:
-        independent_share = min(independent_share, _measure_independence(flow, position, correlation))
+    independent_share = min(independent_share, _measure_independence(flow, position, pixel_speed))
     prior_weight = _rate_vectors(cells, pairs) * independent_share
     offset_variance = pairs.registration_variance + (pairs.shared**2).sum(0) + 1e-12
 
@@ -199,12 +197,16 @@ def _pool_outline(cells: Classed, pairs: Pairs, position: Complex, correlation: 
     return Pooled(pace, error, speed)
 
 
-def _measure_independence(flow: Flow, position: Complex, correlation: Correlation) -> float:
-    """Return the fraction of an independent observation that a moving cell is. One patch of them counts as one."""
+def _measure_independence(flow: Flow, position: Complex, pixel_speed: float) -> float:
+    """Return the fraction of an independent observation that a moving cell is, if a false patch counts as one.
+
+    Ice that moves at `pixel_speed` travels one pixel in the period.
+    """
     is_moving = flow.change != 0
-    speed = np.abs(flow.change[is_moving])
-    is_same_patch = np.abs(position[is_moving, None] - position[is_moving]) <= _PATCH_CHIPS * correlation.chip
-    return float(speed @ speed / (speed @ is_same_patch @ speed))
+    if np.median(np.abs(flow.mean[is_moving])) >= _MAX_FALSE_TRAVEL_PX * pixel_speed:
+        return 1.0
+    is_same_patch = np.abs(position[is_moving, None] - position[is_moving]) <= _PATCH_RADIUS_PX
+    return float(1 / is_same_patch.sum(1).mean())
 
 
 def _read_paced_flow(fits: Fits) -> Flow:
