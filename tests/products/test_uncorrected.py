@@ -55,7 +55,7 @@ def test_pairs_without_any_vector_are_not_counted(tmp_path):
     og.write(velocity, tmp_path / "velocity.zarr", progress=False)
     stored = og.open_velocity(tmp_path / "velocity.zarr")
     assert correction(stored) == correction(og.mosaic(stored)) == ("some", 1, 4)
-    assert [correction(stored, k).state for k in (0, 2, 3)] == ["unknown", "none", "all"]
+    assert [correction(stored, k).state for k in (0, 2, 3)] == ["none", "none", "all"]
     assert correction(stored.isel(mid_date=[0, 1, 2])).label == "uncorrected"
     assert correction(stored.isel(mid_date=[0, 1, 3])).state == "all"
     # Earlier releases stored a shift of 0 for such pairs.

@@ -239,11 +239,11 @@ def correction_attributes(ds: xr.Dataset, when: int | None = None) -> dict[str, 
 
 
 def _count_flags(ds: xr.Dataset) -> Correction:
-    """Count the pairs by their `stable_shift_flag`, except those without any vector, whose shift is NaN."""
+    """Count the pairs by their `stable_shift_flag`, except empty ones (with a NaN shift) beside others."""
     is_uncorrected = ds["stable_shift_flag"].values == 0
     is_empty = is_uncorrected & np.isnan(ds.get("vx_stable_shift", xr.DataArray(0.0)).values)
     if is_empty.all():
-        return Correction("unknown")
+        return _from_counts(is_empty.size, is_empty.size)
     return _from_counts(int((is_uncorrected & ~is_empty).sum()), int((~is_empty).sum()))
 
 
