@@ -42,7 +42,7 @@ _DECIMALS = 3
 
 
 class RockCheck(NamedTuple):
-    """What a map or a series reads on stable ground."""
+    """The result of the check of a map or a series on stable ground."""
 
     cells: int
     """The number of cells that were checked."""

@@ -40,7 +40,7 @@ shift rock by a pixel or more, and not steadily."""
 _MAX_FALSE_TRAVEL_PX = 4.0
 """If most moving cells travel less, their motion may be false. The worst patches on real snowy rock travel 3 px."""
 _PATCH_RADIUS_PX = 64.0
-"""Such cells share their false motion up to this distance: two chips."""
+"""The distance up to which cells share a false motion: two chips."""
 _OFFSET_ITERATIONS = 6
 """The number of iterations over the sample if the image offsets of any pair must be estimated."""
 _PACE_ITERATIONS = 3
