@@ -36,11 +36,12 @@ def test_the_summary_and_the_methods_give_the_scatter_on_rock():
     assert summarize_rock(make_map(make_pairs(0.1 * ICE)).attrs).endswith("within its errors")
 
 
-@pytest.mark.parametrize(("pixels", "has_pace"), [(1.5, False), (3.0, True)])
-def test_a_pace_needs_ice_that_has_travelled_two_pixels(pixels, has_pace):
+@pytest.mark.parametrize(("pixels", "trust"), [(1.5, 0), (3.0, 1)])
+def test_a_pace_is_trusted_only_if_the_ice_has_travelled_two_pixels(pixels, trust):
     speed = 10 * pixels
     pairs = make_changing(list_days(1), lambda day: speed * (1 + 0.9 * season(day))).pairs
-    assert ("paces" in og.mean_map(pairs).attrs) == has_pace
+    (pace,) = read_paces(og.mean_map(pairs).attrs)
+    assert pace.trust == trust
 
 
 def test_one_patch_that_may_be_false_counts_as_one_observation_of_the_pace():

@@ -5,6 +5,7 @@ long pair is judged by the speed of its own time, and a change of speed does not
 """
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -35,7 +36,7 @@ from .sample import Classed, Flow, compute_robust_weights, pool_pairs
 _MOVING_SIGMAS = 2.5
 """A cell informs its glacier's speed history only if its speed exceeds this many sigmas."""
 _MIN_TRAVEL_PX = 2.0
-"""A glacier has a speed history only if its ice travels this far from the first image to the last. Snow and shadows
+"""A glacier's speed history is trusted only if its ice travels this far from the first image to the last. Snow and shadows
 shift rock by a pixel or more, and not steadily."""
 _MAX_FALSE_TRAVEL_PX = 4.0
 """If most moving cells travel less, their motion may be false. The worst patches on real snowy rock travel 3 px."""
@@ -159,11 +160,13 @@ def _fit_paces(
     for number in np.unique(sample.outline[sample.outline > 0]).tolist():
         is_inside = sample.outline == number
         pooled = _pool_outline(classed.select(is_inside), pairs, sample.position[is_inside], pixel_speed)
-        if pooled is None or pooled.speed < _MIN_TRAVEL_PX * pixel_speed:
+        if pooled is None:
             continue
         pace = fit_pace(pooled, fields, short_only=short_only)
-        if pace is not None:
-            paces[number] = pace
+        if pace is None:
+            continue
+        has_travelled = pooled.speed >= _MIN_TRAVEL_PX * pixel_speed
+        paces[number] = pace if has_travelled else replace(pace, trust=0.0)
     return paces
 
 
@@ -176,7 +179,6 @@ def _pool_outline(cells: Classed, pairs: Pairs, position: Complex, pixel_speed: 
     displacement = np.nan_to_num(cells.displacement)
     variance = cells.matching_variance + np.abs(MIN_GAIN_SIGMA * cells.motion) ** 2
     independent_share = min(1 / CELLS_PER_CHIP, _MAX_CELLS_FOR_PACE / len(displacement))
-    independent_share = min(independent_share, _measure_independence(flow, position, pixel_speed))
     prior_weight = _rate_vectors(cells, pairs) * independent_share
     offset_variance = pairs.registration_variance + (pairs.shared**2).sum(0) + 1e-12
 
@@ -194,6 +196,9 @@ def _pool_outline(cells: Classed, pairs: Pairs, position: Complex, pixel_speed: 
     pace = 1 + pooled.gained / pairs.years
     error = pooled.precision**-0.5 / pairs.years
     speed = float(np.average(np.abs(flow.mean), weights=influence))
+    if speed >= _MIN_TRAVEL_PX * pixel_speed:  # a slower pace is not trusted, whatever its error
+        overcount = independent_share / _measure_independence(flow, position, pixel_speed)
+        error = error * np.sqrt(max(overcount, 1))
     return Pooled(pace, error, speed)
 
 
