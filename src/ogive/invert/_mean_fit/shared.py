@@ -36,8 +36,8 @@ from .sample import Classed, Flow, compute_robust_weights, pool_pairs
 _MOVING_SIGMAS = 2.5
 """A cell informs its glacier's speed history only if its speed exceeds this many sigmas."""
 _MIN_TRAVEL_PX = 2.0
-"""A glacier's speed history is trusted only if its ice travels this far from the first image to the last. Snow and shadows
-shift rock by a pixel or more, and not steadily."""
+"""A glacier's speed history is trusted only if its ice travels this far from the first image to the last. Snow and
+shadows shift rock by a pixel or more, and not steadily."""
 _MAX_FALSE_TRAVEL_PX = 4.0
 """If most moving cells travel less, their motion may be false. The worst patches on real snowy rock travel 3 px."""
 _PATCH_RADIUS_PX = 64.0
