@@ -39,7 +39,7 @@ _MIN_TRAVEL_PX = 2.0
 """A glacier's speed history is trusted only if its ice travels this far from the first image to the last. Snow and
 shadows shift rock by a pixel or more, and not steadily."""
 _MAX_FALSE_TRAVEL_PX = 4.0
-"""If most moving cells travel less, their motion may be false. The worst patches on real snowy rock travel 3 px."""
+"""If most moving cells travel less, their motion may be false. It is twice `_MIN_TRAVEL_PX`, as a margin."""
 _PATCH_RADIUS_PX = 64.0
 """The distance up to which cells share a false motion: two chips."""
 _OFFSET_ITERATIONS = 6
