@@ -15,11 +15,9 @@ import xarray as xr
 from typer.testing import CliRunner
 
 import ogive as og
-from ogive import flags, run, store
+from ogive import run, store
 from ogive.cli import app
 from ogive.errors import OgiveError, ParameterError, StoreError
-from ogive.invert import _outlines
-from ogive.run._steps.series_update import remove_series
 from ogive.run.update import SERIES_NEXT
 from ogive.testing.fakes.stores import contents
 from support import long, programs
@@ -216,46 +214,7 @@ def test_a_pace_renews_all_tiles(job: Path) -> None:
     whole = og.invert(velocity, every="10D", mean=result.open_map())
     for name in whole.data_vars:
         np.testing.assert_array_equal(series[name], whole[name], err_msg=str(name))
-
-
-@pytest.mark.long
-@pytest.mark.slow
-def test_series_are_inverted_only_where_a_new_pair_has_a_vector(job: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """This holds for ice that has no pace."""
-    monkeypatch.setattr(_outlines, "MIN_CELLS", 10**9)
-    remove_series(job / "result")
-    run.run(run.load(job / "run.yaml"), progress=False)
-    path = run_file(job, [*FIRST, HALF])
-    old = store.open_velocity(job / "result" / run.SERIES).compute()
-    INVERTED.clear()
-    result = update(path)
-    assert result.series is not None
-    series = store.open_velocity(result.series)
-    velocity = store.open_velocity(result.velocity)
-    new = velocity["vx"].isel(mid_date=slice(-len(FIRST), None)).notnull().any("mid_date").values
-    tiles = [(slice(32 * i, 32 * i + 32), slice(32 * j, 32 * j + 32)) for i in range(1) for j in range(3)]
-    touched = [bool(new[tile].any()) for tile in tiles]
-    assert 0 < sum(touched) < len(tiles)
-    assert len([s for s in INVERTED if s[1] > 1]) == sum(touched)
-    whole, series = og.invert(velocity, every="10D").compute(), series.compute()
-    assert series.sizes["time"] == whole.sizes["time"] > old.sizes["time"]
-    lost = slice(old.sizes["time"], None)
-    for tile, is_new in zip(tiles, touched, strict=True):
-        at = dict(zip(("y", "x"), tile, strict=True))
-        for name in series.data_vars:
-            ours = series[name].isel(at)
-            expected = whole[name].isel(at) if is_new else old[name].isel(at)
-            known = ours if is_new or "time" not in ours.dims else ours.isel(time=slice(0, old.sizes["time"]))
-            np.testing.assert_array_equal(known.values, expected.values, err_msg=str(name))
-        if not is_new:
-            assert np.isnan(series["vx"].isel({**at, "time": lost})).all()
-            assert (
-                series["flag"].isel({**at, "time": lost}) & (flags.GAP | flags.TOO_FEW_PAIRS | flags.SCREENED)
-            ).all()
     assert not (job / "result" / SERIES_NEXT).exists()
-    step = json.loads(series.attrs["provenance"])["steps"][-1]
-    assert step["step"] == "update"
-    assert len(step["tiles"]) == sum(touched)
     assert store.verify(result.series).empty
 
 

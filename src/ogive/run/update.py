@@ -3,8 +3,7 @@
     matches.zarr     new pairs appended
     velocity.zarr    new pairs appended, unless they change the errors of the old ones: then it is recomputed
     map.zarr         estimated anew, with corrections.zarr
-    series.zarr      tiles in which a new pair has a vector are inverted again, the others copied; written to a second
-                     store, which replaces the old one when it is complete
+    series.zarr      inverted anew into a second store, which replaces the old one when it is complete
 
 Every step inspects the stores first: an update resumes where a killed one stopped, and writes only if something is new.
 """
@@ -105,11 +104,9 @@ def update(config: RunConfig | str | Path, *, client: "Client | None" = None, pr
     that have changed, and settings that cannot apply to the old pairs: a larger area, and `leave_out`.
 
     The stable-ground correction and the filters work on one pair at a time, and stable ground that the run found is
-    reused, so old pairs keep their velocities. In the series, tiles without a new match keep their values; windows that
-    only other tiles need are flagged GAP there. Registration errors that come from other pairs, the parallax between
-    orbits, `correct.sunlight` and the calving fronts change with every new scene: velocity and series are then
-    recomputed from the matches. The whole series is also inverted again if the mean map supplies a reference speed,
-    pairs stuck at zero displacement, or the offsets of images that stable ground has not corrected.
+    reused, so old pairs keep their velocities. Registration errors that come from other pairs, the parallax between
+    orbits, `correct.sunlight` and the calving fronts change with every new scene: the velocity is then recomputed from
+    the matches. The mean map and the series are always estimated anew.
     """
     config = _read_config(config)
     if config.region.wanted:
@@ -253,10 +250,10 @@ def _without_fits(steps: list[dict[str, Any]]) -> list[dict[str, Any]]:
 def _update_series(
     config: RunConfig, velocity: xr.Dataset, mean: xr.Dataset, **write_options: Any
 ) -> xr.Dataset | None:
-    """Invert the tiles that have changed and open the series, or return None if the run has none."""
+    """Invert the pairs if they have changed, and open the series, or return None if the run has none."""
     series, _ = plan_series(config, velocity, mean)
     if series is None:
         return None
     output = as_path(config.output)
-    update_series(velocity, series, output, write_options)
+    update_series(series, output, write_options)
     return store.open_velocity(output / SERIES)
