@@ -287,9 +287,20 @@ def test_a_mean_map_opens_unchanged_and_gives_its_series(results, output: str) -
     pairs = og.open_velocity(f"{output}/velocity.zarr")
     if Path(output, "corrections.zarr").exists():
         # From 0.3.0 on, the pairs of a run open with the map applied.
-        assert_same(og.invert(pairs).compute(), expected, VECTORS)
+        assert_same_series(og.invert(pairs).compute(), expected)
         pairs = og.open_store(f"{output}/velocity.zarr")
-    assert_same(og.invert(pairs, mean=mean).compute(), expected, VECTORS)
+    # A map without its common errors gives no level, as in these releases.
+    assert_same_series(og.invert(pairs, mean=mean.drop_vars("vy_common_error")).compute(), expected)
+    levelled = og.invert(pairs, mean=mean).compute()
+    assert not (abs(levelled["vx"] - expected["vx"]) > 3 * expected["vx_error"]).any()
+    np.testing.assert_allclose(levelled["vx"].diff("time"), expected["vx"].diff("time"), atol=0.02)
+
+
+def assert_same_series(series: xr.Dataset, released: xr.Dataset) -> None:
+    """The errors of level and changes are now added as independent parts, which alters their sum a little."""
+    assert_same(series, released, {name: VECTORS[name] for name in ("vx", "vy")})
+    for name in ("vx_error", "vy_error"):
+        np.testing.assert_allclose(series[name], released[name], rtol=0.2)
 
 
 @pytest.mark.parametrize("results", WITH_MEAN_MAP, indirect=True)

@@ -174,7 +174,8 @@ def test_lazy_until_computed_and_one_estimator_call_per_block(method, monkeypatc
 def test_series_contract(method):
     cube, chosen = small(method)
     series = invert(cube, method=method)
-    assert set(series.data_vars) == set(chosen.variables)
+    # The formulas of ITS_LIVE share the variables of "annual", and have no error of timing.
+    assert set(series.data_vars) == set(chosen.variables) | ({"v_timing_error"} if method == "annual" else set())
     for name, (dims, dtype, _) in chosen.variables.items():
         assert series[name].dims == ("time",) * len(dims) + ("y", "x")
         assert series[name].dtype == dtype

@@ -108,7 +108,7 @@ def test_without_a_pace_the_cells_of_one_year_say_so():
     assert og.read_pace(mean).empty
     assert (mean["quality"] == [Remark.SOME_YEARS, 0]).all()
     assert (abs(mean["v"] - glacier.measure_mean(mean)[3, [0, 11]]) < 1.96 * mean["v_error"]).all()
-    assert "more than a year" in str(og.why(mean, mean["x"].values[0], mean["y"].item()))
+    assert "leave out months or years" in str(og.why(mean, mean["x"].values[0], mean["y"].item()))
 
 
 def test_unseen_years_widen_errors_but_do_not_slow_fast_ice_beside_slow():
@@ -141,8 +141,7 @@ def test_steady_ice_keeps_the_values_that_it_has_without_a_pace():
     assert table["pace_error"].between(0.002, 0.04).all()
     without = mean.drop_vars(["outline", "pace_gain"])  # as a map of an earlier release
     paced, plain = (compare(glacier, source)[0] for source in (mean, without))
-    of_the_map = {"vx_mean", "vy_mean", "v_mean_noise"}
-    assert set(paced) - set(plain) == {"v_pace_error", "outline", "pace_share"} | of_the_map
+    assert set(paced) - set(plain) == {"v_pace_error", "outline", "pace_share", "pace_gain"}
     xr.testing.assert_equal(paced[["vx", "vy", "dx", "v_error"]], plain[["vx", "vy", "dx", "v_error"]])
 
 
@@ -253,7 +252,7 @@ def test_a_short_speed_up_of_the_whole_glacier_is_in_its_mean():
     assert (abs(junes["v"] - 60) < 3 * junes["v_error"]).all()
 
 
-def test_a_new_pace_changes_the_provenance_by_which_an_update_decides_to_copy_tiles():
+def test_a_new_pace_changes_the_provenance_by_which_an_update_decides_to_invert():
     glacier, mean = fit("steady")
     earlier = og.mean_map(glacier.pairs.isel(mid_date=np.arange(glacier.pairs.sizes["mid_date"]) != 50))
     cell = glacier.pairs.isel(y=[0], x=[0])

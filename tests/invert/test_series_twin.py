@@ -1,5 +1,6 @@
 """The fast fit of a series against its slow twin, for given classes and variances."""
 
+from dataclasses import replace
 from typing import NamedTuple
 
 import numpy as np
@@ -9,7 +10,7 @@ from scipy import stats
 from ogive.core.grid import YEAR_DAYS
 from ogive.invert import AdaptiveOptions, Observations, Screening
 from ogive.invert._observations import RADARS, REFERENCE_GROUP
-from ogive.invert._series_fit import classes, model, read, reference, system, variances
+from ogive.invert._series_fit import classes, model, read, reference, system, timing, variances
 from ogive.invert._series_fit.block import fit_block
 from ogive.invert._series_fit.cell import build_cell, collect_pairs
 from ogive.invert._series_fit.extra_errors import ExtraErrors, measure_roughness
@@ -225,3 +226,51 @@ def test_mackays_iteration_ends_at_the_mode_of_the_posterior():
 @pytest.mark.parametrize("dof", [0.0, 3.0, 20.0, 500.0])
 def test_widened_intervals_are_those_of_students_t(dof):
     assert 1.96 * np.sqrt(read.compute_widening(dof)) == pytest.approx(stats.t.ppf(0.975, 4 + dof), rel=0.04)
+
+
+class NoChange:
+    """A mean map that changes nothing, so the fits keep their level apart."""
+
+    def subtract(self, vx, vy, start, end):
+        return vx, vy
+
+    def scale_kappa(self):
+        return 1.0
+
+    def restore(self, fits, spans):
+        pass
+
+
+def test_the_level_the_departures_from_it_and_the_path(fitted):
+    observations, design = replace(fitted.observations, shared=NoChange()), fitted.design
+    years = ORIGIN + np.array([[30, 395.25], [200, 565.25]])  # whole years have no least error from shading
+    windows = model.Windows(years, np.ones(1, bool), 0.5, common=np.sqrt(fitted.extra.steady_variance))
+    fits = fit_block(
+        observations, screen_pixels(observations.arrays, rules_of(None, observations)), fitted.settings, windows
+    )
+    widening = read.compute_widening(fitted.cell.state["dof"][0])
+    for component in (0, 1):
+        displacements, precisions = read_pairs(fitted, component)
+        effects = reference.solve(design, read_variances(fitted, component), displacements, precisions)
+        dense = reference.separate_level(design, effects, years, fitted.extra, precisions)
+        level = fits.level[0, component]
+        np.testing.assert_allclose([*fits.velocity[0, component] - level, *level], dense.mean * YEAR_DAYS, rtol=1e-5)
+        variances = [*fits.variance[0, component], *fits.level_variance[0, component]]
+        np.testing.assert_allclose(variances, widening * dense.covariance.diagonal() * YEAR_DAYS**2, rtol=1e-5)
+        path = reference.build_path(design, design.times)
+        assert np.nanstd(fits.path[0, component] - path @ effects.mean[: path.shape[1]]) < 1e-5
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_the_errors_from_changes_within_gaps(seed):
+    rng = np.random.default_rng(seed)
+    days = rng.choice([5.0, 20.0, 200.0], 30)
+    times, distances = np.cumsum([days, days * rng.uniform(0, 1, 30)], 1)
+    is_seen = rng.random(30) < 0.8
+    spans = np.sort(rng.uniform(-50, times[-1] + 50, (40, 2)))
+    errors = np.zeros((1, len(spans)), np.float32)
+    timing.measure_timing_errors(times, np.where(is_seen, distances, np.nan)[None], spans, errors)
+    assert errors.any()
+    np.testing.assert_allclose(
+        errors[0], reference.measure_timing_errors(times[is_seen], distances[is_seen], spans), atol=1e-6
+    )

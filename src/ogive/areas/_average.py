@@ -2,19 +2,21 @@
 
 import calendar
 from collections.abc import Iterator
+from functools import cached_property
 from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
 from ..core._velocity.error_parts import drift_fraction
+from ..invert._mean_map import pool_correlation
 from ._footprint import Footprint
 from ._gaps import Pattern, fill_variance, fit_pace, fit_pattern, misfit, unseen_of
 from ._pace import keep_long_errors, read_pace_gain
 from ._periods import Average, Errors, Period, change_errors, estimate_season_bias, match_months, mean_errors
 from ._source import AreaInput, Vectors
 from ._speed import Squares, widening, without_noise
-from ._variance import coupling_of, split_series
+from ._variance import Coupling, coupling_of, split_series
 
 Float = NDArray[np.float64]
 Index = NDArray[np.int64]
@@ -163,7 +165,9 @@ class Place:
             vectors = self._vectors(part)
             cover = vectors.valid @ weights
             divisor = np.maximum(cover, 1e-100)
-            noise, image, neighbours, season, all_pairs, way = (layer @ weights / divisor for layer in vectors[2:-2])
+            average = Vectors._make(layer @ weights / divisor for layer in vectors)
+            noise = average.noise
+            image = average.image
             # Noisy cells decide how the noise of the place averages over time.
             shares = (vectors.persistence[0] > 0) * vectors.noise.sum(axis=0) * weights
             persistence = (vectors.persistence * shares).sum(axis=-1) / np.maximum(shares.sum(axis=-1), 1e-100)
@@ -173,7 +177,7 @@ class Place:
             at = self._times[part]
             gain = read_pace_gain(self._source.times, self._block[:, at[:, None], self._seen], at, weights)
             variance = gain.blend(unpaced, noise)
-            season = season * np.sqrt(1 - gain.cover)
+            season = average.season * np.sqrt(1 - gain.cover)
             persistence = keep_long_errors(persistence, unpaced, variance)
             (values, local) = self._fill_gaps(vectors, part)
             filling = np.zeros(variance.shape)
@@ -184,16 +188,38 @@ class Place:
             if self._pattern is not None:
                 filling = fill_variance(vectors, weights, self._pattern, self._factor[part], variance + image**2)
             scale = np.sqrt(variance.sum(axis=0) / np.maximum((noise**2).sum(axis=0), 1e-300))
-            means = (values @ weights, np.sqrt(variance), image, neighbours * np.sqrt(aligned), season, all_pairs)
+            means = (
+                values @ weights,
+                np.sqrt(variance),
+                image,
+                average.neighbours * np.sqrt(aligned),
+                season,
+                average.all_pairs,
+            )
             sizes = np.sqrt(values**2 @ weights)
             of_pace = np.minimum(gain.error**2, variance)
-            rows.append((cover, *means, way * scale, memory, persistence, sizes, filling, of_pace))
+            lasting = (self._average_level(vectors, divisor), average.common_level, average.timing)
+            rows.append(
+                (cover, *means, average.displacement * scale, memory, persistence, *lasting, sizes, filling, of_pace)
+            )
         self._cover, *layers, self._sizes, self._filling, self._pace_variance = (
             np.concatenate(layer, axis=-1)[..., None] for layer in zip(*rows, strict=True)
         )
         self._series = Vectors(self._cover > 0, *layers)
         self._squares = Squares(self._cells, self._source.correlation.covariance, self._side)
         self._straighten(flow / total, np.sqrt(_ALIKE * flow_noise) / total)
+
+    def _average_level(self, vectors: Vectors, cover: Float) -> Float:
+        """Return 1 sigma (2, t) of the level of the place. Its local part averages out as it does in the mean map."""
+        common = vectors.common_level @ self._cells.weights / cover
+        local = np.sqrt(np.maximum(vectors.level**2 - vectors.common_level**2, 0))
+        if not local.any():
+            return common
+        return np.sqrt(common**2 + self._map_coupling.variance(local, cover))
+
+    @cached_property
+    def _map_coupling(self) -> Coupling:
+        return coupling_of(self._cells, pool_correlation(self._source.correlation, self._side), self._source.cell)
 
     def _straighten(self, flow: Float, noise: Float) -> None:
         """Learn the bends of the place from the mean map, so that all windows share them; or else from its own flow."""
@@ -210,9 +236,10 @@ class Place:
         spans = self._source.times.spans[self._times]
         rows = []
         drift = (drift_fraction(np.diff(spans)) * series.season) ** 2
-        noise = (series.noise**2 + series.image**2 + drift + series.all_pairs**2)[..., 0]
-        # The error of a pace lies along the flow, so it makes no speed too large.
-        removed = (drift * (series.persistence[1] > 0) + self._pace_variance)[..., 0]
+        lasting = series.all_pairs**2 + series.level**2
+        noise = (series.noise**2 + series.image**2 + drift + lasting + series.timing**2)[..., 0]
+        # The errors of pace and timing lie along the flow, so they make no speed too large.
+        removed = (drift * (series.persistence[1] > 0) + self._pace_variance + series.timing**2)[..., 0]
         for part in self._parts:
             errors = Errors(noise[:, part], series.neighbours[:, part, 0] ** 2, removed[:, part])
             rows.append(self._columns(*self._fill_gaps(self._vectors(part), part), errors, self._filling[:, part, 0]))

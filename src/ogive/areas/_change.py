@@ -1,8 +1,8 @@
 """The change of velocity between two periods: `change` as a map, `change_table` by place."""
 
+from functools import partial
 from typing import Any, NamedTuple
 
-import dask.array as da
 import geopandas as gpd
 import numpy as np
 import xarray as xr
@@ -11,15 +11,15 @@ from scipy.special import erfc
 
 from ..core import grid, provenance
 from ..core._attrs import RATE
-from ..core._chunks import split_spatial_chunks
 from ..core._datasets import standard_input
 from ..core._velocity import not_asked
 from ..cube.masks import as_shapes
 from ..cube.places import read_places
 from ..errors import ParameterError, enough_memory
-from ._average import AT_ONCE, Columns, Place, extend_to_place, find_seen_cells
+from ._average import Columns, Place, extend_to_place, find_seen_cells
+from ._by_cell import reduce_cells
 from ._footprint import Footprint
-from ._means import MIN_COVER, attributes_of, check_cover, over_places, rows_of, within
+from ._means import MIN_COVER, attributes_of, check_cover, describe_marks, over_places, rows_of, within
 from ._periods import Period, change_errors, match_months, mean_errors, period, period_text
 from ._source import AreaInput, Times, source_of, with_time
 from ._speed import widening, without_noise
@@ -83,21 +83,9 @@ def change(dataset: xr.Dataset, before: Any, after: Any, *, min_cover: float = M
     (('y', 'x'), '2018-01-01/2019-01-01')
     """
     source, periods, attrs = _prepare(dataset, before, after, min_cover)
-    options: dict[str, Any] = {"times": source.times, "periods": periods, "min_cover": min_cover}
     names = [*VARIABLES, *_SHARES]
-    first = source.arrays[0]
-    if first.chunks is None:
-        maps = _change_block(*(array.values for array in source.arrays), **options)
-    else:
-        cells = split_spatial_chunks({"y": first.chunks[1], "x": first.chunks[2]}, first.shape[0])
-        layers = []
-        for array in source.arrays:
-            y_chunks = cells["y"] if array.sizes["y"] > 1 else -1
-            x_chunks = cells["x"] if array.sizes["x"] > 1 else -1
-            layers.append(da.asarray(array.data).rechunk((-1, y_chunks, x_chunks)))
-        chunks = ((len(names),), cells["y"], cells["x"])
-        meta = np.empty((0, 0, 0), np.float32)
-        maps = da.map_blocks(_change_block, *layers, chunks=chunks, meta=meta, **options)
+    compare = partial(_change_cells, times=source.times, periods=periods, min_cover=min_cover)
+    maps = reduce_cells(source, compare, len(names))
     labels = {name: {**RATE, "long_name": text} for name, text in VARIABLES.items()}
     labels |= {name: {"units": "1", "grid_mapping": "mapping", "long_name": text} for name, text in _SHARES.items()}
     variables = {name: (("y", "x"), maps[k], labels[name]) for k, name in enumerate(names)}
@@ -159,6 +147,8 @@ def change_table(
         earlier = Place(source, cells, block, periods[0].members, seen)
         later = Place(source, cells, block, periods[1].members, seen)
         difference = earlier.change_to(later, *periods)
+        notes = (difference["note"], describe_marks(source.times, block, cells.weights))
+        difference["note"] = "; ".join(filter(None, notes))
         return extend_to_place(difference, source.times.read_mean_flow(block), cells.weights, seen)
 
     variables = [*VARIABLES, "dv_normal", "dv_normal_error"]
@@ -203,18 +193,6 @@ def _p_value(value: NDArray[Any], error: NDArray[Any]) -> NDArray[Any]:
     z_score = np.abs(value) / np.maximum(error.astype(np.float64), 1e-100)
     p_value: NDArray[Any] = erfc(z_score / np.sqrt(2))
     return p_value
-
-
-def _change_block(*layers: NDArray[Any], times: Times, periods: list[Period], min_cover: float) -> NDArray[np.float32]:
-    """Compute the maps of `VARIABLES` and `_SHARES`, stacked in that order, from the layers (T, y, x) of a block."""
-    count, height, width = layers[0].shape
-    maps = np.empty((len(VARIABLES) + len(_SHARES), height * width), np.float32)
-    step = max(1, AT_ONCE // count)
-    for start in range(0, height * width, step):
-        rows, columns = np.divmod(np.arange(start, min(start + step, height * width)), width)
-        selected = [np.broadcast_to(layer, (count, height, width))[:, rows, columns] for layer in layers]
-        maps[:, start : start + step] = _change_cells(np.array(selected, np.float32), times, periods, min_cover)
-    return maps.reshape(-1, height, width)
 
 
 def _change_cells(block: NDArray[np.float32], times: Times, periods: list[Period], min_cover: float) -> NDArray[Any]:

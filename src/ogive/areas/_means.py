@@ -22,12 +22,13 @@ from ..core._velocity.median_map import time_dimension
 from ..cube.masks import as_shapes
 from ..cube.places import OUTSIDE, read_places
 from ..errors import MaskError, ParameterError, enough_memory, join_names
+from ..invert._mean_fit.passes import Remark
 from ..invert._pairs import to_epoch_days
 from ._average import AT_ONCE, Columns, Place, extend_to_place, find_seen_cells
 from ._footprint import Footprint, footprint
 from ._gather import gather
 from ._periods import MOST_OUTSIDE, Period, members_of, period_text, periods_of
-from ._source import AreaInput, bounds_of, source_of, with_time
+from ._source import AreaInput, Times, bounds_of, source_of, with_time
 
 log = logging.getLogger("ogive")
 
@@ -146,7 +147,7 @@ def table(
 ) -> gpd.GeoDataFrame:
     """Return the result of `mean` as a table with a row for every outline and time, for `write_table`.
 
-    Every outline gets its rows, also one that misses the grid or has no geometry: `note` says why they are empty.
+    Every outline gets its rows, also one that misses the grid or has no geometry: `note` says why a row is empty.
     Outlines may overlap. Time and memory grow with their area.
 
     Parameters
@@ -179,7 +180,13 @@ def table(
     columns = {str(name): means[name].values.ravel() for name in means.data_vars}
     if bounds is not None:
         columns = {"start": np.tile(bounds[:, 0], len(frame)), "end": np.tile(bounds[:, 1], len(frame)), **columns}
-    return rows_of(frame, columns, means.attrs)
+    rows = rows_of(frame, columns, means.attrs)
+    # A place without any value has its reason already.
+    has_value = np.isfinite(columns["v"]).reshape(len(frame), -1)
+    is_unexplained = (~has_value & has_value.any(axis=1, keepdims=True)).ravel()
+    reasons = np.where(columns["cover"] > 0, "too little cover in this period", "no values in this period")
+    rows["note"] = rows["note"].mask(is_unexplained, (reasons.astype(object) + "; " + rows["note"]).str.rstrip("; "))
+    return rows
 
 
 def _mean(
@@ -207,7 +214,7 @@ def _mean(
             return None
         place = Place(source, cells, block, times, seen)
         means = place.over(periods) if periods else place.at_times()
-        note = remark or describe_stuck(source.times.share_maybe_stuck(block, cells.weights))
+        note = "; ".join(filter(None, (remark, describe_marks(source.times, block, cells.weights))))
         return extend_to_place(means, source.times.read_mean_flow(block), cells.weights, seen) | {"note": note}
 
     count = len(periods) if periods else len(times)
@@ -228,6 +235,14 @@ def _mean(
             variables[name] = xr.Variable("name", values[:, 0], attrs[name])
     means = xr.Dataset(variables, coords, attributes_of(dataset, source, "area_mean"))
     return provenance.record(means, "areas.mean", min_cover=min_cover), frame
+
+
+def describe_marks(times: Times, block: NDArray[Any], weights: NDArray[np.float64]) -> str:
+    """Say what the marks of a mean map, or of its series, mean for a place; "" if few cells have any."""
+    notes = [describe_stuck(times.measure_marked_share(Remark.MAYBE_STUCK, block, weights))]
+    if times.kind == "map" and times.measure_marked_share(Remark.SOME_YEARS, block, weights) > 0.5:
+        notes.append("the pairs leave out months of the period")
+    return "; ".join(filter(None, notes))
 
 
 def describe_stuck(share: float) -> str:

@@ -137,6 +137,10 @@ class Average(NamedTuple):
     all_pairs
         The variance from the errors that all pairs share.
     persistence : Persistence
+    level
+        1 sigma of the level of a series.
+    timing : (n,) float
+        The signed error from changes within long gaps.
     """
 
     weights: Float
@@ -155,6 +159,8 @@ class Average(NamedTuple):
     memory: Float
     all_pairs: Float
     persistence: Persistence
+    level: Float
+    timing: Float
 
 
 class Errors(NamedTuple):
@@ -198,10 +204,12 @@ class Period:
         Of all pairs or windows [day].
     pairs : bool
         Whether they are pairs.
+    members : (W,) int, optional
+        Default: those of `members_of`.
     """
 
-    def __init__(self, bounds: Any, spans: Float, pairs: bool) -> None:
-        self.members = members_of(spans, bounds)
+    def __init__(self, bounds: Any, spans: Float, pairs: bool, members: NDArray[np.int64] | None = None) -> None:
+        self.members = members_of(spans, bounds) if members is None else members
         self._pairs, own = pairs, spans[self.members]
         start, end = to_epoch_days(np.asarray(bounds))
         self._span = (start, end)
@@ -293,6 +301,8 @@ class Period:
             memory,
             variance_of_mean(Sharing.ALL_PAIRS, weights * vectors.all_pairs),
             persistence,
+            (weights * vectors.level).sum(axis=1),
+            (weights * vectors.timing).sum(axis=0),
         )
 
     def _of_displacement(self, vectors: Vectors, seen: Float) -> Float:
@@ -345,20 +355,22 @@ def estimate_season_bias(periods: Sequence[Period], days: Float, sums: Float) ->
     usual = sums.sum(axis=2, keepdims=True) / total.clip(1e-300)
     measured = (usual * days).sum(axis=1, keepdims=True) / days.sum(axis=0).clip(1e-300)
     bias: Float = ((usual - measured) * (whole - days) * (total > 0)).sum(axis=1) / whole.sum(axis=0)
-    return bias
+    # A season is in proportion to the speed, so a surge in another year says little about a quiet one.
+    own = sums.sum(axis=1) / days.sum(axis=0).clip(1e-300)
+    return np.asarray(bias * np.minimum(own / measured[:, 0].clip(1e-300), 1))
 
 
 def mean_errors(mean: Average) -> Errors:
     """The error of the mean of a period."""
     unseen = np.abs(mean.season) ** 2 + (_IRREGULAR * mean.irregular) ** 2
     drift = variance_of_mean(Sharing.SEASON, mean.drift, waves=mean.waves)
-    noise = mean.variance + drift + mean.all_pairs
+    noise = mean.variance + drift + mean.all_pairs + mean.level**2 + mean.timing**2
     flow = mean.neighbours**2 + unseen * mean.variation**2
-    return Errors(noise, flow, drift * mean.persistence.is_stated)
+    return Errors(noise, flow, drift * mean.persistence.is_stated + mean.timing**2)
 
 
 def change_errors(before: Average, after: Average) -> Errors:
-    """The error of `after` minus `before`. Smoothing cancels, and so do drift and missing days of like seasons."""
+    """The error of `after` minus `before`. Smoothing and level cancel, as do drift and gaps of like seasons."""
     # An image that ends one period and starts the other enters the change twice.
     _, first, second = np.intersect1d(before.images, after.images, assume_unique=True, return_indices=True)
     covariance = (before.by_image[:, first] * after.by_image[:, second]).sum(axis=1)
@@ -378,6 +390,7 @@ def change_errors(before: Average, after: Average) -> Errors:
     stated = before.persistence.correlate(before.span, after.span) * sigmas
     covariance = np.where(before.persistence.is_stated, stated, covariance)
     noise = before.variance + after.variance - 2 * covariance + before.all_pairs + after.all_pairs
+    noise += (after.timing - before.timing) ** 2
     drift = np.hstack([-before.drift, after.drift])
     waves = np.vstack([before.waves, after.waves])
     noise += variance_of_mean(Sharing.SEASON, drift, waves=waves)

@@ -18,14 +18,15 @@ from ..core import grid, ground, provenance
 from ..core._advice import advise
 from ..core._velocity import not_asked
 from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated
-from ..core._velocity.error_parts import REGISTRATION, Sharing, drift_fraction, find_parts, read_parts
+from ..core._velocity.corrections import MEAN_FLOW
+from ..core._velocity.error_parts import COMMON_LEVEL, REGISTRATION, Sharing, drift_fraction, find_parts, read_parts
 from ..core._velocity.median_map import time_dimension
 from ..core._velocity.vector_errors import registration_error, total_error
 from ..errors import ParameterError
 from ..invert._calendar import MONTH_DAYS
 from ..invert._mean_fit.passes import Remark
 from ..invert._outlines import OUTLINE
-from ..invert._pace.outputs import MEAN_FLOW, SHARE
+from ..invert._pace.outputs import SHARE
 from ..invert._pairs import to_epoch_days
 from ..invert._series_fit.results import PERIODS
 from ..invert.adaptive import AdaptiveOptions
@@ -57,6 +58,10 @@ class Vectors(NamedTuple):
         Days over which a series smooths; 0 if it states `persistence`, or no smoothness.
     persistence : (4, T, n) float
         How the noise of a series averages over time: its `PERIODS`; 0 if it does not state them.
+    level, common_level : (2, T, n) float
+        1 sigma of the level of a series, and the part of it that all cells share.
+    timing : (T, n) float
+        The signed error from changes within long gaps.
     """
 
     valid: NDArray[np.bool_]
@@ -69,6 +74,9 @@ class Vectors(NamedTuple):
     displacement: Float
     memory: Float
     persistence: Float
+    level: Float
+    common_level: Float
+    timing: Float
 
 
 @dataclass(frozen=True)
@@ -131,13 +139,13 @@ class Times:
             return np.zeros((3, block.shape[2]))
         return np.nan_to_num(np.array([block[self.layers.index(name), 0] for name in MEAN_FLOW], np.float64))
 
-    def share_maybe_stuck(self, block: NDArray[Any], weights: Float) -> float:
-        """Return the share of the measured cells in `block` (layers, 1, n) that a mean map marks as `maybe_stuck`."""
+    def measure_marked_share(self, remark: Remark, block: NDArray[Any], weights: Float) -> float:
+        """Return the share of the measured cells in `block` (layers, T, n) that a mean map marks with a remark."""
         if "quality" not in self.layers:
             return 0.0
         quality = np.nan_to_num(block[self.layers.index("quality"), 0]).astype(np.uint8)
-        measured = weights * self.valid(block)[0]
-        return float(measured[quality & Remark.MAYBE_STUCK != 0].sum() / max(measured.sum(), 1e-300))
+        measured = weights * self.valid(block).any(axis=0)
+        return float(measured[quality & remark != 0].sum() / max(measured.sum(), 1e-300))
 
     def vectors(self, block: NDArray[Any], times: Any = slice(None)) -> Vectors:
         """The vectors in `block` (layers, T, n), which holds these `times`."""
@@ -150,7 +158,7 @@ class Times:
         since = self.since[times, None]
         # The parts of the stated error average out differently, so they are taken apart.
         both = [read_parts(layer, parts, name, layer.get(f"{name}_error", zero), days) for name in _COMPONENTS]
-        all_pairs, image, neighbours, season, noise, _ = (
+        all_pairs, image, neighbours, season, noise, _, level, _ = (
             np.sqrt([np.where(valid, variance, 0.0) for variance in pair]) for pair in zip(*both, strict=True)
         )
         displacement = np.where(valid & np.isfinite(layer.get("d_error", zero)), layer.get("d_error", zero), 0.0)
@@ -161,7 +169,10 @@ class Times:
         walk = (layer.get("kappa", zero) ** 2 * np.maximum((values**2).sum(axis=0), _SLOWEST**2)) / MONTH_DAYS
         memory = np.sqrt(8) * (noise**2).mean(axis=0) / np.where(walk > 0, walk, np.inf)
         persistence = np.nan_to_num(np.stack([layer.get(name, zero) for name in PERIODS])) * valid
-        return Vectors(valid, values, noise, image, neighbours, season, all_pairs, displacement, memory, persistence)
+        common_level = np.nan_to_num([layer.get(name, zero) for name in COMMON_LEVEL.variables]) * valid
+        timing = valid * sum(np.nan_to_num(layer[part.variable]) for part in parts if part.sharing is Sharing.GAP)
+        shared = (image, neighbours, season, all_pairs)
+        return Vectors(valid, values, noise, *shared, displacement, memory, persistence, level, common_level, timing)
 
     def drop_outlasted(self, block: NDArray[Any]) -> None:
         """Blank the vectors in `block` (layers, T, n) whose baseline the surface does not outlast, as `mosaic` does."""
@@ -253,10 +264,10 @@ def bounds_of(dataset: xr.Dataset) -> NDArray[np.datetime64] | None:
     return bounds
 
 
-def source_of(dataset: xr.Dataset, *, by_cell: bool = False) -> AreaInput:
+def source_of(dataset: xr.Dataset, *, by_cell: bool = False, quiet: bool = False) -> AreaInput:
     """Find the layers and figures of a dataset of `with_time`; warn once of what its errors lack. Reads no map.
 
-    A caller that works `by_cell` needs no correlation in space, and gets no note about it.
+    A caller that works `by_cell` needs no correlation in space, and gets no note about it. `quiet` logs nothing.
     """
     geobox = grid.geobox_of(dataset)
     ground.assert_map(geobox)
@@ -270,10 +281,10 @@ def source_of(dataset: xr.Dataset, *, by_cell: bool = False) -> AreaInput:
     optional = ["flag"]
     if kind == "series":
         optional += PERIODS if PERIODS[0] in dataset else ("d_error", "kappa")
-    if kind == "map" and "stuck_count" in dataset:
+    if (kind == "map" and "stuck_count" in dataset) or (kind == "series" and "n_pairs" in dataset):
         optional.append("quality")
     if kind != "pairs" and SHARE in dataset and OUTLINE in dataset:
-        optional += [OUTLINE, SHARE]
+        optional += [OUTLINE, SHARE, "pace_gain"]
     if kind != "map" and set(MEAN_FLOW) <= set(dataset):
         optional += MEAN_FLOW
     layers |= {name: dataset[name] for name in optional if name in dataset and {"y", "x"} <= set(dataset[name].dims)}
@@ -296,7 +307,7 @@ def source_of(dataset: xr.Dataset, *, by_cell: bool = False) -> AreaInput:
             "and may be too large. Pairs get that figure from ogive.correct.stable_ground or add_registration_error."
         )
     for sentence in (note, provenance.correction(dataset).sentence):
-        if sentence:
+        if sentence and not quiet:
             log.warning("areas: %s", sentence)
     unit = ground.metres_per_unit(geobox)
     cell = (abs(geobox.affine.e) * unit, abs(geobox.affine.a) * unit)

@@ -14,12 +14,21 @@ from ..core import grid
 from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._velocity import corrections
-from ..core._velocity.corrections import GLACIER, IS_STUCK, PACE_LAYERS, PACES
-from ..core._velocity.error_parts import OFFSETS, STUCK, find_parts, read_parts
+from ..core._velocity.corrections import (
+    GAIN_ERROR,
+    GLACIER,
+    IS_STUCK,
+    LEVEL_LAYERS,
+    MEAN_FLOW,
+    MEAN_QUALITY,
+    PACE_LAYERS,
+    PACES,
+)
+from ..core._velocity.error_parts import OFFSETS, STUCK, find_parts, read_parts, subtract_parts
 from ..core._velocity.rock_check import MAP_CHECK, STILL_GROUND, read_check
 from ..errors import GridError, ParameterError
 from ._coarse_pairs import COARSE_STUCK, find_coarse_long
-from ._from_mean import read_own_error, spans_pairs
+from ._from_mean import FLOW_VARIABLES, read_own_error, spans_pairs
 from ._image_offsets import find_offsets, state_registration
 from ._mean_map import GLACIER_ATTRIBUTES, VARIABLES, mean_map, summarize_findings
 from ._on_rock import STILL_ATTRIBUTES
@@ -39,13 +48,21 @@ _MIN_MOTION_SIGMAS = 2.0
 """A vector is tested for being stuck at zero only where the ice moves by more than this many sigmas of the pair. On
 slower ice, a match at zero is as good as any other."""
 _MIN_STUCK_FRACTION = 0.01
-"""The error from pairs stuck at zero is set to 0 below this fraction of the map's total error, so that an update can
-keep the results of such cells."""
+"""The error from pairs stuck at zero is set to 0 below this fraction of the map's total error."""
 _STRAY_STUCK_SHARE = 0.25
 """The ratio of stuck to good pairs at which a cell's weight in the mean of its glacier, `pace_share`, falls to 0."""
 _ATTRIBUTES = {
     **VARIABLES,
-    **{name: pace_outputs.VARIABLES[name][2] for name in (pace_outputs.SHARE, *pace_outputs.MEAN_FLOW)},
+    **{
+        name: variable[2]
+        for name, variable in (pace_outputs.VARIABLES | FLOW_VARIABLES).items()
+        if name not in VARIABLES
+    },
+    **{
+        name: VARIABLES[source] | {"long_name": f"{source} of the mean map, before its check on stable ground"}
+        for name, source in LEVEL_LAYERS.items()
+    },
+    MEAN_QUALITY: VARIABLES["quality"] | {"long_name": "remarks on the value of the mean map"},
     GLACIER: GLACIER_ATTRIBUTES,
     STILL_GROUND: STILL_ATTRIBUTES,
     IS_STUCK: {"long_name": "1 where a long pair matched relief which stays in place"},
@@ -74,7 +91,7 @@ def apply_mean_map(velocity: xr.Dataset, mean: xr.Dataset | None = None, *, ice:
         The pairs; lazy if they were. Long pairs that lie nearer to zero than to the flow of their time are NaN with
         the flag AMBIGUOUS, in the cells where the map found such; `vx_stuck` and `vy_stuck` keep their values.
         `vx_image_offset` and `vy_image_offset` were subtracted, and the errors hold what that leaves. The pairs also
-        carry the map's paces, its `vx_stuck_error` and its check on stable ground, which `invert` uses. Figures,
+        carry the map's values, errors, marks and paces, and its check on stable ground, which `invert` uses. Figures,
         exports and flow lines that need one map of such pairs take their mean map.
 
     Raises
@@ -129,6 +146,10 @@ def find_corrections(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
     if not spans_pairs(paces, velocity):
         paces = ()
     layers = _read_stuck_errors(maps)
+    if _covers_pairs(mean, velocity):
+        layers |= _read_level_layers(maps, mean)
+    if "quality" in maps:
+        layers[MEAN_QUALITY] = maps["quality"].astype(np.uint8)
     if paces:
         layers |= _read_pace_layers(maps, paces)
     offsets = find_offsets(velocity, mean)
@@ -215,13 +236,39 @@ def _read_pace_layers(maps: Layers, paces: tuple[Pace, ...]) -> Layers:
     # Cells with stuck pairs count less: partly stuck pairs cause errors that the pace's error does not include.
     soundness = np.clip(1 - maps["stuck_count"] / (_STRAY_STUCK_SHARE * np.fmax(maps["count"], 1)), 0, 1)
     share = soundness * np.hypot(maps["vx"], maps["vy"]) / speed_sums[outline]
+    layers = dict(
+        zip(PACE_LAYERS, (outline, maps["pace_gain"].astype(np.float32), share.astype(np.float32)), strict=True)
+    )
+    if GAIN_ERROR in maps:
+        layers[GAIN_ERROR] = maps[GAIN_ERROR].astype(np.float32)
+    return layers
+
+
+def _covers_pairs(mean: xr.Dataset, velocity: xr.Dataset) -> bool:
+    """Test whether no pair reaches beyond the period of a map."""
+    _, t1, t2 = read_pair_fields(velocity)
+    start = np.datetime64(mean.attrs.get("time_coverage_start", "NaT"), "s")
+    end = np.datetime64(mean.attrs.get("time_coverage_end", "NaT"), "s")
+    day = np.timedelta64(1, "D")
+    return bool(start - day <= t1.min() and t2.max() <= end + day)
+
+
+def _read_level_layers(maps: Layers, mean: xr.Dataset) -> Layers:
+    """Return the map's velocity and noise (`MEAN_FLOW`), and the `LEVEL_LAYERS` if the map has them."""
     parts = find_parts(maps, "map")
-    no_error = np.zeros_like(share)
+    no_error = np.zeros_like(maps["vx"])
     vx_variance = read_parts(maps, parts, "vx", maps.get("vx_error", no_error)).noise
     vy_variance = read_parts(maps, parts, "vy", maps.get("vy_error", no_error)).noise
     noise = np.sqrt((vx_variance + vy_variance) / 2)
-    floats = [values.astype(np.float32) for values in (maps["vx"], maps["vy"], noise, maps["pace_gain"], share)]
-    return dict(zip(PACE_LAYERS, (outline, *floats), strict=True))
+    layers = dict(zip(MEAN_FLOW, (maps["vx"], maps["vy"], noise), strict=True))
+    if set(LEVEL_LAYERS.values()) <= set(maps):
+        layers |= {name: maps[source] for name, source in LEVEL_LAYERS.items()}
+        check = read_check(mean.attrs)
+        if check is not None:  # a series adds this error by itself
+            for component, rock_error in zip(("vx", "vy"), check.added, strict=True):
+                for name in (f"{component}_mean_error", f"{component}_mean_common_error"):
+                    layers[name] = np.sqrt(subtract_parts(layers[name], rock_error, min_fraction=1e-6))
+    return {name: values.astype(np.float32) for name, values in layers.items()}
 
 
 def _find_stuck(

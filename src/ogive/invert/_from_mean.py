@@ -1,7 +1,8 @@
-"""What a series takes from the mean map that has corrected its pairs: the paces, and the error from stuck pairs."""
+"""What a series takes from the mean map that has corrected its pairs: the level, the paces, errors and marks."""
 
 import logging
-from typing import Any
+from collections.abc import Mapping
+from typing import Any, NamedTuple
 
 import numpy as np
 import xarray as xr
@@ -9,17 +10,30 @@ from numpy.typing import NDArray
 
 from ..core import grid, provenance
 from ..core._advice import advise
-from ..core._velocity.corrections import PACE_LAYERS, read_findings
+from ..core._velocity.corrections import GAIN_ERROR, LEVEL_LAYERS, MEAN_FLOW, MEAN_QUALITY, PACE_LAYERS, read_findings
 from ..core._velocity.error_parts import OFFSETS, STUCK, subtract_parts
+from ._level import MapLevels, limit_error_ratios, read_levels
+from ._mean_fit.passes import Remark
+from ._mean_map import VARIABLES as MAP_VARIABLES
+from ._observations import Real, Variable
 from ._outlines import MIN_CELLS, OUTLINE
+from ._pace import outputs as pace_outputs
+from ._pace.cells import PacedCells
 from ._pace.curve import Pace, read_paces
 from ._pairs import read_pair_fields, read_total_error
 from ._priors import MAP_SHORT_YEARS
+from ._series import CONTRADICTS_MAP, LEVEL_VARIABLES, Float, Outputs, pixel_variable
+from ._series_fit.block import Fits
 
 log = logging.getLogger("ogive")
 
-PACE_MAPS = (OUTLINE, "flow_x", "flow_y", "flow_noise", "gain", "pace_share")
-"""The names under which a block receives the `PACE_LAYERS`, the maps that link each cell to its glacier's pace."""
+FLOW_VARIABLES = {
+    **{f"{name}_mean": pixel_variable("meter/year", f"{name} of the mean map; 0 = none") for name in ("vx", "vy")},
+    "v_mean_noise": pixel_variable("meter/year", "part of the mean map's errors that varies between cells, 1 sigma"),
+}
+_QUALITY = Variable("", np.uint8, {**MAP_VARIABLES["quality"], "grid_mapping": "mapping"})
+_INPUT_NAMES = {"vx_mean": "flow_x", "vy_mean": "flow_y", "v_mean_noise": "flow_noise", "pace_gain": "gain"}
+"""The layers that have another name among the inputs of a block. Pickled tasks of earlier releases hold these names."""
 _MIN_PAIRS_FOR_OFFSETS = 3
 """The fewest pairs that can form a closed loop, which is needed to tell the offsets of images from ice flow."""
 
@@ -55,20 +69,79 @@ def spans_pairs(paces: tuple[Pace, ...], velocity: xr.Dataset) -> bool:
 
 def read_map_layers(velocity: xr.Dataset, *, is_paced: bool) -> tuple[tuple[Pace, ...], dict[str, xr.DataArray]]:
     """Return the paces that an estimator follows, and the layers (y, x) that its blocks take from the map."""
-    names: dict[str, str] = {}  # of the variable behind each input of a block
-    if set(STUCK.variables) <= set(velocity):
-        names |= {name: name for name in STUCK.variables}
-    paces = read_paces(velocity.attrs) if is_paced and set(PACE_LAYERS) <= set(velocity) else ()
-    if spans_pairs(paces, velocity):
-        names |= zip(PACE_MAPS, PACE_LAYERS, strict=True)
-    else:
-        paces = ()
+    groups: list[tuple[str, ...]] = [STUCK.variables, (MEAN_QUALITY,)]
+    paces: tuple[Pace, ...] = ()
+    if is_paced and set(MEAN_FLOW) <= set(velocity):
+        groups += [MEAN_FLOW, tuple(LEVEL_LAYERS)]
+        if set(PACE_LAYERS) <= set(velocity) and spans_pairs(read_paces(velocity.attrs), velocity):
+            paces = read_paces(velocity.attrs)
+            groups += [PACE_LAYERS, (GAIN_ERROR,)]
+    names = [name for group in groups if set(group) <= set(velocity) for name in group]
     layers = {}
-    for key, name in names.items():
+    for name in names:
         # A selection with `where` leaves NaN.
         layer = velocity.variables[name].transpose("y", "x").fillna(0)  # type: ignore[no-untyped-call]
-        layers[key] = xr.DataArray(layer.astype(np.uint16 if key == OUTLINE else np.float32))
+        layers[_INPUT_NAMES.get(name, name)] = xr.DataArray(layer.astype(np.uint16 if name == OUTLINE else np.float32))
     return paces, layers
+
+
+def list_map_variables(inputs: Mapping[str, Any]) -> dict[str, Variable]:
+    """Return the variables that a series gains from the layers of `read_map_layers`."""
+    variables: dict[str, Variable] = {}
+    if OUTLINE in inputs:
+        variables |= pace_outputs.VARIABLES
+    if "flow_x" in inputs:
+        variables |= FLOW_VARIABLES | LEVEL_VARIABLES
+    if MEAN_QUALITY in inputs:
+        variables["quality"] = _QUALITY
+    return variables
+
+
+class MappedCells(NamedTuple):
+    """The paces and the levels that a mean map gives to the cells of a block; a `SharedChange`."""
+
+    paced: PacedCells
+    levels: MapLevels
+
+    def subtract(self, vx: Real, vy: Real, start: Float, end: Float) -> tuple[Real, Real]:
+        """Return the velocities (pairs, cells) minus the change of speed that the paces predict."""
+        return self.paced.subtract(vx, vy, start, end)
+
+    def scale_kappa(self) -> Float:
+        """Return for each cell the factor on its expected variability once the pace is subtracted."""
+        return self.paced.scale_kappa()
+
+    def restore(self, fits: Fits, spans: Float) -> None:
+        """Give the fits the map's level, and add the paces back."""
+        self.levels.replace_levels(fits)
+        n_windows = fits.n_good.shape[1]
+        if n_windows:
+            limit_error_ratios(fits.periods, float(np.median(np.diff(spans[:n_windows]))))
+        self.paced.restore(fits, spans)
+
+
+def read_mapped_cells(paces: tuple[Pace, ...], inputs: Outputs, smoothing_error: Float) -> MappedCells | None:
+    """Return what the map gives to a block; None if it gives neither pace nor level. See `read_levels`."""
+    if "flow_x" not in inputs:
+        return None
+    return MappedCells(pace_outputs.read_paced_cells(paces, inputs), read_levels(inputs, smoothing_error))
+
+
+def add_map_outputs(series: Outputs, cells: MappedCells | None, inputs: Outputs, edges: Float) -> Outputs:
+    """Return an estimator's outputs with the error from stuck pairs, and with those of `list_map_variables`."""
+    out = dict(series)
+    stuck = [inputs[name].ravel() for name in STUCK.variables if name in inputs]
+    if stuck:
+        out = add_stuck_errors(out, stuck, edges)
+    if cells is not None:
+        out |= cells.levels.collect_errors(series)
+        out |= {name: inputs[_INPUT_NAMES[name]].ravel() for name in MEAN_FLOW}
+        if OUTLINE in inputs:
+            out |= pace_outputs.collect(series, cells.paced, inputs, edges)
+    if MEAN_QUALITY in inputs:
+        own_marks = np.where(series.get(CONTRADICTS_MAP, False), Remark.CONTRADICTED, 0)
+        out["quality"] = inputs[MEAN_QUALITY].ravel().astype(np.uint8) | own_marks
+    return out
 
 
 def add_stuck_errors(

@@ -17,23 +17,28 @@ from ..core._chunks import split_spatial_chunks
 from ..core._datasets import standard_input
 from ..core._runtime.cores import map_cells, use_cores
 from ..core._velocity.baselines import Baselines, baselines_of
-from ..core._velocity.error_parts import STUCK
 from ..core.blocks import BlockCost, BlockJob, JobContext, get_output
 from ..core.provenance import without_versions
 from ..errors import ParameterError, enough_memory
 from . import _smoothing
 from ._apply_map import apply_mean_map
 from ._end_windows import WindowRequest, drop_extrapolated, is_quiet, log_end_windows, plan_windows
-from ._from_mean import add_stuck_errors, read_map_layers, read_own_error, warn_of_missing_map
+from ._from_mean import (
+    add_map_outputs,
+    list_map_variables,
+    read_map_layers,
+    read_mapped_cells,
+    read_own_error,
+    warn_of_missing_map,
+)
 from ._guide import read_guide
 from ._jumps import JumpEstimator
 from ._observations import Method, Observations, Screening, Variable
 from ._on_rock import check_and_widen_series, inherit_map_error
-from ._pace import outputs as pace_outputs
-from ._pace.curve import Pace
+from ._pace.curve import Pace, describe_paces
 from ._pairs import flatten_pixels, make_operands, read_pair_fields, to_epoch_days
 from ._screen import drop_decorrelated
-from ._series import JUMP_VARIABLES
+from ._series import JUMP_VARIABLES, TIMING_VARIABLES
 from ._series_dataset import describe_series, label_outputs
 from ._series_fit.model import ENOUGH
 from .adaptive import ADAPTIVE
@@ -119,8 +124,9 @@ def invert(
     -----
     Of pairs that a mean map has corrected, the methods "adaptive" and "annual" start from the map's pace (the relative
     speed of a whole glacier over time), and fit each cell's departure from it. `v_pace_error` is then the part of the
-    errors that a glacier shares. Where the map only suspects that pairs are stuck at zero displacement, its
-    `vx_stuck_error` and `vy_stuck_error` widen the errors. So does the map's check on stable ground: `vx_rock_error`.
+    errors that a glacier shares. They take their level from the map, with its error (`vx_level_error`), unless a
+    cell's pairs contradict it or many were left out. All methods inherit the map's `quality`, its error from pairs that
+    may be stuck at zero displacement, and its check on stable ground (`vx_rock_error`).
     A sample of that ground is inverted during this call, and each window's errors grow until 95 % of it is inside.
     A crop without stable ground lacks this second check, so crop the series rather than the pairs.
 
@@ -170,8 +176,9 @@ def invert(
     is_paced = estimator.paced is not None and estimator.paced(options)
     paces, map_layers = read_map_layers(velocity, is_paced=is_paced)
     arrays |= map_layers
-    if paces:
-        estimator = _add_variables(estimator, pace_outputs.VARIABLES)
+    estimator = _add_variables(estimator, list_map_variables(map_layers))
+    if is_paced:
+        estimator = _add_variables(estimator, TIMING_VARIABLES)
     if smoothing := _smoothing.read_smoothing(velocity):
         arrays |= zip(_SMOOTHING, smoothing, strict=True)
         estimator = _add_variables(estimator, _smoothing.VARIABLES)
@@ -201,6 +208,7 @@ def invert(
         "guided": guide is not None,
     }
     series.attrs = describe_series(velocity, method, parameters, windows.attrs, np.concatenate([t1, t2]), check)
+    series.attrs |= describe_paces(paces)
     if partial:
         log_end_windows(series)
     return series
@@ -401,20 +409,18 @@ def _invert_cells(
     dropped = np.zeros(0, np.bool_)
     if baselines is not None:
         dropped = drop_decorrelated(velocities, inputs["flag"], baselines)
-    shared = pace_outputs.read_shared(setup.paces, inputs)
-    observations = Observations(**velocities, **setup.pairs, **guide, shared=shared)
+    observations = Observations(**velocities, **setup.pairs, **guide)
+    smoothing_errors = _smoothing.measure_smoothing(observations, smoothing, edges)
+    shared = read_mapped_cells(setup.paces, inputs, smoothing_errors[:, -1].T)
+    observations = replace(observations, shared=shared)
     # 2. The fit.
     out = setup.method.estimate(observations, edges, setup.options, setup.screening)
     # 3. What the estimator does not know of: cut windows, further errors, and why a cell has no pairs.
     if cut:
         drop_extrapolated(out, observations, edges, cut)
     if smoothing:
-        out = _smoothing.with_smoothing(out, observations, smoothing, edges)
-    stuck = [inputs[name].ravel() for name in STUCK.variables if name in inputs]
-    if stuck:
-        out = add_stuck_errors(out, stuck, edges)
-    if shared is not None:
-        out |= pace_outputs.collect(out, shared, inputs, edges, observations.common)
+        out = _smoothing.with_smoothing(out, smoothing_errors, edges)
+    out = add_map_outputs(out, shared, inputs, edges)
     if baselines is not None and dropped.any():
         out |= _count_as_screened(out, dropped, np.isfinite(velocities["vx"]), baselines.days)
     if has_flags:

@@ -25,7 +25,7 @@ from ..core._datasets import standard_input
 from ..core._runtime.cores import use_cores
 from ..core._velocity import not_asked
 from ..core._velocity.baselines import baselines_of
-from ..core._velocity.corrections import GLACIER, OFFSET, drop_vectors, undo_corrections
+from ..core._velocity.corrections import GAIN_ERROR, GLACIER, OFFSET, drop_vectors, undo_corrections
 from ..core._velocity.error_parts import COMMON, REGISTRATION, STUCK
 from ..core._velocity.rock_check import MAP_CHECK, STILL_GROUND
 from ..core._velocity.vector_errors import total_error
@@ -82,6 +82,7 @@ VARIABLES: dict[str, dict[str, Any]] = {
     },
     OUTLINE: {"long_name": "number of the cell's pace in the attribute paces, from 1; 0 = none"},
     "pace_gain": {"units": "1", "long_name": "how far the cell follows the pace: 1 = wholly, 0 = it is steady"},
+    GAIN_ERROR: {"units": "1", "long_name": "error of pace_gain, 1 sigma"},
 }
 """The attributes of the variables that every mean map has."""
 GLACIER_ATTRIBUTES = {"long_name": "number of the cell's outline, from 1 for the largest; 0 = no ice"}
@@ -123,7 +124,7 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
         `vx_smoothing_error`, `vx_stuck_error` and those of `vy`; `count` of good pairs, their `months`, and
         `stuck_count`; `short_days`, the baseline below which the cell's pairs count as short.
         `flag` is INTERPOLATED where a value rests on neighbours alone, and tells why a cell has none.
-        `quality` marks means of one season (`seasonal`) or of some years (`some_years`), ice that reads zero
+        `quality` marks means of one season (`seasonal`) or with unseen months (`some_years`), ice that reads zero
         although it may move (`maybe_stuck`), and values far from their own shortest pairs (`contradicted`).
         `outline` numbers the paces, which `read_pace` lists, and `pace_gain`
         tells how far a cell follows its pace. With outlines, `glacier` numbers them.
@@ -227,7 +228,15 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
 
     # 2. All cells are fitted.
     correlation = read_correlation(velocity.attrs) or assume_correlation(scales, scales.cell)
-    ground = Ground(glacier > 0, scales.cell, scales.pixel, correlation, outline=outline, paces=tuple(paces.values()))
+    ground = Ground(
+        glacier > 0,
+        scales.cell,
+        scales.pixel,
+        correlation,
+        outline=outline,
+        paces=tuple(paces.values()),
+        counts_gaps=True,
+    )
     maps = _estimate_in_strips(layers, order, fitter, ground)
     maps[OUTLINE] = np.where(np.isfinite(maps["v"]), outline, 0).astype(np.uint16)
     _mark_gaps(maps, survey)
@@ -261,8 +270,6 @@ def _describe_map(
     velocity: xr.Dataset, start: np.datetime64, end: np.datetime64, correlation: Correlation, cell: float
 ) -> dict[str, Any]:
     """Return the attributes of a mean map that do not depend on its fit. `cell` is the side of a cell [m]."""
-    # Cells that share neighbours are correlated as if their chips were larger.
-    pooled_correlation = correlation._replace(chip=correlation.chip + RADIUS_CELLS * cell)
     return {
         "Conventions": "CF-1.11",
         "title": "Glacier surface velocity, mean map",
@@ -273,8 +280,13 @@ def _describe_map(
         "year_length_days": grid.YEAR_DAYS,
         **{name: velocity.attrs[name] for name in (LENGTHS, "projection") if name in velocity.attrs},
         **correction_attributes(velocity),
-        **pooled_correlation.attributes(),
+        **pool_correlation(correlation, cell).attributes(),
     }
+
+
+def pool_correlation(correlation: Correlation, cell: float) -> Correlation:
+    """Return the correlation in a mean map from that in its pairs: cells with shared neighbours act as larger chips."""
+    return correlation._replace(chip=correlation.chip + RADIUS_CELLS * cell)
 
 
 def _mark_gaps(maps: Variables, survey: _Survey) -> None:

@@ -7,7 +7,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .. import flags
-from ..core._velocity.error_parts import GEOMETRY
+from ..core._velocity.error_parts import COMMON_LEVEL, GEOMETRY, LEVEL, TIMING
 from ..core._velocity.speed import speed
 from ..core.grid import YEAR_DAYS
 from ..scenes.sensors._geometry import JUMP_M
@@ -69,6 +69,16 @@ COMMON: dict[str, Variable] = {
 """The output variables that all methods share."""
 JUMP_VARIABLES = {GEOMETRY.variable: window_variable(GEOMETRY.units, GEOMETRY.long_name)}
 """The variable that `add_jump_errors` adds."""
+TIMING_VARIABLES = {TIMING.variable: window_variable(TIMING.units, TIMING.long_name)}
+"""The variable that the methods with the adaptive fit add."""
+LEVEL_VARIABLES = {
+    part.variable.format(name): pixel_variable(part.units, part.long_name.format(name))
+    for part in (LEVEL, COMMON_LEVEL)
+    for name in ("vx", "vy")
+}
+"""The variables that these methods add with a mean map."""
+CONTRADICTS_MAP = "contradicts_map"
+"""An output of these methods that becomes a bit of `quality`."""
 _JUMP_OUTPUTS: dict[tuple[str, ...], tuple[str, ...]] = {
     ("vx", "vy"): ("vx_error", "vy_error", "v_error", GEOMETRY.variable),
     ("vx0", "vy0"): ("vx0_error", "vy0_error", "v0_error"),
@@ -78,13 +88,21 @@ _JUMP_OUTPUTS: dict[tuple[str, ...], tuple[str, ...]] = {
 """The outputs that a shift between image geometries may change, each with the errors that it then widens."""
 
 
+def sum_variances(fits: Fits) -> NDArray[np.float32]:
+    """Return the whole variance (cells, 2, spans) of the mean velocities: of the fit, its level, and its timing."""
+    return np.asarray(fits.variance + np.nan_to_num(fits.level_variance) + fits.timing_error[:, None] ** 2, np.float32)
+
+
 def collect_common(fits: Fits, screened: Screened, min_pairs: int) -> Outputs:
     """Return the variables that all methods share, from the fit of a block: (windows, cells) or (cells,)."""
     n_windows = fits.n_good.shape[1]
     vx, vy = fits.velocity[..., :n_windows].transpose(1, 2, 0).copy()
-    vx_error, vy_error = np.sqrt(fits.variance[..., :n_windows]).transpose(1, 2, 0).copy()
+    vx_error, vy_error = np.sqrt(sum_variances(fits)[..., :n_windows]).transpose(1, 2, 0).copy()
     out: Outputs = {"vx": vx, "vy": vy, "vx_error": vx_error, "vy_error": vy_error}
     out["v"], out["v_error"] = speed(vx, vy, vx_error, vy_error)
+    out[TIMING.variable] = fits.timing_error[:, :n_windows].T.copy()
+    out |= zip(LEVEL.variables, np.sqrt(fits.level_variance[..., 0].T), strict=True)
+    out[CONTRADICTS_MAP] = fits.contradicts_map
     was_screened = (screened.entered < min_pairs) & (min_pairs <= screened.valid)
     gap = np.select([fits.n_distinct >= min_pairs, was_screened], [flags.GAP, flags.SCREENED], flags.TOO_FEW_PAIRS)
     return out | {

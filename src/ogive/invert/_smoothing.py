@@ -49,40 +49,45 @@ def without_smoothing(total: Real, smoothing: Real) -> Real:
     return np.where((smoothing > 0) & (total > 0), np.sqrt(subtract_parts(total, smoothing)), total)
 
 
-def with_smoothing(
-    series: dict[str, NDArray[Any]], pairs: Observations, parts: Sequence[Real], edges: NDArray[np.float64]
-) -> dict[str, NDArray[Any]]:
-    """Add the smoothing errors to an estimator's outputs, as variables of their own and within the total errors.
+def measure_smoothing(pairs: Observations, parts: Sequence[Real], edges: NDArray[np.float64]) -> NDArray[np.float64]:
+    """Return the smoothing errors (2, windows + 1, pixels) of vx and vy. The extra last window spans all pairs.
 
     Parameters
     ----------
-    series : dict of (windows, pixels) and (pixels,) arrays
     pairs : Observations
         With errors `without_smoothing`.
     parts : four (pairs, pixels) arrays
-        From `read_smoothing` [meter/year].
+        From `read_smoothing` [meter/year]. Without any, the errors are 0.
     edges : (windows, 2)
         Start and end of the windows [day].
     """
-    out = dict(series)
-    # An extra last window spans all pairs.
     windows = np.vstack([edges, [pairs.t1.min(), pairs.t2.max()]])
-    per_window = []
-    overall = []
-    for name, values, noise, error, estimate in zip(
-        ("vx", "vy"), (pairs.vx, pairs.vy), (pairs.ex, pairs.ey), parts[:2], parts[2:], strict=True
+    if not parts:
+        return np.broadcast_to(0.0, (2, len(windows), pairs.vx.shape[1]))
+    errors = []
+    for values, noise, error, estimate in zip(
+        (pairs.vx, pairs.vy), (pairs.ex, pairs.ey), parts[:2], parts[2:], strict=True
     ):
         usable = np.isfinite(values) & np.isfinite(error) & (noise > 0)
-        smoothing = average_smoothing((pairs.t1, pairs.t2), windows, np.where(usable, noise, np.inf), error, estimate)
-        per_window.append(np.where(np.isfinite(series[name]), smoothing[:-1], np.nan))
-        overall.append(smoothing[-1])
-        out[f"{name}_smoothing_error"] = per_window[-1]
+        errors.append(
+            average_smoothing((pairs.t1, pairs.t2), windows, np.where(usable, noise, np.inf), error, estimate)
+        )
+    return np.array(errors)
+
+
+def with_smoothing(
+    series: dict[str, NDArray[Any]], errors: NDArray[np.float64], edges: NDArray[np.float64]
+) -> dict[str, NDArray[Any]]:
+    """Add the `errors` of `measure_smoothing` to an estimator's outputs, as variables and within the total errors."""
+    per_window = np.where(np.isfinite([series["vx"], series["vy"]]), errors[:, :-1], np.nan)
+    overall = errors[:, -1]
+    out = series | dict(zip(VARIABLES, per_window, strict=True))
     out |= _widen_errors(series, ("vx", "vy", "v"), *per_window)
     if "vx0_error" in series:
         out |= _widen_errors(series, ("vx0", "vy0", "v0"), *overall)
     if "d_error" in series:
         years = (edges[:, 1:] - edges[0, 0]) / grid.YEAR_DAYS
-        out["d_error"] = np.hypot(series["d_error"], years * np.maximum(*overall))
+        out["d_error"] = np.hypot(series["d_error"], years * overall.max(0))
     return out
 
 

@@ -16,7 +16,10 @@ from ._guide import Complex, combine_seasons
 from ._observations import Method, Observations, Options, Screened, Screening, Variable
 from ._series import (
     COMMON,
+    CONTRADICTS_MAP,
     JUMP_VARIABLES,
+    LEVEL_VARIABLES,
+    TIMING_VARIABLES,
     Float,
     Outputs,
     add_jump_errors,
@@ -24,6 +27,7 @@ from ._series import (
     collect_seasons,
     describe_seasons,
     pixel_variable,
+    sum_variances,
     window_variable,
 )
 from ._series_fit.block import Fits, X, Y, apply_jumps, fit_block
@@ -33,10 +37,11 @@ from ._water import exclude_open_water
 from .screening import NOTHING, rules_of, screen_pixels
 
 _SINCE = "since the start of the first window, at the end of the window"
-_OVER_WINDOWS = "over that of one window, without drift and smoothing"
+_OVER_WINDOWS = "over that of one window, without drift, smoothing, level and timing"
 
 VARIABLES: dict[str, Variable] = {
     **COMMON,
+    **TIMING_VARIABLES,
     DRIFT.variable: pixel_variable(DRIFT.units, DRIFT.long_name),
     "dx": window_variable("meter", f"displacement along x {_SINCE}"),
     "dy": window_variable("meter", f"displacement along y {_SINCE}"),
@@ -178,6 +183,8 @@ def adaptive(
     """
     out, _ = fit_series(observations, edges, options, screening)
     variables = VARIABLES | JUMP_VARIABLES
+    if observations.shared is not None:
+        variables |= LEVEL_VARIABLES | {CONTRADICTS_MAP: Variable("", np.bool_, {})}
     return {name: out[name].astype(variable.dtype) for name, variable in variables.items() if name in out}
 
 
@@ -228,7 +235,7 @@ def _collect_outputs(
     years = np.where(np.isfinite(out["vx"]), elapsed, np.nan)
     out["dx"] = fits.velocity[:, X, n_windows:].T * years
     out["dy"] = fits.velocity[:, Y, n_windows:].T * years
-    variance = (fits.variance[:, X, n_windows:] + fits.variance[:, Y, n_windows:]) / 2
+    variance = sum_variances(fits)[..., n_windows:].mean(1)
     out["d_error"] = np.sqrt(variance.T) * years
 
     for name in PERIODS:

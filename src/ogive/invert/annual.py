@@ -33,6 +33,7 @@ from ._series import (
     collect_seasons,
     describe_seasons,
     pixel_variable,
+    sum_variances,
 )
 from ._series_fit.block import Fits, X, apply_jumps, fit_block
 from ._series_fit.model import ENOUGH, MIN_PAIRS, Windows
@@ -289,7 +290,7 @@ def _fit_line(fits: Fits, ends: tuple[Any, Any], years: Years, is_used: NDArray[
     since = years.since[:, None]
     lengths = years.lengths[:, None]
     vx, vy = np.nan_to_num(fits.velocity.astype(np.float64)).transpose(1, 2, 0)
-    x_variance, y_variance = np.nan_to_num(fits.variance.astype(np.float64)).transpose(1, 2, 0)
+    x_variance, y_variance = np.nan_to_num(sum_variances(fits).astype(np.float64)).transpose(1, 2, 0)
     weight = np.divide(2.0, (x_variance + y_variance)[:n_years], out=np.zeros(is_used.shape), where=is_used)
     count = is_used.sum(axis=0)
     elapsed = np.append(0.0, years.lengths.cumsum())

@@ -77,7 +77,7 @@ WINTER = Section(
     looks="A series runs smoothly through months that no image saw. Long pairs give only the mean of these months. "
     "Without them, the map shows a summer speed.",
     flags="Dashes in a series, or `flag` 8192, `gap_in_time`. In the map, `quality` bit 1, `seasonal`, "
-    "which is hatched unless all cells have it. Bit 64, `some_years`, marks missing years.",
+    "which is hatched unless all cells have it. Bit 64, `some_years`, marks missing months.",
     remedy="Read no trend or peak from a dashed line. Compare years by the same months: `og.areas.change_table`.",
 )
 MELANGE = Section(

@@ -7,6 +7,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core._datasets import standard_input
+from ..core._velocity.corrections import LEVEL_LAYERS
 from ..core._velocity.vector_errors import total_error
 from ..errors import ParameterError
 from ..invert import Screening, invert
@@ -86,7 +87,8 @@ def pairs_hold_out(
     if not scored.any():
         raise ParameterError("dt_max, span", rule="leave no held-out pair to score", value=(dt_max, span))
     intervals, number = np.unique(np.stack([t1, t2], 1)[scored], axis=0, return_inverse=True)
-    training = velocity.isel(mid_date=~held_out)
+    # The level of the mean map has seen the pairs that are held out.
+    training = velocity.isel(mid_date=~held_out).drop_vars(LEVEL_LAYERS, errors="ignore")
     with quiet_windows():
         series = invert(training, method=method, every=intervals, partial=False, options=options, screening=screening)
     series = series.compute()

@@ -339,12 +339,17 @@ def _describe_mean(cell: xr.Dataset) -> str:
     if quality & Remark.SEASONAL:
         text += f" The good pairs cover only {describe_months(int(cell['months']))}, so this is no annual mean."
     if quality & Remark.SOME_YEARS:
-        text += " The good pairs miss more than a year, so this is no mean of the whole period."
+        text += " The good pairs leave out months or years, so this is no mean of the whole period."
+    return " ".join([text, *_list_doubts(quality)])
+
+
+def _list_doubts(quality: int) -> list[str]:
+    """List the doubts that a mean map and its series share."""
     if quality & Remark.CONTRADICTED:
-        text += " Its shortest pairs show a very different velocity, so the error covers both. Add more short pairs."
-    elif quality & Remark.MAYBE_STUCK:
-        text += " The ice may be faster: long pairs may have matched standing relief. Add pairs of a few weeks."
-    return text
+        return ["Its shortest pairs and the mean map differ greatly, so the error covers both. Add more short pairs."]
+    if quality & Remark.MAYBE_STUCK:
+        return ["The ice may be faster: long pairs may have matched standing relief. Add pairs of a few weeks."]
+    return []
 
 
 def _describe_series(cell: xr.Dataset) -> str:
@@ -376,7 +381,7 @@ def _describe_fit(cell: xr.Dataset) -> str:
 
 def _list_caveats(cell: xr.Dataset, n_entered: int) -> list[str]:
     """List the signs that the series of a cell is unreliable. `n_entered` pairs have passed the screening."""
-    caveats = []
+    caveats = _list_doubts(int(np.nan_to_num(cell.get("quality", 0)).max()))
     if n_entered < ENOUGH and np.isfinite(cell["vx"].values).any():
         caveats.append(f"With fewer than {ENOUGH} pairs, errors are wide.")
     if "residual" in cell and float(cell["residual"]) > _SUSPECT_RATIO:

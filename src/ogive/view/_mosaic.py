@@ -131,10 +131,11 @@ def draw_remarks(
 
 
 def find_seasonal(mean: xr.Dataset) -> NDArray[np.bool_] | None:
-    """Find the cells of a mean map that only one season saw; None for other datasets, and if none or all are such."""
+    """Find the cells of a mean map or its series that only one season saw; None if none or all are such."""
     if is_annual(mean) or "quality" not in mean or mean["quality"].dims != ("y", "x") or "vx" not in mean:
         return None
-    valid = np.isfinite(mean["vx"].values)
+    has_value = mean["vx"].notnull()
+    valid = (has_value.any("time") if "time" in has_value.dims else has_value).values
     seasonal = valid & (np.nan_to_num(mean["quality"].values).astype(np.uint8) & Quality.SEASONAL != 0)
     return seasonal if 0 < seasonal.sum() < valid.sum() else None
 

@@ -30,8 +30,19 @@ IS_STUCK, STUCK_VECTOR = "stuck", "{}_stuck"
 """On (mid_date, y, x): the mask in the corrections, and in corrected pairs the vectors that it has removed."""
 GLACIER = "glacier"
 """The variable that numbers the outlines of the ice from 1 on, the largest first."""
-PACE_LAYERS = ("outline", "vx_mean", "vy_mean", "v_mean_noise", "pace_gain", "pace_share")
-LAYERS = (*PACE_LAYERS, *STUCK.variables, GLACIER, STILL_GROUND)
+MEAN_FLOW = ("vx_mean", "vy_mean", "v_mean_noise")
+PACE_LAYERS = ("outline", "pace_gain", "pace_share")
+GAIN_ERROR = "pace_gain_error"
+LEVEL_LAYERS = {
+    "vx_mean_error": "vx_error",
+    "vy_mean_error": "vy_error",
+    "vx_mean_common_error": "vx_common_error",
+    "vy_mean_common_error": "vy_common_error",
+    "mean_count": "count",
+}
+"""The layers with which a series takes its level from the map, and their names in the map."""
+MEAN_QUALITY = "mean_quality"
+LAYERS = (*MEAN_FLOW, *PACE_LAYERS, GAIN_ERROR, *LEVEL_LAYERS, MEAN_QUALITY, *STUCK.variables, GLACIER, STILL_GROUND)
 """On (y, x): what corrected pairs carry of their map, for a series and for another map."""
 _MAP_ATTRIBUTES = (PACES, MAP_CHECK)
 """The attributes that corrected pairs carry of their map."""

@@ -36,6 +36,8 @@ class Sharing(Enum):
     SEASON = "All", "Those of the same season"
     NONE = "Neighbours", "None"
     OUTLINE = "Those of an outline", "As the matching"
+    LEVEL = "As in the mean map", "All; it cancels in a change"
+    GAP = "All", "All, with its sign"
 
 
 @dataclass(frozen=True, eq=False)
@@ -183,7 +185,7 @@ PACE = ErrorPart(
     Sharing.OUTLINE,
     {"series": _MAPS["series"]},
     "v_pace_error",
-    "part of the errors of vx and vy that the cells of an outline share: the pace, and the level of the mean map",
+    "part of the errors of vx and vy that the cells of an outline share, because their pace is uncertain",
 )
 ROCK = ErrorPart(
     "Rock",
@@ -193,7 +195,48 @@ ROCK = ErrorPart(
     "{}_rock_error",
     "part of {}_error from the false motion that the mean map shows on stable ground; it does not average out",
 )
-PARTS = [MATCHING, REGISTRATION, SMOOTHING, GEOMETRY, OFFSETS, PARALLAX, SUNLIGHT, DRIFT, COMMON, STUCK, PACE, ROCK]
+LEVEL = ErrorPart(
+    "Level",
+    "A series [takes its level from the mean map](inversion.md#the-level)",
+    Sharing.LEVEL,
+    {"series": MAP},
+    "{}_level_error",
+    "part of {}_error that all windows share: the error of the level, mostly that of the mean map",
+)
+COMMON_LEVEL = ErrorPart(
+    "Common level",
+    "The common part of that map's error",
+    Sharing.LEVEL,
+    {"series": MAP},
+    "{}_common_level_error",
+    "part of {}_level_error that cells share",
+    inside=LEVEL,
+)
+TIMING = ErrorPart(
+    "Timing",
+    "The speed has [changed within a long gap](inversion.md#changes-between-images), or in step with the offsets",
+    Sharing.GAP,
+    {"series": _MAPS["series"]},
+    "v_timing_error",
+    "part of the errors of vx and vy from changes of unknown timing; signed, so its mean is the error of a mean",
+)
+PARTS = [
+    MATCHING,
+    REGISTRATION,
+    SMOOTHING,
+    GEOMETRY,
+    OFFSETS,
+    PARALLAX,
+    SUNLIGHT,
+    DRIFT,
+    COMMON,
+    STUCK,
+    PACE,
+    ROCK,
+    LEVEL,
+    COMMON_LEVEL,
+    TIMING,
+]
 """All rows."""
 
 
@@ -209,6 +252,8 @@ class Variances(NamedTuple):
     """The rest of the total."""
     outline: Any
     """This is a part of `noise`, because it averages over time as that does."""
+    level: Any
+    gap: Any
 
 
 def find_parts(names: Container[Any], kind: str) -> list[ErrorPart]:
@@ -240,7 +285,7 @@ def read_parts(layers: Any, parts: Iterable[ErrorPart], component: str, total: A
     --------
     >>> layers = {"vx_registration_error": 5.0, "v_geometry_error": 4.0}
     >>> [float(variance) for variance in read_parts(layers, [REGISTRATION, GEOMETRY], "vx", 13.0)]
-    [16.0, 9.0, 0.0, 0.0, 144.0, 0.0]
+    [16.0, 9.0, 0.0, 0.0, 144.0, 0.0, 0.0, 0.0]
     """
     sigmas = {part: np.asarray(layers[part.variable.format(component)]) for part in parts}
     variances = {part: np.where(np.isfinite(sigma), sigma, 0) ** 2 for part, sigma in sigmas.items()}

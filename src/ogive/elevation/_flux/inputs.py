@@ -1,19 +1,18 @@
 """The velocities and the rates of thickness change that a flux needs: their units, errors and periods."""
 
+from functools import partial
 from typing import Any, NamedTuple
 
-import dask.array as da
 import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from ...areas._average import AT_ONCE
+from ...areas._by_cell import reduce_cells
 from ...areas._means import within
 from ...areas._periods import Period, mean_errors, members_of, period_text
 from ...areas._source import AreaInput, Times, bounds_of, source_of, with_time
 from ...core import ground
 from ...core._advice import advise
-from ...core._chunks import split_spatial_chunks
 from ...core._datasets.lengths import lengths_of as lengths_of
 from ...core._datasets.values import HEIGHT_RATE, SPEED, decode_array
 from ...core._dates import parse_timestamp
@@ -120,15 +119,10 @@ def average_flow(velocity: xr.Dataset, span: Span | None) -> tuple[xr.Dataset, A
         span = _at_least_a_year(whole if span is None else span)
         span = span if len(members_of(to_epoch_days(bounds), span)) else _at_least_a_year(whole)
         velocity = within(velocity, [span], "velocity")
-    source = source_of(velocity, by_cell=True)
+    source = source_of(velocity if velocity["vx"].chunks else velocity.chunk(), by_cell=True)
     if bounds is not None:
         period = Period(span, source.times.spans, source.times.kind == "pairs")
-    arrays = [array.data if array.chunks else array.chunk().data for array in source.arrays]
-    cells = split_spatial_chunks({"y": arrays[0].chunks[1], "x": arrays[0].chunks[2]}, arrays[0].shape[0])
-    layers = [a.rechunk((-1, *(cells[d] if n > 1 else -1 for d, n in zip("yx", a.shape[1:])))) for a in arrays]
-    chunks = ((len(_FLOW),), cells["y"], cells["x"])
-    meta = np.empty((0, 0, 0), np.float32)
-    maps = da.map_blocks(_average_block, *layers, times=source.times, period=period, chunks=chunks, meta=meta)
+    maps = reduce_cells(source, partial(_average_cells, times=source.times, period=period), len(_FLOW))
     scale = ground.metres_per_unit(source.geobox, ground.TRUE) if lengths_of(velocity) == ground.MAP else 1.0
     return xr.Dataset({name: as_map(maps[k] * scale, source.geobox) for k, name in enumerate(_FLOW)}), source
 
@@ -138,21 +132,14 @@ def _at_least_a_year(span: Span) -> Span:
     return np.array([span[0] - lacking, span[1] + lacking], "M8[ns]")
 
 
-def _average_block(*layers: NDArray[Any], times: Times, period: Period | None) -> NDArray[np.float32]:
-    """Average the layers (T, y, x) of a block, some cells at a time."""
-    count, height, width = layers[0].shape
-    maps = np.empty((len(_FLOW), height * width), np.float32)
-    step = max(1, AT_ONCE // count)
-    for start in range(0, height * width, step):
-        rows, columns = np.divmod(np.arange(start, min(start + step, height * width)), width)
-        block = np.array([np.broadcast_to(a, (count, height, width))[:, rows, columns] for a in layers], np.float32)
-        times.drop_outlasted(block)
-        vectors = times.vectors(block)
-        if period is None:
-            errors = np.sqrt(vectors.noise**2 + vectors.image**2 + vectors.neighbours**2 + vectors.all_pairs**2)
-            values = np.concatenate([vectors.values[:, 0], errors[:, 0]])
-        else:
-            mean = period.average(vectors)
-            values = np.concatenate([mean.values, mean_errors(mean).components()])
-        maps[:, start : start + step] = np.where(vectors.valid.any(axis=0), values, np.nan)
-    return maps.reshape(-1, height, width)
+def _average_cells(block: NDArray[np.float32], times: Times, period: Period | None) -> NDArray[Any]:
+    """Return the rows of `_FLOW` for the n cells of a `block` (layers, T, n)."""
+    times.drop_outlasted(block)
+    vectors = times.vectors(block)
+    if period is None:
+        errors = np.sqrt(vectors.noise**2 + vectors.image**2 + vectors.neighbours**2 + vectors.all_pairs**2)
+        values = np.concatenate([vectors.values[:, 0], errors[:, 0]])
+    else:
+        mean = period.average(vectors)
+        values = np.concatenate([mean.values, mean_errors(mean).components()])
+    return np.where(vectors.valid.any(axis=0), values, np.nan)

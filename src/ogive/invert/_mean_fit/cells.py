@@ -135,10 +135,14 @@ def _fit_cells(
         set_travel_times(cell, n, pairs, priors[c]["gain"])
         fit = fitted.fits[c]
         fit["short_years"] = priors[c]["short_years"]
-        if math.isnan(fit["short_years"]):
-            _fill_short_pairs(fit, cell, n, pairs, pixel)
+        is_first_pass = math.isnan(fit["short_years"])
+        if is_first_pass:
+            fit["short_years"] = _fill_consensus(fit, cell, n, pairs, pixel)
         _set_stuck_priors(cell, n, pairs, fit["short_years"], priors[c]["stuck_factor"])
         solution = _iterate(cell, n, pairs, priors[c], pixel, scratch)
+        if is_first_pass and solution.gain.mean != priors[c]["gain"]:
+            # By the pace of a surge, the short pairs of steady ice beside it would contradict their own mean.
+            _fill_consensus(fit, cell, n, pairs, pixel)
         _fill_fit(fit, cell, n, pairs, solution, pixel, scratch)
         for k in range(n):
             fitted.p_good[c, cell.pair[k]] = cell.p_good[k]
@@ -167,8 +171,8 @@ def _load_pairs(cell: Cell, pairs: Pairs, vectors: Vectors, c: int, prior: np.vo
 
 
 @njit(**JIT)
-def _fill_short_pairs(fit: np.void, cell: Cell, n: int, pairs: Pairs, pixel: float) -> None:
-    """Write into the record `fit` which pairs of the cell are short, and the velocity on which the shortest agree."""
+def _fill_consensus(fit: np.void, cell: Cell, n: int, pairs: Pairs, pixel: float) -> float:
+    """Write into `fit` the velocity on which the shortest pairs agree; return the limit of the short pairs [years]."""
     matches: Records[Match] = np.zeros(n, MATCH)
     for k in range(n):
         match = matches[k]
@@ -179,11 +183,11 @@ def _fill_short_pairs(fit: np.void, cell: Cell, n: int, pairs: Pairs, pixel: flo
         match.displacement = cell.displacement[k]
         match.variance = cell.stated_variance[k]
     short = find_short_pairs(matches, pairs.interval_years, MAP_SHORT_YEARS, pixel)
-    fit["short_years"] = short.limit
     fit["consensus_vx"] = short.consensus.flow.real
     fit["consensus_vy"] = short.consensus.flow.imag
     fit["consensus_variance"] = short.consensus.variance
     fit["is_consensus_firm"] = short.consensus.is_firm
+    return short.limit
 
 
 @njit(**JIT)
@@ -296,3 +300,4 @@ def _fill_fit(
     fit["gain_variance"] = solution.gain.variance
     fit["pace_excess"] = coverage.pace_excess
     fit["unseen_share"] = coverage.unseen_share
+    fit["gap_share"] = coverage.gap_share

@@ -17,6 +17,7 @@ from ...core._jit.median import clear, square
 from ...core.grid import YEAR_DAYS
 from .._numerics.structs import JIT
 from .._pace.curve import Pace
+from .._series_fit.timing import LONG_GAP_DAYS
 from .classes import compute_rotation
 from .model import (
     ACROSS_FRACTION,
@@ -54,6 +55,8 @@ class Coverage(NamedTuple):
     """The glacier's relative departure from its mean speed (pace - 1), averaged over the pairs with their weights."""
     unseen_share: float
     """The share of the period that lies in gaps of over `LONG_GAP_YEARS` between good pairs."""
+    gap_share: float
+    """The share that lies in gaps of over `LONG_GAP_DAYS`."""
 
 
 class MeasuredGains(NamedTuple):
@@ -134,6 +137,7 @@ def measure_coverage(cell: Cell, n: int, pairs: Pairs, scratch: Scratch) -> Cove
     gap_years = 0.0
     gap_share = 0.0
     unseen_share = 0.0
+    all_gaps_share = 0.0
     n_intervals = len(pairs.interval_years)
     for interval in range(n_intervals):
         if n_covering == 0 and pairs.interval_shares[interval] > 0:
@@ -144,9 +148,11 @@ def measure_coverage(cell: Cell, n: int, pairs: Pairs, scratch: Scratch) -> Cove
         if n_covering > 0 or interval == n_intervals - 1:
             if gap_years > LONG_GAP_YEARS and gap_share < 1:
                 unseen_share += gap_share
+            if gap_years * YEAR_DAYS > LONG_GAP_DAYS and gap_share < 1:
+                all_gaps_share += gap_share
             gap_years = 0.0
             gap_share = 0.0
-    return Coverage(pace_excess, unseen_share)
+    return Coverage(pace_excess, unseen_share, all_gaps_share)
 
 
 def remove_gain_prior(fits: Fits) -> MeasuredGains:
@@ -191,13 +197,14 @@ def _sum_in_outline(values: Float, outline: Indices) -> Float:
     return sums
 
 
-def add_unseen_errors(fits: Fits, outline: Indices, paces: tuple[Pace, ...]) -> Fits:
+def add_unseen_errors(fits: Fits, outline: Indices, paces: tuple[Pace, ...], lacks_months: Mask) -> Fits:
     """Return a copy of fits (y, x) whose common errors also allow for times when the cell or glacier was unobserved."""
     # These errors are fractions of the speed.
     year_error = np.array([_UNSEEN_YEAR_FRACTION, *map(_measure_year_error, paces)])[outline]
     level_errors = [pace.trust * pace.level_error for pace in paces]
     level_error = np.array([0.0, *level_errors])[outline] * fits["gain"]
-    unseen_variance = fits["gain_variance"] * fits["pace_excess"] ** 2 + (year_error * fits["unseen_share"]) ** 2
+    gap_error = np.where(lacks_months, _UNSEEN_YEAR_FRACTION * fits["gap_share"], year_error * fits["unseen_share"])
+    unseen_variance = fits["gain_variance"] * fits["pace_excess"] ** 2 + gap_error**2
 
     squared_speed = fits["vx"] ** 2 + fits["vy"] ** 2
     widened = fits.copy()

@@ -116,6 +116,8 @@ FIT = np.dtype(
         ("pace_excess", np.float64),
         # The share of the period that lies in gaps of over `LONG_GAP_YEARS` between good pairs.
         ("unseen_share", np.float64),
+        # The same for gaps of over `LONG_GAP_DAYS`.
+        ("gap_share", np.float64),
         # The errors from the chip's smoothing [meter/year]. Only `blocks.CellFitter` fills them in.
         ("smoothing_error_x", np.float64),
         ("smoothing_error_y", np.float64),

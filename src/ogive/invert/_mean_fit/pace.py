@@ -5,6 +5,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
+from scipy import ndimage
 
 from ...core.grid import YEAR_DAYS
 from .._calendar import JULIAN_YEAR, JUNE_SOLSTICE_DAY, MONTH_DAYS, OMEGA, QUARTER_DAYS
@@ -13,6 +14,7 @@ from .._pace.curve import Pace, follow_sun, list_edges
 from .._priors import MAP_SHORT_YEARS
 from .._series_fit.block import X, fit_block
 from .._series_fit.model import ENOUGH, Windows
+from .._series_fit.timing import LONG_GAP_DAYS, UNIFORM_SIGMA
 from ..adaptive import AdaptiveOptions, settings_of
 from ..screening import rules_of, screen_pixels
 from .passes import MIN_ANNUAL_MONTHS
@@ -70,7 +72,10 @@ def fit_pace(pooled: Pooled, fields: Mapping[str, Any], *, short_only: bool) -> 
     if short is not None:
         excess = min(_measure_contrast(series) - _TRUST_SIGMAS, _measure_contrast(short) - _SHORT_TRUST_SIGMAS)
         trust = round(float(np.clip(excess, 0, 1)), 2)
-        series = short if short_only and trust else series
+        if _has_unseen_surge(series, short):
+            trust = 1.0
+        elif short_only and trust:
+            series = short
     months = series.means[MONTH_DAYS]
     years = series.means[JULIAN_YEAR]
     level = series.level
@@ -79,6 +84,7 @@ def fit_pace(pooled: Pooled, fields: Mapping[str, Any], *, short_only: bool) -> 
     wave_error = np.sqrt(np.trace(series.wave_covariance) / 2)
     wave = np.append(series.wave, wave_error) * YEAR_DAYS / level
     seen = (months.start + MONTH_DAYS / 2)[months.is_seen] % JULIAN_YEAR // (JULIAN_YEAR / 12)
+    gap_errors = _list_gap_errors(series, edges)
     return Pace(
         start,
         end,
@@ -86,12 +92,24 @@ def fit_pace(pooled: Pooled, fields: Mapping[str, Any], *, short_only: bool) -> 
         errors=_round(np.hypot(months.error, _estimate_rounding(months)) / level),
         decay=_round(np.clip(decay, *_DECAYS)),
         shading=_round(series.shading * YEAR_DAYS / level),
-        level_error=_round(series.level_error / level),
+        level_error=_round(np.linalg.norm([series.level_error, *gap_errors]) / level),
         trust=trust,
         wave=_round(wave),
         kappa=_round(series.kappa),
         covers_year=len(set(seen)) >= MIN_ANNUAL_MONTHS,
+        has_gaps=bool(gap_errors),
     )
+
+
+def _has_unseen_surge(series: "_Series", short: "_Series") -> bool:
+    """Test whether long pairs show a year that is far faster than any month of the short ones. Stuck pairs cannot."""
+    months = short.means[MONTH_DAYS]
+    years = series.means[JULIAN_YEAR]
+    if not (months.is_seen.any() and years.is_seen.any()):
+        return False
+    fastest_month = (months.speed + _SHORT_TRUST_SIGMAS * months.error)[months.is_seen].max()
+    fastest_year = (years.speed - _TRUST_SIGMAS * years.error)[years.is_seen].max()
+    return bool(fastest_year > fastest_month)
 
 
 def _round(values: ArrayLike) -> Any:
@@ -164,6 +182,21 @@ def _fit_series(pooled: Pooled, fields: Mapping[str, Any], edges: Float) -> _Ser
         wave_covariance=np.array(covariance),
         kappa=fits.summary["kappa"][0],
     )
+
+
+def _list_gap_errors(series: _Series, edges: Float) -> list[float]:
+    """Return the error of the mean speed from each long time that no good pair spans [meter/year].
+
+    The speed may have changed at any time between the months before and after such a gap.
+    """
+    months = series.means[MONTH_DAYS]
+    errors = []
+    for (steps,) in ndimage.find_objects(ndimage.label(~months.is_seen)[0]):
+        days = edges[steps.stop] - edges[steps.start]
+        if days > LONG_GAP_DAYS:
+            before, after = months.speed.take([steps.start - 1, steps.stop], mode="clip")
+            errors.append(UNIFORM_SIGMA * abs(after - before) * days / (edges[-1] - edges[0]))
+    return errors
 
 
 def _estimate_rounding(months: _Means) -> Float:

@@ -9,6 +9,7 @@ from numpy.typing import NDArray
 from ... import flags
 from ...clean._correlation import Correlation
 from ...core._runtime.cores import map_cells
+from ...core._velocity.corrections import GAIN_ERROR
 from ...core._velocity.speed import speed
 from ...core.grid import YEAR_DAYS
 from .._pace.curve import Pace
@@ -70,7 +71,7 @@ class Remark(IntEnum):
     MAYBE_STUCK = 32
     """Long pairs show no motion, and the short ones do not confirm that: it may be relief that stays in place."""
     SOME_YEARS = 64
-    """The good pairs miss more than a year, and the glacier's speed history does not tell how fast the ice was then."""
+    """The good pairs leave out months or years, and the glacier's pace does not tell how fast the ice was then."""
     CONTRADICTED = 128
     """The value is far from what the cell's own shortest pairs agree on. Its error covers both."""
 
@@ -92,6 +93,8 @@ class Ground(NamedTuple):
     """(y, x): each cell's glacier number k, which selects `paces[k - 1]` and row k of `Pairs.gained`; 0 for none."""
     paces: tuple[Pace, ...] = ()
     """The relative speed through time of each glacier for which it was estimated."""
+    counts_gaps: bool = False
+    """True if unseen months get a mark and an error. The years of a region allow for them by themselves."""
 
 
 class FitMap(Protocol):
@@ -168,7 +171,7 @@ def estimate_map(fit_map: FitMap, ground: Ground) -> Variables:
     # 2. All pairs give the map, in the cells that have a vector.
     fits = fit_map(priors, short_only=False)
     # The errors of unseen times grow with the speed. As weights they would let slow neighbours pull fast ice down.
-    widened_fits = add_unseen_errors(fits, outline, ground.paces)
+    widened_fits = add_unseen_errors(fits, outline, ground.paces, _lacks_months(fits, ground))
     pooled = _pool(_read_estimates(fits), widened_fits, has_flow(fits), ground)
 
     # 3. The short pairs show where the map may be wrong.
@@ -183,10 +186,14 @@ def estimate_map(fit_map: FitMap, ground: Ground) -> Variables:
     has_value = np.isfinite(pooled.smoothing_error) & has_support
     variables = _collect_velocities(pooled, hidden, has_value, ground) | _collect_counts(fits, has_value)
     variables["flag"] = _collect_flags(fits, has_value)
-    variables["quality"] = _collect_remarks(fits, hidden, conflict, has_value, outline, ground.paces)
+    variables["quality"] = _collect_remarks(fits, hidden, conflict, has_value, outline, ground)
     gain = np.where(np.isfinite(fits["gain"]), fits["gain"], priors["gain"])
     has_pace = np.isfinite(variables["v"]) & (outline > 0)
     variables["pace_gain"] = np.where(has_pace, gain, np.nan).astype(np.float32)
+    # Without trust in the pace no gain is estimated, and the pace's error applies as it is.
+    trust = np.array([0.0, *(pace.trust for pace in ground.paces)])[outline]
+    gain_error = trust * np.sqrt(np.fmin(fits["gain_variance"], priors["gain_variance"]))
+    variables[GAIN_ERROR] = np.where(has_pace, gain_error, np.nan).astype(np.float32)
     return variables
 
 
@@ -232,6 +239,12 @@ def _compute_variances(pooled: Pooled, ground: Ground) -> _Variances:
 def _is_seasonal(fits: Fits) -> Mask:
     """Test where the good pairs cover too few months for an annual mean."""
     return count_months(read_months(fits)) < MIN_ANNUAL_MONTHS
+
+
+def _lacks_months(fits: Fits, ground: Ground) -> Mask:
+    """Test where a mean of all seasons has months that neither the cell nor the rest of its glacier has seen."""
+    has_gaps = np.array([True, *(pace.has_gaps for pace in ground.paces)])[ground.outline]
+    return np.asarray(ground.counts_gaps & has_gaps & (fits["gap_share"] > 0) & ~_is_seasonal(fits))
 
 
 def _measure_pull(short: Estimates, pooled: Pooled) -> Float:
@@ -287,13 +300,14 @@ def _collect_flags(fits: Fits, has_value: Mask) -> NDArray[np.uint16]:
 
 
 def _collect_remarks(
-    fits: Fits, hidden: Hidden, conflict: Complex, has_value: Mask, outline: Indices, paces: tuple[Pace, ...]
+    fits: Fits, hidden: Hidden, conflict: Complex, has_value: Mask, outline: Indices, ground: Ground
 ) -> NDArray[np.uint8]:
     """Return the variable `quality`."""
+    lacks_years = (fits["unseen_share"] > 0) & ~has_paced_years(outline, ground.paces)
     remarks = {
-        Remark.SEASONAL: _is_seasonal(fits) & ~has_paced_seasons(outline, paces),
+        Remark.SEASONAL: _is_seasonal(fits) & ~has_paced_seasons(outline, ground.paces),
         Remark.MAYBE_STUCK: hidden.probability > _AMBIGUOUS_PROBABILITY,
-        Remark.SOME_YEARS: (fits["unseen_share"] > 0) & ~has_paced_years(outline, paces),
+        Remark.SOME_YEARS: lacks_years | _lacks_months(fits, ground),
         Remark.CONTRADICTED: conflict != 0,
     }
     quality = np.zeros(fits.shape, np.uint8)

@@ -19,8 +19,7 @@ DEPARTURE_SHARE = 0.4
 
 
 class PacedCells(NamedTuple):
-    """Cells together with the paces (relative speeds of their glaciers over time) that they follow; a
-    `SharedChange`."""
+    """Cells together with the paces (relative speeds of their glaciers over time) that they follow."""
 
     paces: tuple[Pace, ...]
     outline: NDArray[np.integer]
@@ -28,6 +27,7 @@ class PacedCells(NamedTuple):
     flow: NDArray[np.complex128]
     """The mean velocity of each cell, vx + i vy [meter/year]."""
     gain: Float
+    gain_error: Float
 
     def list_groups(self) -> Iterator[tuple[Pace, NDArray[np.intp], NDArray[np.complex128]]]:
         """Yield each pace, the indices of its cells, and the velocity that they gain if the pace rises by 100 %."""
@@ -58,23 +58,35 @@ class PacedCells(NamedTuple):
         """Return the 1-sigma error (intervals, cells) that the paces cause in the time intervals `spans`
         [meter/year]."""
         errors = np.zeros((len(spans), len(self.outline)))
-        for pace, cells, change in self.list_groups():
-            errors[:, cells] = pace.measure_error(*spans.T)[:, None] * np.hypot(change.real, change.imag)
+        # A gain that came out low by chance must not narrow the errors.
+        sizes = np.hypot(self.gain, self.gain_error) * np.hypot(self.flow.real, self.flow.imag)
+        for pace, cells, _ in self.list_groups():
+            errors[:, cells] = pace.measure_error(*spans.T)[:, None] * sizes[cells]
         return errors
 
     def restore(self, fits: Fits, spans: Float) -> None:
         """Add the paces and their errors back to `fits`, whose values are means over the time intervals `spans`.
 
-        Changes: `velocity`, `variance`, `periods`, `season` and the summary's `kappa` of `fits`.
+        Changes: `velocity`, `variance`, `path`, `timing_error`, `periods`, `season` and the summary's `kappa`.
         """
         pace_variances = self.measure_errors(spans).T ** 2
         n_windows = fits.n_good.shape[1]
         for pace, cells, change in self.list_groups():
             components = np.stack([change.real, change.imag], 1)
-            fits.velocity[cells] += components[..., None] * pace.measure_change(*spans.T)
+            excess = pace.measure_change(*spans.T)
+            fits.velocity[cells] += components[..., None] * excess
+            times = fits.image_times
+            gained_years = pace.measure_change(times[:1], times) * (times - times[0]) / YEAR_DAYS
+            fits.path[cells] += components[..., None] * gained_years
+            # Offsets that follow the pace may have been motion. As in a gap, the error is positive before a rise.
+            fits.timing_error[cells] -= pace.offset_speed * pace.measure_excess(*spans.T)
+
             cell_variance = fits.variance[cells].astype(np.float64)
             added_variance = _count_once(pace_variances[cells, None], cell_variance, pace.trust)
-            variance = cell_variance + added_variance
+            # The cell's own fit takes up a wrong gain, as far as it resolves the window.
+            flow = self.flow[cells, None, None]
+            gain_variance = (self.gain_error[cells, None, None] * excess) ** 2 * (flow.real**2 + flow.imag**2)
+            variance = cell_variance + added_variance + np.minimum(gain_variance, cell_variance)
             fits.variance[cells] = variance
 
             if n_windows:

@@ -46,6 +46,10 @@ class Pace:
     cells : int
     speed : float
         The number of cells in the outline, and their mean speed [meter/year].
+    offset_speed : float
+        The speed of ice that would change as much with this pace as the removed offsets of the images do [meter/year].
+    has_gaps : bool
+        Whether its good pairs leave out months of the period.
 
     Examples
     --------
@@ -67,20 +71,26 @@ class Pace:
     covers_year: bool
     cells: int = 0
     speed: float = 0.0
+    offset_speed: float = 0.0
+    has_gaps: bool = False
 
     @property
     def edges(self) -> Float:
         """The times at which the steps of `values` begin and end."""
         return list_edges(self.start, self.end)
 
+    def measure_excess(self, start: Float, end: Float) -> Float:
+        """Return the relative change of speed, pace - 1, averaged over each time interval."""
+        return self._average(np.subtract(self.values, 1), start, end)
+
     def measure_change(self, start: Float, end: Float) -> Float:
-        """Return the relative change of speed, pace - 1, averaged over each time interval and multiplied by `trust`."""
-        return self.trust * self._average(np.subtract(self.values, 1), start, end)
+        """Return the share of `measure_excess` that is trusted."""
+        return self.trust * self.measure_excess(start, end)
 
     def measure_error(self, start: Float, end: Float) -> Float:
         """Return the 1-sigma error of `measure_change`: noise, the untrusted share of the change, and shading."""
         noise = self._average(self.errors, start, end) * self.scale_error(end - start)
-        unused = (1 - self.trust) * self._average(np.subtract(self.values, 1), start, end)
+        unused = (1 - self.trust) * self.measure_excess(start, end)
         return np.asarray(np.sqrt(noise**2 + unused**2 + (self.shading * follow_sun(start, end)) ** 2))
 
     def scale_error(self, days: Any) -> Any:

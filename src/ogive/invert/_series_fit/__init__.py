@@ -17,11 +17,13 @@ dense matrices. The other files do the same in compiled code, and learn the clas
     system        the posterior for given classes and variances
     variances     the variance of each part, by the marginal likelihood (MacKay 1992, doi:10.1162/neco.1992.4.3.415)
     classes       the class of each pair, from its leave-one-out residual
-    passes        these three in turn, while longer and longer pairs enter
+    bridges       rejected pairs that agree with each other on a gap between the images
+    passes        these four in turn, while longer and longer pairs enter
     extra_errors  errors that the posterior lacks: from pairs in the wrong class, and from rounded corners
     read          any linear combination of displacements, with its variance
     jumps         how far these estimates move if the ice seems to jump between two geometries of the images
     results       windows, periods and the season; `coverage` says which windows get a value
+    timing        the error from changes of speed within long gaps between images
     block         all cells of a block
 
 The fit changes the records of its `Cell` in place, because allocations would cost more than the arithmetic. Every

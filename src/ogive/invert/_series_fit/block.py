@@ -8,6 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
+from ...core.grid import YEAR_DAYS
 from .._numerics.structs import JIT, Float, Integers
 from .._observations import LONG_BASELINE, Arrays, Observations, Screened
 from .cell import build_cell, collect_pairs
@@ -17,19 +18,21 @@ from .jumps import collect_jumps, whiten_jumps
 from .model import ENOUGH, Cell, Settings, Windows
 from .network import ImageNetwork, describe_network
 from .passes import Findings, fit_cell
-from .read import open_reader
+from .read import Reader, locate_ice, open_reader
 from .results import (
     PERIOD_ERRORS,
     SEASON,
     SUMMARY,
     Means,
     measure_drift,
+    read_level,
     read_periods,
     read_season,
     read_spans,
     summarize,
 )
 from .system import solve
+from .timing import measure_timing_errors
 
 X = 0
 Y = 1
@@ -72,13 +75,27 @@ class Fits(NamedTuple):
     """(cells, 2, jumps): the change that each jump causes in the cosine coefficient of the yearly cycle [m/day]."""
     sine_responses: Float
     """(cells, 2, jumps): the change that each jump causes in the sine coefficient of the yearly cycle [m/day]."""
+    level: NDArray[np.float32]
+    """(cells, 2, 1): the mean velocity on the days that good pairs span; only with a mean map [meter/year]."""
+    level_variance: NDArray[np.float32]
+    """(cells, 2, 1): the variance of the level [(meter/year)2]."""
+    level_responses: NDArray[np.float32]
+    """(cells, 2, jumps, 1): the velocity that each jump adds to the level [meter/year]."""
+    contradicts_map: NDArray[np.bool_]
+    """(cells,): True where the level is so far from the mean map that the cell keeps its own."""
+    image_times: Float
+    """(images,): the times of all images of the block, in order [day]."""
+    path: Float
+    """(cells, 2, images): the position of the ice in the images of good pairs [m]."""
+    timing_error: NDArray[np.float32]
+    """(cells, spans): the signed error from changes of unknown timing [meter/year]. `variance` does not include it."""
 
 
 def fit_block(observations: Observations, screened: Screened, settings: Settings, windows: Windows) -> Fits:
     """Fit a velocity series to each cell of a block, from the pairs that passed screening.
 
-    If the cells share a pace (the relative speed of their glacier through time), its effect is subtracted before the
-    fit and added back afterwards.
+    With a mean map, the effect of its pace (the relative speed of a glacier through time) is subtracted before the
+    fit. Afterwards it is added back, and the map gives the level.
 
     Changes: `screened`, which also leaves out the long pairs of cells where most of these are stuck.
     """
@@ -87,16 +104,28 @@ def fit_block(observations: Observations, screened: Screened, settings: Settings
     kappa = np.where(observations.kappa > 0, guided_kappa, settings.kappa)
     settings = settings._replace(is_corrected=bool(observations.drift > 0), pixel=float(observations.pixel))
     arrays = observations.arrays
-    pace = observations.shared
-    if pace is not None:
-        vx, vy = pace.subtract(arrays.vx, arrays.vy, arrays.t1, arrays.t2)
+    shared = observations.shared
+    if shared is not None:
+        vx, vy = shared.subtract(arrays.vx, arrays.vy, arrays.t1, arrays.t2)
         arrays = arrays._replace(vx=vx, vy=vy)
-        kappa = kappa * pace.scale_kappa()
-    fits = _allocate_fits(observations, windows)
-    _fit_cells(arrays, describe_network(observations), screened, kappa, settings, windows, fits)
-    if pace is not None:
-        pace.restore(fits, windows.spans)
+        kappa = kappa * shared.scale_kappa()
+        windows = windows._replace(separates_level=True)
+    network = describe_network(observations)
+    fits = _allocate_fits(observations, windows, network.time)
+    _fit_cells(arrays, network, screened, kappa, settings, windows, fits)
+    if shared is not None:
+        shared.restore(fits, windows.spans)
+    _fill_timing_errors(fits, windows.spans)
     return fits
+
+
+def _fill_timing_errors(fits: Fits, spans: Float) -> None:
+    """Add the errors from long gaps in the paths to `timing_error` of the fits."""
+    flow_x = fits.summary["flow_x"][:, None]
+    flow_y = fits.summary["flow_y"][:, None]
+    distances = (flow_x * fits.path[:, X] + flow_y * fits.path[:, Y]) / np.maximum(np.hypot(flow_x, flow_y), 1e-30)
+    measure_timing_errors(fits.image_times, distances * YEAR_DAYS, spans, fits.timing_error)
+    fits.timing_error[~fits.has_value] = np.nan
 
 
 def apply_jumps(fits: Fits) -> Iterator[Fits]:
@@ -108,7 +137,7 @@ def apply_jumps(fits: Fits) -> Iterator[Fits]:
         yield fits._replace(velocity=fits.velocity + fits.velocity_responses[:, :, jump], season=season)
 
 
-def _allocate_fits(observations: Observations, windows: Windows) -> Fits:
+def _allocate_fits(observations: Observations, windows: Windows, image_times: Float) -> Fits:
     n_pairs, n_cells = observations.vx.shape
     n_spans = len(windows.spans)
     n_jumps = len(observations.jumps)
@@ -127,6 +156,13 @@ def _allocate_fits(observations: Observations, windows: Windows) -> Fits:
         velocity_responses=np.zeros((n_cells, 2, n_jumps, n_spans), np.float32),
         cosine_responses=np.zeros((n_cells, 2, n_jumps)),
         sine_responses=np.zeros((n_cells, 2, n_jumps)),
+        level=np.full((n_cells, 2, 1), np.nan, np.float32),
+        level_variance=np.full((n_cells, 2, 1), np.nan, np.float32),
+        level_responses=np.zeros((n_cells, 2, n_jumps, 1), np.float32),
+        contradicts_map=np.zeros(n_cells, np.bool_),
+        image_times=image_times,
+        path=np.full((n_cells, 2, image_times.size), np.nan),
+        timing_error=np.zeros((n_cells, n_spans), np.float32),
     )
 
 
@@ -221,15 +257,32 @@ def _read_cell(cell: Cell, findings: Findings, windows: Windows, jumps: Float, f
     roughness = measure_roughness(cell, x.panel, y.panel)
     extra = ExtraErrors(roughness, findings.lasting_variance, findings.steady_variance + windows.common**2)
     readers = (open_reader(cell, x, extra), open_reader(cell, y, extra))
+    whitened_jumps = (whiten_jumps(cell, X, x, jumps), whiten_jumps(cell, Y, y, jumps))
+    for component, reader in enumerate(readers):
+        at = (pixel, component)
+        _read_path(cell, reader, fits.path[at])
+        if windows.separates_level:
+            level = Means(fits.level[at], fits.level_variance[at], fits.level_responses[at])
+            read_level(cell, reader, whitened_jumps[component], level)
     drift = math.sqrt((measure_drift(cell, readers[X]) ** 2 + measure_drift(cell, readers[Y]) ** 2) / 2)
 
     has_value = fits.has_value[pixel]
     window_has_value = has_value[: windows.is_defined.size]
     for component, reader in enumerate(readers):
         at = (pixel, component)
-        whitened = whiten_jumps(cell, component, reader.posterior, jumps)
+        whitened = whitened_jumps[component]
         means = Means(fits.velocity[at], fits.variance[at], fits.velocity_responses[at])
         window_variance = read_spans(cell, reader, windows, has_value, drift, whitened, means)
         read_periods(cell, reader, windows.spans, window_has_value, drift, window_variance, fits.periods[at])
         read_season(cell, reader, whitened, fits.season[at], fits.cosine_responses[at], fits.sine_responses[at])
     return float(np.hypot(drift, windows.drift))
+
+
+@njit(**JIT)
+def _read_path(cell: Cell, reader: Reader, path: Float) -> None:
+    """Write into `path`, which starts as NaN, one component of the ice's position in the images of good pairs."""
+    for pair in cell.pairs:
+        for i in (pair.first, pair.second):
+            number = cell.images[i].number
+            if pair.weight > 0 and math.isnan(path[number]):
+                path[number] = locate_ice(cell, reader, i)

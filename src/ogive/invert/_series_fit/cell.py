@@ -168,6 +168,7 @@ def _collect_images(pairs: Records[Pair], network: ImageNetwork) -> Records[Imag
             continue
         image = images[n_images]
         image.time = network.time[i]
+        image.number = i
         image.group = network.group[i]
         image.inflation = 1.0
         for component in range(2):

@@ -115,6 +115,8 @@ class Image:
 
     time: float
     """The time of acquisition [day]."""
+    number: int
+    """The index of the image among those of the whole block."""
     group: int
     """The group of satellites, which is the index in `Cell.image_scale`."""
     knot: int
@@ -298,3 +300,5 @@ class Windows(NamedTuple):
     """1 sigma of a steady error that all pairs are known to share [m/day]."""
     only_sparse: bool = False
     """True if the windows are wanted only of cells with fewer than `ENOUGH` pairs."""
+    separates_level: bool = False
+    """True if each cell's level is read by itself, and left out of the errors of the spans."""

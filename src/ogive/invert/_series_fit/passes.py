@@ -6,6 +6,7 @@ from typing import NamedTuple
 from ...core._jit.cache import njit
 from .._calendar import OMEGA
 from .._numerics.structs import JIT
+from .bridges import bridge_gaps
 from .classes import classify, start_classes
 from .extra_errors import estimate_lasting_variance, estimate_steady_variance
 from .model import ACROSS, ALONG, ENOUGH, N_SHAPES, SNOW_SHAPE, SUN_SHAPE, Cell, Estimate, Image, Settings, State
@@ -71,8 +72,9 @@ def fit_cell(cell: Cell, settings: Settings, kappa: float) -> Findings:
         # No pair enters after the last pass, because nothing would test it.
         entering_days = max_days if passes_left > 0 else 0.0
         changed_share = classify(cell, settings, entering_days, observed)
+        has_bridged = bridge_gaps(cell, entering_days)
         have_all_been_tested = number > 0 and max_days >= 2 * longest_baseline
-        are_classes_settled = have_all_been_tested and changed_share < settings.tolerance
+        are_classes_settled = have_all_been_tested and changed_share < settings.tolerance and not has_bridged
         _set_flow(state, _measure_mean_flow(cell), settings.slowest)
 
     shading = _remove_shading_across(cell)

@@ -46,6 +46,10 @@ class Reader(NamedTuple):
     """The part of each linear combination that comes from steady flow at `initial_velocity`."""
     shapes: Float
     """Work space for the values of the basis functions at one time."""
+    level_factors: Float
+    """How far each linear combination grows if the velocity grows by 1 at all times."""
+    level_loadings: Float
+    """The loadings of the cell's level, one for each row, which `finish` takes out of all errors; see `read_level`."""
 
 
 class Sums(NamedTuple):
@@ -67,7 +71,10 @@ def open_reader(cell: Cell, posterior: Posterior, extra: ExtraErrors) -> Reader:
     panel = make_aligned(posterior.panel.size + 2 * cell.knots.size * TILE)
     offsets = make_full(TILE, 0.0)
     shapes = make_full(N_ICE_SHAPES, 0.0)
-    return Reader(posterior, extra, initial_velocity, compute_widening(state.dof), panel, offsets, shapes)
+    widening = compute_widening(state.dof)
+    level_factors = make_full(TILE, 0.0)
+    level_loadings = make_full(panel.size // TILE, 0.0)
+    return Reader(posterior, extra, initial_velocity, widening, panel, offsets, shapes, level_factors, level_loadings)
 
 
 @njit(**JIT)
@@ -85,6 +92,7 @@ def reset(reader: Reader) -> None:
     """Set the reader's eight linear combinations to zero."""
     clear(reader.panel, reader.panel.size)
     clear(reader.offsets, TILE)
+    clear(reader.level_factors, TILE)
 
 
 @njit(**JIT)
@@ -92,6 +100,7 @@ def add_span(cell: Cell, reader: Reader, column: int, start: float, end: float, 
     """Add `weight` times the displacement of the ice between two times to the linear combination in `column`."""
     _add_position(cell, reader, column, start, -weight)
     _add_position(cell, reader, column, end, weight)
+    reader.level_factors[column] += weight * (end - start)
 
 
 @njit(**JIT, inline="always")
@@ -120,6 +129,19 @@ def _add_position(cell: Cell, reader: Reader, column: int, time: float, weight: 
 
 
 @njit(**JIT)
+def locate_ice(cell: Cell, reader: Reader, image_index: int) -> float:
+    """Return the posterior mean of the ice's position at the time of an image [m]."""
+    image = cell.images[image_index]
+    unknowns = reader.posterior.panel
+    position = reader.initial_velocity * (image.time - cell.layout.middle)
+    position += (1 - image.knot_fraction) * unknowns[cell.knots[image.knot] * TILE]
+    position += image.knot_fraction * unknowns[cell.knots[image.knot + 1] * TILE]
+    for shape in range(N_ICE_SHAPES):
+        position += cell.shapes[image_index, shape] * unknowns[(cell.layout.first_shape + shape) * TILE]
+    return float(position)
+
+
+@njit(**JIT)
 def finish(reader: Reader, spacing: float) -> Sums:
     """Return the posterior means and variances of the reader's eight linear combinations.
 
@@ -135,8 +157,10 @@ def finish(reader: Reader, spacing: float) -> Sums:
     _load_extra_errors(panel[knot_rows:], reader.extra, spacing)
     variance = lanes_of(EIGHT)
     shading_variance = lanes_of(EIGHT)
+    level_factors = load(reader.level_factors, 0, EIGHT)
     for row in range(0, panel.size, TILE):
-        loadings = load(panel, row, EIGHT)
+        loadings = load(panel, row, EIGHT) - reader.level_loadings[row // TILE] * level_factors
+        store(panel, row, loadings)
         if _is_shading(row, knot_rows):
             shading_variance += loadings * loadings
         else:

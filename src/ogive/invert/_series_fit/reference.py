@@ -17,6 +17,7 @@ from .._numerics.structs import Float, Integers
 from .extra_errors import LASTING_DAYS, ExtraErrors
 from .model import N_HARMONICS, N_SENSOR_KINDS, RADAR
 from .terms import SLOW_CORRELATION
+from .timing import LONG_GAP_DAYS, UNIFORM_SIGMA
 
 
 class Design(NamedTuple):
@@ -144,3 +145,40 @@ def average_velocity(design: Design, effects: Posterior, spans: Float, extra: Ex
     knot_covariance = np.diag(extra.roughness**2) + sum_of_steps @ step_covariance @ sum_of_steps.T
     of_knots = (_interpolate(ends, knots) - _interpolate(starts, knots)) / days
     return Posterior(velocity.mean, velocity.covariance + of_knots @ knot_covariance @ of_knots.T)
+
+
+def separate_level(
+    design: Design, effects: Posterior, spans: Float, extra: ExtraErrors, precisions: Float
+) -> Posterior:
+    """Return the posterior of the mean velocities in `spans` minus the level, and as the last entry that of the level.
+
+    The level is the mean velocity on the days that good pairs span. A mean map may replace it.
+    """
+    intervals = np.stack([design.times[:-1], design.times[1:]], 1)
+    number = np.arange(len(intervals))[:, None]
+    is_spanned = ((design.first <= number) & (number < design.second) & (precisions > 0)).any(1)
+    days = np.diff(design.times) * is_spanned
+    level = np.append(np.zeros(len(spans)), days / days.sum())
+    departures = np.eye(len(spans), level.size) - level
+    return average_velocity(design, effects, np.vstack([spans, intervals]), extra).transform(
+        np.vstack([departures, level])
+    )
+
+
+def measure_timing_errors(times: Float, distances: Float, spans: Float) -> Float:
+    """Return the signed errors of the mean speeds in `spans` from the unknown timing of changes in long gaps.
+
+    `distances` are the fitted positions along the flow at the `times` of the images of good pairs.
+    """
+    position_errors = np.zeros(spans.shape)
+    for gap in np.flatnonzero(np.diff(times) > LONG_GAP_DAYS):
+        start, end = times[gap : gap + 2]
+        edges = np.clip([start - LONG_GAP_DAYS, start, end, end + LONG_GAP_DAYS], times[0], times[-1])
+        with np.errstate(invalid="ignore"):
+            speeds = np.diff(np.interp(edges, times, distances)) / np.diff(edges)
+        before, during, after = np.nan_to_num(speeds, nan=speeds[1])
+        step = np.median([during - before, after - during, 0])
+        peak = max(during - max(before, after), 0)
+        speed_error = UNIFORM_SIGMA * (step + 2 * peak)
+        position_errors += speed_error * np.maximum(np.minimum(spans - start, end - spans), 0)
+    return np.asarray(np.diff(position_errors) / np.diff(spans))[:, 0]

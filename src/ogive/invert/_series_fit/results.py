@@ -79,6 +79,42 @@ class Means(NamedTuple):
 
 
 @njit(**JIT)
+def read_level(cell: Cell, reader: Reader, jumps: Float, level: Means) -> None:
+    """Write into the one span of `level` the mean velocity on the days that good pairs span.
+
+    Whatever is read afterwards has the errors of its departure from this level, which a mean map can then replace.
+    Changes: the reader's panel and `level_loadings`.
+    """
+    n_opened = make_full(cell.images.size, 0)  # the good pairs that begin at each image, less those that end there
+    for pair in cell.pairs:
+        if pair.weight > 0:
+            n_opened[pair.first] += 1
+            n_opened[pair.second] -= 1
+    reset(reader)
+    column = 0
+    n_open = 0
+    start = 0.0
+    for i in range(cell.images.size):
+        if n_open == 0:
+            start = cell.images[i].time
+        n_open += n_opened[i]
+        if n_open == 0 and start < cell.images[i].time:
+            add_span(cell, reader, column, start, cell.images[i].time, 1.0)
+    days = reader.level_factors[column]
+    if days == 0:
+        return
+    sums = finish(reader, cell.layout.spacing)
+    years = days / YEAR_DAYS
+    level.velocity[0] = sums.mean[column] / years
+    level.variance[0] = (sums.variance[column] + sums.shading_variance[column]) / years**2
+    responses = measure_responses(jumps, reader.panel)
+    for jump in range(responses.shape[0]):
+        level.responses[jump, 0] = responses[jump, column] / years
+    for row in range(reader.level_loadings.size):
+        reader.level_loadings[row] = reader.panel[row * TILE + column] / days
+
+
+@njit(**JIT)
 def measure_drift(cell: Cell, reader: Reader) -> float:
     """Return 1 sigma of the velocity that shading leaves in the series, over all times of the year [m/day].
 

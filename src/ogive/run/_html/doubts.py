@@ -108,7 +108,7 @@ def _find_doubtful_cells(mean: xr.Dataset, has_value: NDArray[np.bool_]) -> list
         ),
         (
             (quality & Remark.SOME_YEARS) != 0,
-            Doubt("the good pairs miss more than a year, so the speed is that of the other years", guide.WINTER),
+            Doubt("the good pairs leave out months or years, so the speed is that of the rest", guide.WINTER),
         ),
         (
             mean["stuck_count"].values != 0,
