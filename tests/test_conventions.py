@@ -115,7 +115,10 @@ def test_the_first_argument_has_the_same_names_everywhere(inputs):
 
 def test_a_date_leaves_a_single_map_beside_a_series_alone(inputs):
     july = og.view.difference_map(inputs.series, inputs.mosaic, when="1990-07")
-    assert_same(plotted(july), plotted(og.view.difference_map(inputs.series.sel(time="1990-07"), inputs.mosaic)))
+    assert_same(
+        plotted(july),
+        plotted(og.view.difference_map(og.regrid(inputs.series, inputs.series, when="1990-07"), inputs.mosaic)),
+    )
 
 
 def test_a_fault_of_ours_is_not_blamed_on_the_user():
@@ -247,9 +250,9 @@ def test_a_time_is_a_date_or_a_position_and_a_dataset_may_be_a_path(inputs, tmp_
     for when in (f"{day:%Y-%m-%d}", f"{day:%d %B %Y}", day.date(), "2"):
         assert_same(call(inputs.series, when), expected)
     assert_same(call(inputs.store, day), expected)
-    assert_same(call(inputs.series, "1990-07"), call(inputs.series.sel(time="1990-07"), None))
-    for year in (1990, "1990", "1989/1990"):
-        assert_same(call(inputs.series, year), call(inputs.series, None))
+    assert_same(call(inputs.series, "1990-07"), call(inputs.store, "1990-07-01/1990-07-31"))
+    for year in ("1990", "1989/1990"):
+        assert_same(call(inputs.series, year), call(inputs.series, 1990))
 
 
 def test_a_date_selects_the_pairs_that_span_it(inputs):

@@ -10,6 +10,8 @@ from typing import Any
 ENTRIES = {
     # For a dataset that is given as a path.
     "readers": {"velocity": "ogive.store:open_velocity"},
+    # For the argument `when`.
+    "maps": {"period": "ogive.areas._period_map:map_period"},
     # By the prefix in the provenance: the step "filters.fill" has the defaults of that module's `fill`.
     "steps": {
         "areas": "ogive.areas:",

@@ -65,7 +65,7 @@ def describe_estimator(dataset: xr.Dataset, when: int | None = None, *, all_date
     if "mid_date" in dataset.coords:
         return str(dataset.attrs.get(ESTIMATOR, "single image pair"))
     if "time" in dataset.coords and dataset.attrs.get("kind") == "series" and "method" in dataset.attrs:
-        return f"time window of an inversion by the method {dataset.attrs['method']}"
+        return str(dataset.attrs.get(ESTIMATOR, f"time window of an inversion by the method {dataset.attrs['method']}"))
     if "year" in dataset.coords:
         return ANNUAL_MEANS
     steps = provenance.without_versions(dataset.attrs).get("provenance", {}).get("steps", [])

@@ -92,13 +92,15 @@ def to_geotiff(
     ----------
     dataset : xr.Dataset
         A map or the result of a run, pairs or a series; or maps of another kind, such as those of `ogive.elevation`
-        and `ogive.structure`. The tags `first_date`, `last_date` and `estimator` say what the file holds.
+        and `ogive.structure`. The tags `first_date`, `last_date` and `estimator` say what the file holds;
+        `before` and `after` name the periods of a change.
     path : path
         Target file.
     variable : str or sequence of str, optional
         Names of maps; several become bands with descriptions. Default: `v`; of another kind, its main map.
     when : int or str, optional
-        Position in time, or a date, month, year or period. None: all times, as in `view.speed_map`.
+        Position in time, or a date, month, year or period, whose mean velocity is written.
+        None: all times, as in `view.speed_map`.
     all_dates : bool
         One band for each variable and date, in the order of time and named by its period. The file is tiled,
         but not cloud-optimised.
@@ -136,7 +138,7 @@ def to_geotiff(
             blocks = read_maps(dataset, names, when, clip)
             first_block = next(blocks)  # reading it checks `variable` and `when`
             blocks = chain([first_block], blocks)
-            if time_dimension(dataset):
+            if time_dimension(dataset) and ESTIMATOR not in dataset.attrs:
                 tags["composite"] = "median over time" if when is None else f"position {when}"
             write_map(blocks, grid.geobox_of(dataset), names, part, tags, units, cog=cog)
     _log_uncorrected(dataset, path, when)
@@ -163,6 +165,7 @@ def _read_unit(dataset: xr.Dataset, name: str) -> str:
 def _tags(dataset: xr.Dataset, when: int | None) -> dict[str, str]:
     """Return the global attributes that a GeoTIFF or a GeoPackage keeps."""
     kept: tuple[str, ...] = ("title", "institution", "provenance", "schema_version", "year_length_days")
+    kept += ("before", "after")  # the two periods of a change
     if not kinds.is_built_in(kinds.kind_of(dataset)):
         kept += ("kind", "vertical_datum", "reference_time", "time_coverage_start", "time_coverage_end")
     tags = {name: str(dataset.attrs[name]) for name in kept if name in dataset.attrs}

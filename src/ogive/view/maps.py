@@ -185,7 +185,7 @@ def speed_map(
     return style.save(figure, path, width_mm)
 
 
-@standard_input(directions="unused")
+@standard_input(directions="unused", averages=False)
 def flag_map(
     dataset: xr.Dataset,
     *,

@@ -1,7 +1,7 @@
 """The decorator that puts the xarray arguments of a function into standard form."""
 
 import inspect
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial, wraps
 from os import PathLike
 from typing import Any, Literal, ParamSpec, TypeVar
@@ -28,7 +28,7 @@ from .directions import check_directions
 from .needs import Need, provide
 from .values import decode_values
 from .variables import restore_variables
-from .when import read_position, select_time
+from .when import read_period, read_position, select_time
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -45,12 +45,14 @@ def standard_input(
     north_up: bool = False,
     decode: bool = True,
     of_run: Product | None = None,
+    averages: bool = True,
     **needs: Need | tuple[Need, ...],
 ) -> Callable[[Callable[P, R]], Callable[P, R]]:
     """Decorate a function so that it gets its datasets and arrays, also in lists and mappings, in standard form.
 
     A dataset may be the path of anything that `open_velocity` opens. `when` may be a time: the function then gets its
-    datasets cut to that time, and `when=0` if one layer is left, else None.
+    velocities as a series of that one window, and other datasets cut to that time. It gets `when=0` if one layer is
+    left, else None.
 
     A result that is a map runs along y and x as the first argument does, or as `like` or `grid`.
 
@@ -67,6 +69,8 @@ def standard_input(
     of_run : {"map", "series", "pairs"}, optional
         What the function takes from the result of a run, given as its first argument. With `when` or `all_dates` the
         series stands for the map, and the pairs stand for a series that the run lacks. Default: a result is refused.
+    averages : bool
+        False: `when` only selects pairs or windows, as it does with `all_dates`.
     **needs : Need or tuple of Need
         The function's requirements, by the names of its arguments.
 
@@ -92,7 +96,7 @@ def standard_input(
                 arguments[names[0]] = _open_product(arguments[names[0]], of_run, is_timed=is_timed)
             arguments |= {name: _read_dataset(arguments[name], name) for name in datasets if name in arguments}
             if arguments.get("when") is not None:
-                arguments |= _select_when(arguments)
+                arguments |= _select_when(arguments, averages=averages and not arguments.get("all_dates"))
             axes = _axes_of_result(arguments, names[0])
             # `when` is a position in the dataset as the user has it.
             standardise = partial(
@@ -155,7 +159,7 @@ def _read_dataset(value: Any, name: str) -> Any:
     return value
 
 
-def _select_when(arguments: Mapping[str, Any]) -> dict[str, Any]:
+def _select_when(arguments: Mapping[str, Any], *, averages: bool) -> dict[str, Any]:
     """Return `when` as a position or None, and the datasets that were cut to the time that it names."""
     when = arguments["when"]
     datasets = {
@@ -170,8 +174,27 @@ def _select_when(arguments: Mapping[str, Any]) -> dict[str, Any]:
     # A single map beside a series, as in a difference, stays as it is.
     timed = {name: dataset for name, dataset in datasets.items() if {"mid_date", "time"} & set(dataset.dims)}
     selected = {name: select_time(dataset, when, name) for name, dataset in (timed or datasets).items()}
+    if averages:
+        for name, dataset in timed.items():
+            mean = _map_period(dataset, name, when, arguments.get("variable"))
+            if mean is not None:
+                selected[name] = mean
     is_single = all(part.sizes.get("mid_date", part.sizes.get("time")) == 1 for part in selected.values())
     return {**selected, "when": 0 if is_single else None}
+
+
+def _map_period(dataset: xr.Dataset, name: str, when: Any, variable: Any) -> xr.Dataset | None:
+    """Return the mean velocity of a time, with the axes in the order of the dataset; see `map_period`."""
+    if "vx" not in dataset:
+        return None
+    is_list = isinstance(variable, Iterable) and not isinstance(variable, str)
+    variables = [str(entry) for entry in variable] if is_list else [str(variable)]
+    standard = _standardise(dataset, name, (), directions="unused", decode=True, sort=True)
+    mean: xr.Dataset | None = registry.load("maps", "period")(standard, read_period(when), variables)
+    if mean is None:
+        return None
+    mean.encoding = dict(dataset.encoding)  # exports must not replace the source
+    return reorder(mean, invert_order(unusual_axes(dataset)))
 
 
 def _standardise(

@@ -77,6 +77,12 @@ def select_time(dataset: xr.Dataset, when: Any, name: str = "dataset") -> xr.Dat
     return dataset.isel({axis: slice(chosen[0], chosen[-1] + 1) if is_run else chosen})
 
 
+def read_period(when: Any) -> NDArray[np.datetime64]:
+    """Return the start and the end of a time, within the years that NumPy's dates can hold."""
+    limit = pd.Timestamp.max.value // 2  # so that the length can be held, too
+    return np.array([min(max(instant, -limit), limit) for instant in _parse(when)], "M8[ns]")
+
+
 def _parse(when: Any) -> tuple[int, int]:
     """Return the start and end of a time [ns since 1970]."""
     dates = [when.start, when.stop] if isinstance(when, slice) else when

@@ -1,0 +1,158 @@
+"""The map of one period, which `when=` asks for: a series of one window.
+
+The windows of a series are averaged as for `table` and `change`. Pairs are first inverted for the months of the period.
+"""
+
+import logging
+from collections.abc import Collection
+from functools import partial
+from typing import Any
+
+import numpy as np
+import pandas as pd
+import xarray as xr
+from numpy.typing import NDArray
+
+from .. import flags
+from ..core._datasets.variables import DATES
+from ..core._velocity.corrections import read_findings
+from ..formats._own_rasters import ESTIMATOR
+from ..invert import invert
+from ..invert._end_windows import quiet_windows
+from ..invert._mean_fit.passes import MIN_ANNUAL_MONTHS, Remark
+from ..invert._mean_map import VARIABLES as MAP_VARIABLES
+from ..invert._outlines import OUTLINE
+from ..invert._pace.cells import PacedCells
+from ..invert._pace.curve import Pace, read_paces
+from ..invert._pairs import to_epoch_days
+from ..invert._series import COMMON
+from ._by_cell import reduce_cells
+from ._means import require_bounds, time_coordinates
+from ._periods import Period, mean_errors, period_text
+from ._source import Times, source_of
+
+log = logging.getLogger("ogive")
+
+Dates = NDArray[np.datetime64]
+
+_VELOCITIES = ("vx", "vy", "v", "vx_error", "vy_error", "v_error")
+_DAY = np.timedelta64(86400, "s")
+_MONTH = 30 * _DAY
+_CONTEXT = 365 * _DAY
+"""Without a mean map, only the pairs within this time of a period are inverted. An archive may have decades of them."""
+_MIN_SEEN = 0.15
+"""A cell needs values on this share of the days: two months of a year, as an icefall has."""
+_MAX_SILENT_SHARE = 0.25
+"""A warning says if the length of the period that is shown differs by a larger share from that which was asked for."""
+
+
+def map_period(dataset: xr.Dataset, period: Dates, variables: Collection[str]) -> xr.Dataset | None:
+    """Return the mean velocity between two dates as a series of one window, in memory.
+
+    The period is cut to the time that has values. For corrected pairs, a single day stands for the month around it.
+
+    The result is None if the caller must select layers instead: the dataset holds no velocities of pairs or windows,
+    only one of them meets the period, or a mean would lack some of the `variables`.
+    """
+    is_pairs = "mid_date" in dataset.dims
+    if not _can_average(dataset, variables):
+        return None
+    if period[1] - period[0] <= _DAY:
+        if not is_pairs or read_findings(dataset) is None:
+            return None
+        period = np.array([period[0] - _MONTH // 2, period[0] + _MONTH // 2])
+    time = "mid_date" if is_pairs else "time"
+    bounds = require_bounds(dataset, "when")
+    members = np.flatnonzero(_overlap(bounds, period))
+    if members.size == 1:
+        _warn_if_other(period, bounds[members[0]])
+    if members.size < 2:
+        return None
+    has_values = dataset["vx"].isel({time: members}).notnull().any(("y", "x")).values
+    if has_values.any():
+        members = members[has_values]
+    first_day = bounds[members].min().astype("M8[D]")
+    last_day = (bounds[members].max() + _DAY - np.timedelta64(1, "ns")).astype("M8[D]")
+    shown = np.array([max(period[0], first_day), min(period[1], last_day)], "M8[ns]")
+    _warn_if_other(period, shown)
+    if not is_pairs:
+        return _average_windows(dataset.isel(time=members), shown)
+    if read_findings(dataset) is None:
+        dataset = dataset.isel(mid_date=_overlap(bounds, np.array([shown[0] - _CONTEXT, shown[1] + _CONTEXT])))
+    n_windows = max(round((shown[1] - shown[0]) / _MONTH), 1)
+    edges = pd.date_range(*shown, periods=n_windows + 1).round("s").to_numpy("M8[ns]")
+    with quiet_windows():
+        return _average_windows(invert(dataset, every=edges).compute(), shown)
+
+
+def _can_average(dataset: xr.Dataset, variables: Collection[str]) -> bool:
+    """Test whether a dataset has what a mean over time needs, and that mean would have the variables."""
+    names = set(dataset.variables)
+    if not {"vx", "vy"} <= names or not {"y", "x"} <= set(dataset.dims):
+        return False
+    of_layers = {name for name in names if dataset.variables[name].ndim == 3} - {*_VELOCITIES, "count", "flag"}
+    if not of_layers.isdisjoint(variables):
+        return False
+    if "mid_date" in dataset.dims:
+        has_errors = {"vx_error", "vy_error"} <= names or {"vx_error_px", "vy_error_px"} <= names
+        return has_errors and set(DATES) <= names
+    # The years of a region are too large to hold, and have marks of their own.
+    return "time" in dataset.dims and "time_bnds" in names and "year" not in names
+
+
+def _overlap(bounds: Dates, period: Dates) -> NDArray[np.bool_]:
+    return np.asarray((bounds[:, 0] < period[1]) & (bounds[:, 1] > period[0]))
+
+
+def _warn_if_other(asked: Dates, shown: Dates) -> None:
+    """Warn if the period of a map is much longer or shorter than the one that was asked for."""
+    if abs((shown[1] - shown[0]) / (asked[1] - asked[0]) - 1) > _MAX_SILENT_SHARE:
+        log.warning("when: the data give the mean of %s, not of %s", period_text(list(shown)), period_text(list(asked)))
+
+
+def _average_windows(series: xr.Dataset, bounds: Dates) -> xr.Dataset:
+    """Return the mean of all windows, each weighted by its days between the `bounds`."""
+    source = source_of(series, by_cell=True, quiet=True)
+    period = Period(bounds, source.times.spans, pairs=False, members=np.arange(series.sizes["time"]))
+    paces = read_paces(series.attrs) if "pace_gain" in source.times.layers else ()
+    average = partial(_average_cells, times=source.times, period=period, span=to_epoch_days(bounds), paces=paces)
+    *velocities, seen = np.asarray(reduce_cells(source, average, len(_VELOCITIES) + 1))
+
+    mean = series.drop_dims("time").assign_coords(time_coordinates(series, bounds[None])[1])
+    has_value = seen >= _MIN_SEEN
+    # The map's marks for unseen times are about its own period, so they are set anew.
+    quality = np.nan_to_num(mean.get("quality", 0)).astype(np.uint8) & (Remark.MAYBE_STUCK | Remark.CONTRADICTED)
+    is_seasonal = has_value & (seen < MIN_ANNUAL_MONTHS / 12) & (bounds[1] - bounds[0] > 6 * _MONTH)
+    quality = (quality | np.where(is_seasonal, Remark.SEASONAL, 0)).astype(np.uint8)
+    mean["quality"] = ("y", "x"), quality, {**MAP_VARIABLES["quality"], "grid_mapping": "mapping"}
+    maps = {name: np.where(has_value, values, np.nan) for name, values in zip(_VELOCITIES, velocities, strict=True)}
+    if not source.has_errors:
+        maps = {name: maps[name] for name in ("vx", "vy", "v")}
+    if "count" in series and "time" in series["count"].dims:
+        maps["count"] = series["count"].fillna(0).max("time").values
+    if "flag" in series:
+        gap_flag = np.where(seen > 0, flags.GAP, series["flag"].max("time").values)
+        maps["flag"] = np.where(has_value, 0, gap_flag)
+    for name, values in maps.items():
+        mean[name] = ("time", "y", "x"), values[None].astype(COMMON[name].dtype), dict(COMMON[name].attrs)
+    return mean.assign_attrs({ESTIMATOR: "mean of the time windows of a series"})
+
+
+def _average_cells(
+    block: NDArray[np.float32], times: Times, period: Period, span: NDArray[np.float64], paces: tuple[Pace, ...]
+) -> NDArray[Any]:
+    """Return the `_VELOCITIES` of the n cells in `block` (layers, T, n), and the share of the days with a value."""
+    mean = period.average(times.vectors(block))
+    flow = mean.values[0] + 1j * mean.values[1]
+    if paces:
+        # The pace tells how the days of the period differ from those of a cell's windows. So a cloud leaves no patch.
+        outline, gain = (np.nan_to_num(block[times.layers.index(name), 0]) for name in (OUTLINE, "pace_gain"))
+        vx_mean, vy_mean, _ = times.read_mean_flow(block)
+        paced = PacedCells(paces, outline.astype(np.intp), vx_mean + 1j * vy_mean, gain, np.zeros(gain.shape))
+        for pace, cells, change in paced.list_groups():
+            of_windows = pace.measure_change(*times.spans.T) @ mean.weights[:, cells]
+            flow[cells] += change * (pace.measure_change(span[:1], span[1:]) - of_windows)
+    errors = mean_errors(mean)
+    vx_error, vy_error = errors.components()
+    share_x = (flow.real**2 + 1e-100) / (np.abs(flow) ** 2 + 2e-100)
+    return np.stack([flow.real, flow.imag, np.abs(flow), vx_error, vy_error, errors.along(share_x), mean.seen])
