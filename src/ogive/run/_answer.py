@@ -3,7 +3,7 @@
 The terminal, a notebook and the report all begin with these rows.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 import geopandas as gpd
@@ -12,6 +12,7 @@ import pandas as pd
 import shapely
 import xarray as xr
 from numpy.typing import NDArray
+from rasterio import features
 from shapely.geometry.base import BaseGeometry
 
 from .. import areas, flags
@@ -25,7 +26,7 @@ from ..invert._mean_fit.passes import Remark
 from ..scenes.gazetteer import whereabouts
 from ..track.ladder import describe_baselines
 from ..view._significance import find_significant
-from ._change import GlacierPace, describe_change, find_glacier_pace
+from ._change import SpeedHistory, describe_change, read_histories
 from ._paper.data import name_sensor
 from ._paper.phrases import join
 from ._steps.extent import keep_polygons
@@ -45,6 +46,8 @@ reported as an upper bound."""
 _SEASON_DAYS = 270
 """Length of period above which the summary reports values that cover only one season [day]. Readers would take the mean
 of such a period for an annual mean."""
+_MIN_GAP_SHARE = 0.25
+"""The summary names unseen months from this share of the map on. A few cells of any glacier have them."""
 _GRAVE_CONTRADICTION = 0.1
 """Contradicted cells are a doubt of the whole run if their errors add up to this fraction of all speeds. Their share
 of the area would not tell: the trunk of an outlet may fill a hundredth of its box."""
@@ -171,11 +174,12 @@ def summarize(
     area: BaseGeometry,
     glaciers: gpd.GeoDataFrame | None,
     trunk: Trunk | None = None,
+    histories: Sequence[SpeedHistory] = (),
 ) -> tuple[dict[str, str], Speed]:
     """Return a run's summary as text by heading ("Place", "Speed" and so on), and the numbers of the row "Speed".
 
     `area` and `glaciers` are in the coordinate system of the mean map; `glaciers` is None without outlines. The speed
-    of a `trunk` takes the place of the fastest ice.
+    of a `trunk` takes the place of the fastest ice. The `histories` of `list_histories` give the row "Change".
     """
     geobox = grid.geobox_of(mean)
     has_outlines = glaciers is not None
@@ -200,7 +204,7 @@ def summarize(
         "Images": f"{name_sensors(sensors)}: {format_count(raw.sizes['mid_date'], 'pair')} of {scenes}",
         "Period": _describe_period(mean, inside),
         "Speed": headline,
-        "Change": describe_change(find_pace(mean, area, glaciers)) if _has_motion(speed) else "",
+        "Change": describe_change(histories) if _has_motion(speed) else "",
         "Measured": f"{format_percent(speed.cover)} of the {what} ({format_value(speed.area / 1e6, digits=2)} km²)",
     }
     is_contradicted = inside & (mean["quality"].values & Remark.CONTRADICTED != 0)
@@ -226,12 +230,38 @@ def _has_motion(speed: Speed) -> bool:
     return bool(np.isfinite(speed.v_fastest) or speed.v > _SIGMAS * speed.v_error)
 
 
-def find_pace(mean: xr.Dataset, area: BaseGeometry, glaciers: gpd.GeoDataFrame | None) -> GlacierPace | None:
-    """Return the speed through time of the largest glacier in an area; without outlines, of all moving ice."""
+def list_histories(
+    mean: xr.Dataset, series: xr.Dataset | None, area: BaseGeometry, glaciers: gpd.GeoDataFrame | None
+) -> list[SpeedHistory]:
+    """Return the speed through time of the glaciers in an area, largest first; without outlines, of all moving ice.
+
+    The methods for comparison with other software give none, because their errors are too small to test a change.
+    """
+    if series is None or "vx_mean" not in series:
+        return []
+    if glaciers is None:
+        shapes = [_trace_moving_ice(mean)]
+        names = [""]
+    else:
+        shapes = list(glaciers.geometry)
+        names = [_label_glacier(*row) for row in zip(glaciers["name"], glaciers["id"], strict=True)]
+        if len(glaciers) > 1:
+            names = [name or f"glacier {number}" for name, number in zip(names, glaciers["id"], strict=True)]
     geobox = grid.geobox_of(mean)
-    polygon = gpd.GeoSeries([_choose_place(area, glaciers)], crs=str(geobox.crs))
-    inside = masks.rasterize(polygon, geobox)
-    return find_glacier_pace(mean, inside, is_ice=glaciers is not None)
+    on_map = area.intersection(geobox.extent.geom)
+    outlines = gpd.GeoSeries([keep_polygons(shape.intersection(on_map)) for shape in shapes], crs=str(geobox.crs))
+    if outlines.is_empty.all():
+        return []
+    return read_histories(series, outlines, names)
+
+
+def _trace_moving_ice(mean: xr.Dataset) -> BaseGeometry:
+    """Return the outline of the cells whose speed is significant; empty if they are too few."""
+    is_moving = find_significant(mean["v"].values, mean["v_error"].values)
+    if is_moving.sum() < _MIN_MOVING_CELLS:
+        return shapely.Polygon()
+    pieces = features.shapes(is_moving.astype(np.uint8), is_moving, transform=grid.geobox_of(mean).affine)
+    return shapely.union_all([shapely.geometry.shape(piece) for piece, _ in pieces])
 
 
 def _choose_place(area: BaseGeometry, glaciers: gpd.GeoDataFrame | None) -> BaseGeometry:
@@ -332,27 +362,34 @@ def _name_glaciers(glaciers: gpd.GeoDataFrame | None) -> str:
     """Name the largest glacier, and count the others. If the largest has neither name nor id, only count them all."""
     if glaciers is None:
         return ""
-    name, glacier_id = glaciers.iloc[0][["name", "id"]]
+    largest = _label_glacier(*glaciers.iloc[0][["name", "id"]])
+    if not largest:
+        return format_count(len(glaciers), "glacier")
+    if len(glaciers) == 1:
+        return largest
+    return f"{largest} and {format_count(len(glaciers) - 1, 'smaller glacier')}"
+
+
+def _label_glacier(name: str, glacier_id: str) -> str:
+    """Join the name and the id of a glacier; "" if it has neither."""
     # An outline without an id has the number of its row, which tells a reader nothing.
     if glacier_id.isdigit() or glacier_id == name:
         glacier_id = ""
     if name and glacier_id:
-        largest = f"{name} ({glacier_id})"
-    else:
-        largest = name or glacier_id
-    if not largest:
-        return format_count(len(glaciers), "glacier")
-    if len(glaciers) == 1:
-        return str(largest)
-    return f"{largest} and {format_count(len(glaciers) - 1, 'smaller glacier')}"
+        return f"{name} ({glacier_id})"
+    return name or glacier_id
 
 
 def _describe_period(mean: xr.Dataset, inside: NDArray[np.bool_]) -> str:
-    """State the period of the map. For a long one, add the share of cells `inside` measured in only one season."""
+    """State the period of the map, and the shares of the cells `inside` that were measured in only a part of it."""
     first = mean.attrs["time_coverage_start"][:10]
     last = mean.attrs["time_coverage_end"][:10]
     quality = mean["quality"].values[inside & np.isfinite(mean["v"].values)]
     is_seasonal = (quality & Remark.SEASONAL) != 0
+    has_gaps = ((quality & Remark.SOME_YEARS) != 0) & ~is_seasonal
+    clauses = [f"{first} to {last}"]
     if is_seasonal.any() and (pd.Timestamp(last) - pd.Timestamp(first)).days > _SEASON_DAYS:
-        return f"{first} to {last}; {format_percent(is_seasonal.mean())} of the map shows the speed of one season only"
-    return f"{first} to {last}"
+        clauses.append(f"{format_percent(is_seasonal.mean())} of the map shows the speed of one season only")
+    if has_gaps.sum() > _MIN_GAP_SHARE * has_gaps.size:
+        clauses.append(f"on {format_percent(has_gaps.mean())} of the map, the pairs leave out months")
+    return "; ".join(clauses)

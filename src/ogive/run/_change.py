@@ -1,181 +1,245 @@
-"""Sentences on how the speed of a run's glacier has changed: a surge, a trend, a season or an unusual month.
+"""The row "Change" of a run: a surge, a difference between years, a season or an unusual month.
 
-They rest on the "pace" that the mean map fits for each glacier: its speed through time as a multiple of its mean speed.
+Nothing is estimated here. A glacier's means in the windows of the series suggest which two periods to compare, and
+`areas.change_table` gives every number and its error.
 """
 
 import calendar
+from collections.abc import Iterable, Sequence
+from itertools import combinations, pairwise
 from typing import NamedTuple
 
+import geopandas as gpd
 import numpy as np
 import pandas as pd
 import xarray as xr
-from numpy.typing import NDArray
 
-from ..invert._calendar import JULIAN_YEAR, MONTH_DAYS, OMEGA
-from ..invert._outlines import OUTLINE
-from ..invert._pace.curve import Pace, read_paces
-from ..invert._pace.table import list_months
-from ..view._significance import find_significant
+from .. import areas
+from ..areas._periods import members_of
+from ..core._runtime.words import format_count
+from ..invert._calendar import JULIAN_YEAR, OMEGA, QUARTER_DAYS
+from ..invert._pace.curve import read_paces
+from ..invert._pairs import to_epoch_days
+from ._steps.quiet import suppress_log
+
+Span = tuple[pd.Timestamp, pd.Timestamp]
+"""The start and the end of a period."""
 
 _SIGMAS = 3.0
-"""The summary of a run reports a change of speed that exceeds this many standard errors."""
-_MONTH_SIGMAS = 2.0
-"""The number of standard errors above which a single month is reported as unusual. It is lower because the fit has
-already shown that the speed changes, and only the size of a short change is uncertain."""
+"""A change is named if it exceeds this many standard errors."""
+_PACED_MONTH_SIGMAS = 2.0
+"""A month needs fewer if the mean map has already shown that the speed changes. Only its size is uncertain then."""
+_MIN_COVER = 0.25
+"""Snow often hides the upper half of a glacier, and night the winter. The errors allow for what was not seen."""
 _SURGE_RATIO = 3.0
-"""In a surge, some months are at least this many times as fast as the same months of another year."""
-_MIN_SEASON_YEARS = 1.5
-"""Shortest observed period for which a seasonal cycle is reported. In a shorter one, a trend could look like a
-cycle."""
+"""In a surge, a quarter is at least this many times as fast as the same quarter shortly before."""
+_MAX_RISE_YEARS = 3
+"""A rise that takes longer is no surge."""
+_MAX_NAMED_SURGES = 3
+_SEASON_STEPS = 3
+"""A season needs this many changes between its fastest and slowest quarters. Two could be a single event."""
+_MONTH = pd.Timedelta(days=30)
+_QUARTER = pd.Timedelta(days=round(QUARTER_DAYS))
 
 
-class GlacierPace(NamedTuple):
-    """The speed of one glacier through time."""
+class Change(NamedTuple):
+    """A significant row of `areas.change_table` [meter/year], and its periods."""
 
-    pace: Pace
-    """The speed through time as a multiple of the mean, for a cell whose gain is 1."""
-    speed: float
-    """The mean speed of the glacier's cells [meter/year]."""
-    gain: float
-    """The factor by which the cells scale the changes of `pace`, averaged with their speeds as weights."""
-    is_only: bool
-    """False if the area has other glaciers whose speed through time was fitted separately."""
+    before: Span
+    after: Span
+    v_before: float
+    v_after: float
+    error: float
 
-    def measure(self, start: NDArray[np.float64], end: NDArray[np.float64]) -> tuple[NDArray[np.float64], ...]:
-        """Return the speed between each `start` and `end` [day] as a multiple of the mean speed, and its error."""
-        relative_speed = 1 + self.gain * self.pace.measure_change(start, end)
-        error = self.gain * self.pace.measure_error(start, end)
-        return relative_speed, error
+    @property
+    def dv(self) -> float:
+        """The later speed minus the earlier."""
+        return self.v_after - self.v_before
 
-    def list_speeds(self) -> pd.DataFrame:
-        """Return `start`, `end`, `v` and `v_error` of each month. `v_error` omits the error of the mean speed."""
-        months = list_months(self.pace)
-        speed = self.speed * (1 + self.gain * (months["pace"] - 1))
-        return months.assign(v=speed, v_error=self.speed * self.gain * months["pace_error"])
+    def reverse(self) -> "Change":
+        """Return the change from the later period to the earlier."""
+        return Change(self.after, self.before, self.v_after, self.v_before, self.error)
+
+    def describe(self) -> str:
+        """Write the change in percent; in m/yr if the first speed is too uncertain to divide by."""
+        word = "faster" if self.dv > 0 else "slower"
+        if self.v_before < _SIGMAS * self.error:
+            return f"{abs(self.dv):.0f} ± {max(self.error, 1):.0f} m/yr {word}"
+        # All of the error may be that of the divisor.
+        error = 100 * self.error / self.v_before * max(self.v_after / self.v_before, 1)
+        decimals = 1 if error < 1 else 0
+        return f"{100 * abs(self.dv) / self.v_before:.{decimals}f} ± {max(error, 0.1):.{decimals}f} % {word}"
 
 
-def find_glacier_pace(mean: xr.Dataset, inside: NDArray[np.bool_], *, is_ice: bool) -> GlacierPace | None:
-    """Return the speed through time of the glacier with the most cells in the mask `inside` (y, x).
+class SpeedHistory:
+    """The speed of one glacier through time.
 
-    The result is None if the mean map has fitted no speed through time for any of these cells.
-
-    Unless the mask is known to be ice (`is_ice`), only its cells with a significant speed count.
+    Parameters
+    ----------
+    name : str
+        What to call the glacier; "" if it needs no name.
+    windows : GeoDataFrame
+        Its rows of `areas.table`, one for each window of the series.
+    series : xr.Dataset
     """
-    paces = read_paces(mean.attrs)
-    if not paces:
-        return None
-    speed = mean["v"].values
-    glacier_numbers = mean[OUTLINE].values
-    has_pace = inside & (glacier_numbers > 0)
-    if not is_ice:
-        has_pace &= find_significant(speed, mean["v_error"].values)
-    if not speed[has_pace].any():
-        return None
-    largest = np.bincount(glacier_numbers[has_pace].astype(np.intp)).argmax()
-    cells = has_pace & (glacier_numbers == largest)
-    gain = np.average(mean["pace_gain"].values[cells], weights=speed[cells])
-    return GlacierPace(
-        pace=paces[largest - 1],
-        speed=float(speed[cells].mean()),
-        gain=abs(float(gain)),
-        is_only=bool(cells.sum() == has_pace.sum()),
-    )
+
+    def __init__(self, name: str, windows: gpd.GeoDataFrame, series: xr.Dataset) -> None:
+        self.name = name
+        self.windows = windows
+        self.series = series
+        self.measured = windows.dropna(subset="v")
+        self.start: pd.Timestamp = self.measured["start"].min()
+        self.end: pd.Timestamp = self.measured["end"].max()
+        self.days = to_epoch_days(self.measured[["start", "end"]].to_numpy("M8[ns]"))
+        self._speeds = self.measured[["v", "v_error"]].to_numpy(float)
+
+    def preview(self, span: Span) -> tuple[float, float]:
+        """Return the plain mean of the speeds of a period's windows, and of their errors; NaN without any."""
+        members = members_of(self.days, np.array(span, "M8[ns]"))
+        if not members.size:
+            return np.nan, np.nan
+        speed, error = self._speeds[members].mean(0)
+        return float(speed), float(error)
+
+    def preview_change(self, spans: tuple[Span, Span]) -> float:
+        """Return roughly how far the speeds of two periods differ; NaN if one has no windows."""
+        return abs(self.preview(spans[1])[0] - self.preview(spans[0])[0])
+
+    def compare(self, before: Span, after: Span, sigmas: float = _SIGMAS) -> Change | None:
+        """Return the change between two periods; None unless it is significant."""
+        if np.isnan(self.preview_change((before, after))):
+            return None
+        outline = self.windows.geometry.iloc[:1]
+        with suppress_log():
+            row = areas.change_table(self.series, outline, before=before, after=after, min_cover=_MIN_COVER).iloc[0]
+        if not abs(row["dv"]) > sigmas * row["dv_error"]:
+            return None
+        return Change(before, after, float(row["v_before"]), float(row["v_after"]), float(row["dv_error"]))
 
 
-def describe_change(glacier: GlacierPace | None) -> str:
-    """Name a significant surge, or else a trend and a season, or else the most unusual month; "" if there is none."""
-    if glacier is None or not glacier.pace.trust:
+def read_histories(series: xr.Dataset, outlines: gpd.GeoSeries, names: Iterable[str]) -> list[SpeedHistory]:
+    """Return the speed through time of each outline that has a mean in at least two windows."""
+    with suppress_log():  # the notes of the run already contain these warnings
+        table = areas.table(series, outlines.reset_index(drop=True), min_cover=_MIN_COVER)
+    n_windows = series.sizes["time"]
+    histories = []
+    for number, name in enumerate(names):
+        windows = table.iloc[number * n_windows : (number + 1) * n_windows]
+        if windows["v"].count() > 1:
+            histories.append(SpeedHistory(name, windows, series))
+    return histories
+
+
+def describe_change(glaciers: Sequence[SpeedHistory]) -> str:
+    """Name how the first glacier has changed, and the surges of the others; "" if nothing is significant."""
+    if not glaciers:
         return ""
-    text = _describe_surge(glacier)
+    first, *others = glaciers
+    text = _describe_surge(first)
     if not text:
-        text = "; ".join(filter(None, [_describe_trend(glacier), _describe_season(glacier)]))
+        text = "; ".join(filter(None, [_describe_years(first), _describe_season(first)]))
     if not text:
-        text = _describe_month(glacier)
-    if text and not glacier.is_only:
-        return f"On the largest glacier: {text}"
+        text = _describe_month(first)
+    surges = list(filter(None, (_add_name(glacier, _describe_surge(glacier)) for glacier in others)))
+    sentences = [_add_name(first, text), *surges[:_MAX_NAMED_SURGES]]
+    if len(surges) > _MAX_NAMED_SURGES:
+        sentences.append(f"A surge also on {format_count(len(surges) - _MAX_NAMED_SURGES, 'smaller glacier')}")
+    return ". ".join(filter(None, sentences))
+
+
+def _add_name(glacier: SpeedHistory, text: str) -> str:
+    if text and glacier.name:
+        return f"On {glacier.name}: {text}"
     return text[:1].upper() + text[1:]
 
 
-def _describe_surge(glacier: GlacierPace) -> str:
-    """Name the clearest surge; "" if there is none.
-
-    Each quarter is compared with the same quarter of other years, so that a strong seasonal cycle is no surge.
-    """
-    pace = glacier.pace
-    starts = np.arange(pace.start, pace.end - JULIAN_YEAR / 4, JULIAN_YEAR / 12)  # a quarter begins every month
-    speed, error = glacier.measure(starts, starts + JULIAN_YEAR / 4)
-    months = np.arange(len(starts))
-    # In these matrices, rows are the fast quarter and columns the slow one.
-    is_same_season = (months[:, None] - months) % 12 == 0
-    lower_bound = speed - _SIGMAS * error
-    upper_bound = speed + _SIGMAS * error
-    margin = (lower_bound[:, None] - _SURGE_RATIO * upper_bound) * is_same_season
-    if not (margin > 0).any():
+def _describe_surge(glacier: SpeedHistory) -> str:
+    """Name the clearest surge. A quarter is compared with the same one of earlier years, so a season is no surge."""
+    starts = pd.date_range(glacier.start, glacier.end - _QUARTER / 2, freq=pd.Timedelta(days=JULIAN_YEAR / 12))
+    quarters = [(start, start + _QUARTER) for start in starts]
+    previews = [glacier.preview(quarter) for quarter in quarters]
+    margins = {}
+    for later, (fast, fast_error) in enumerate(previews):
+        for earlier in range(later - 12, -1, -12)[:_MAX_RISE_YEARS]:
+            slow, slow_error = previews[earlier]
+            margin = fast - _SURGE_RATIO * slow - _SIGMAS * np.hypot(fast_error, slow_error)
+            if margin > 0:
+                margins[quarters[earlier], quarters[later]] = margin
+    if not margins:
         return ""
-    fast, slow = np.unravel_index(margin.argmax(), margin.shape)
-
-    def describe_quarter(index: np.intp) -> str:
-        middle = starts[index] + JULIAN_YEAR / 8
-        return f"{glacier.speed * np.maximum(speed[index], 0):.0f} m/yr around {_name_month(middle)}"
-
-    return f"a surge, with {describe_quarter(fast)} and {describe_quarter(slow)}"
-
-
-def _describe_trend(glacier: GlacierPace) -> str:
-    """Name a significant difference between the same months of the first and of the last year; "" if there is none."""
-    pace = glacier.pace
-    n_years = np.floor((pace.end - pace.start - MONTH_DAYS) / JULIAN_YEAR)
-    if n_years < 1:
+    change = glacier.compare(*max(margins, key=margins.__getitem__))
+    if change is None or change.v_after - _SIGMAS * change.error < _SURGE_RATIO * change.v_before:
         return ""
-    days = min(pace.end - pace.start - n_years * JULIAN_YEAR, JULIAN_YEAR)
-    starts = pace.start + np.array([0, n_years * JULIAN_YEAR])
-    speeds, errors = glacier.measure(starts, starts + days)
-    before, after = speeds
-    error_before, error_after = errors
-    if abs(after - before) < _SIGMAS * np.hypot(error_before, error_after) or before <= 0:
+    fast_text = f"{change.v_after:.0f} m/yr around {_name_month(change.after)}"
+    return f"a surge, with {fast_text} and {change.v_before:.0f} m/yr around {_name_month(change.before)}"
+
+
+def _describe_years(glacier: SpeedHistory) -> str:
+    """Compare the same months of the first and the last year, unless two other years differ over twice as much."""
+    candidates = []
+    for first, last in combinations(range(glacier.start.year, glacier.end.year + 1), 2):
+        lag = pd.DateOffset(years=last - first)
+        start = max(pd.Timestamp(first, 1, 1), glacier.start)
+        end = min(pd.Timestamp(first + 1, 1, 1), glacier.end - lag)
+        spans = ((start, end), (start + lag, end + lag))
+        if end - start >= _MONTH and np.isfinite(glacier.preview_change(spans)):
+            candidates.append(spans)
+    if not candidates:
         return ""
-    first_year = pd.Timestamp(starts[0] + days / 2, unit="D").year
-    last_year = pd.Timestamp(starts[1] + days / 2, unit="D").year
-    ratio_error = np.hypot(error_after, error_before * after / before) / before
-    size = _format_percent(abs(after / before - 1), ratio_error)
-    word = "faster" if after > before else "slower"
-    return f"{size} {word} in {last_year} than in the same months of {first_year}"
-
-
-def _describe_season(glacier: GlacierPace) -> str:
-    """Name the amplitude and the fastest month of a significant seasonal cycle; "" if there is none."""
-    pace = glacier.pace
-    cosine, sine, fit_error = pace.wave
-    amplitude = np.hypot(cosine, sine)
-    shading_error = pace.shading * OMEGA / np.sqrt(2)
-    error = np.hypot(fit_error, shading_error)
-    is_long = pace.covers_year and pace.end - pace.start >= _MIN_SEASON_YEARS * JULIAN_YEAR
-    if not is_long or amplitude < _SIGMAS * error:
+    farthest = max(candidates, key=lambda spans: spans[1][1] - spans[0][0])
+    largest = max(candidates, key=glacier.preview_change)
+    change = glacier.compare(*farthest)
+    if largest != farthest and (change is None or glacier.preview_change(largest) > 2 * abs(change.dv)):
+        change = glacier.compare(*largest) or change
+    if change is None:
         return ""
-    peak_day = (np.arctan2(sine, cosine) / OMEGA) % JULIAN_YEAR
-    month = calendar.month_name[pd.Timestamp(peak_day, unit="D").month]
-    return f"a season, {_format_percent(glacier.gain * amplitude, glacier.gain * error)} above the mean around {month}"
+    return f"{change.describe()} in {change.after[0].year} than in the same months of {change.before[0].year}"
 
 
-def _describe_month(glacier: GlacierPace) -> str:
-    """Name the month that differs most from the mean speed; "" if even that difference is not significant."""
-    months = glacier.list_speeds()
-    differences = (months["v"] - glacier.speed).abs()
-    start, end, speed, error = months.iloc[int(differences.argmax())][["start", "end", "v", "v_error"]]
-    is_significant = differences.max() >= _MONTH_SIGMAS * error
-    if not is_significant:
+def _describe_season(glacier: SpeedHistory) -> str:
+    """Compare the fastest quarter of the year with the slowest, if the speed rises and falls between them in turn."""
+    # A yearly wave on a trend tells which quarters these are.
+    middles = glacier.days.mean(1)
+    design = np.stack([np.cos(OMEGA * middles), np.sin(OMEGA * middles), middles - middles[0], middles**0], 1)
+    cosine, sine, *_ = np.linalg.lstsq(design, glacier.measured["v"].to_numpy(float), rcond=None)[0]
+    peak_day = np.arctan2(sine, cosine) / OMEGA
+    half_year = JULIAN_YEAR / 2
+    first, last = (middles[[0, -1]] - peak_day) / half_year
+    numbers = range(int(np.ceil(first)), int(np.floor(last)) + 1)  # an even number is a peak
+    if len(numbers) <= _SEASON_STEPS:
         return ""
-    size = _format_percent(abs(speed / glacier.speed - 1), error / glacier.speed)
-    middle = start + (end - start) / 2
-    word = "faster" if speed > glacier.speed else "slower"
-    return f"{size} {word} than on average in {calendar.month_name[middle.month]} {middle.year}"
+    n_skipped = (len(numbers) - _SEASON_STEPS - 1) // 2  # the middle of a record is known best
+    rises = []
+    for step in pairwise(numbers[n_skipped : n_skipped + _SEASON_STEPS + 1]):
+        centres = pd.to_datetime(np.rint(peak_day + np.array(step) * half_year), unit="D")
+        change = glacier.compare(*((centre - _QUARTER / 2, centre + _QUARTER / 2) for centre in centres))
+        if change is not None and step[0] % 2 == 0:
+            change = change.reverse()
+        if change is None or change.dv < 0:
+            return ""
+        rises.append(change)
+    rise = sorted(rises, key=lambda change: change.dv)[len(rises) // 2]
+    return f"a season, {rise.describe()} around {_name_month(rise.after)} than around {_name_month(rise.before)}"
 
 
-def _name_month(day: float) -> str:
-    date = pd.Timestamp(day, unit="D")
-    return f"{calendar.month_name[date.month]} {date.year}"
+def _describe_month(glacier: SpeedHistory) -> str:
+    """Compare the most unusual window with the time before it, or with the time after it if that is longer."""
+    is_paced = min((pace.trust for pace in read_paces(glacier.series.attrs)), default=0) == 1
+    sigmas = _PACED_MONTH_SIGMAS if is_paced else _SIGMAS
+    windows = glacier.measured
+    margin = (windows["v"] - windows["v"].median()).abs() - sigmas * windows["v_error"]
+    start, end = windows.iloc[int(margin.argmax())][["start", "end"]]
+    if margin.max() <= 0 or end - start > 2 * _MONTH:
+        return ""
+    month = _name_month((start, end))
+    if start - glacier.start >= glacier.end - end:
+        change = glacier.compare((glacier.start, start), (start, end), sigmas)
+        return "" if change is None else f"{change.describe()} in {month} than before"
+    change = glacier.compare((start, end), (end, glacier.end), sigmas)
+    return "" if change is None else f"{change.reverse().describe()} in {month} than afterwards"
 
 
-def _format_percent(fraction: float, error: float) -> str:
-    decimals = 1 if error < 0.01 else 0
-    return f"{100 * fraction:.{decimals}f} ± {max(100 * error, 0.1):.{decimals}f} %"
+def _name_month(span: Span) -> str:
+    """Name the month in the middle of a period."""
+    middle = span[0] + (span[1] - span[0]) / 2
+    return f"{calendar.month_name[middle.month]} {middle.year}"

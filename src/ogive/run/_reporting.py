@@ -19,7 +19,7 @@ from ..invert import apply_mean_map
 from . import summary
 from ._advice import RUN_FILE
 from ._analyses.steps import report_analyses
-from ._answer import find_pace, summarize, tabulate_speed
+from ._answer import list_histories, summarize, tabulate_speed
 from ._display import Receiver, get_receiver
 from ._html import reasons
 from ._html.doubts import summarize_map
@@ -116,7 +116,8 @@ def _report_stores(
     area = find_area(config, mean)
     glaciers = list_glaciers(config, mean, area)
     trunk = measure_trunk(config, mean) if glaciers is None else None
-    rows, speed = summarize(raw, mean, series, area, glaciers, trunk)
+    histories = list_histories(mean, series, area, glaciers)
+    rows, speed = summarize(raw, mean, series, area, glaciers, trunk, histories)
     matched = find_matched_cells(raw)
     stable = _keep_matched(stable_mask(config, raw), matched)
     ice = _keep_matched(ice_mask(config, mean), matched)
@@ -156,7 +157,6 @@ def _report_stores(
 
     # 3. Further sections, and the page.
     chapters = _list_chapters(config, velocity, mean, series)
-    pace = find_pace(mean, area, glaciers)
     page = summary.write(
         output,
         config,
@@ -169,7 +169,7 @@ def _report_stores(
         mean=mean,
         answer=rows,
         glaciers=glacier_table,
-        pace=pace,
+        pace=histories[0] if histories else None,
     )
     tables[SPEED_TABLE] = tabulate_speed(speed)
     series_path = None if series is None else output / SERIES

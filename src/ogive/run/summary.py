@@ -24,7 +24,7 @@ from ..invert import apply_mean_map
 from ..validate._why import coverage
 from ..view._significance import find_significant
 from ._analyses.exhibits import show_table
-from ._change import GlacierPace
+from ._change import SpeedHistory
 from ._html import text as _wording
 from ._html.background import background as background
 from ._html.doubts import describe_map, link_note, list_warnings
@@ -225,7 +225,7 @@ def write(
     mean: xr.Dataset | None = None,
     answer: dict[str, str] | None = None,
     glaciers: pd.DataFrame | None = None,
-    pace: GlacierPace | None = None,
+    pace: SpeedHistory | None = None,
 ) -> AnyPath:
     """Write the report of a run, and beside it the figures as PNG, `pairs.csv` and the methods paragraph.
 
@@ -249,7 +249,7 @@ def write(
         The summary with which the page begins, as text by heading.
     glaciers : DataFrame, optional
         The table of `glaciers.csv`.
-    pace : GlacierPace, optional
+    pace : SpeedHistory, optional
         The speed of the glacier through time, which is drawn after the series.
 
     Returns

@@ -15,7 +15,7 @@ from ...view._doubt import find_dots
 from ...view._mosaic import find_seasonal
 from ...view._pace import plot_pace
 from .. import _guide as guide
-from .._change import GlacierPace
+from .._change import SpeedHistory
 from ..config import RunConfig
 from ..report import Exhibit
 from .background import read_run_background
@@ -70,21 +70,14 @@ def time_series(output: AnyPath, series: xr.Dataset, pairs: xr.Dataset, points: 
     return Exhibit("Speed through time", picture, note, [guide.WINTER])
 
 
-def pace(glacier: GlacierPace, *, has_outlines: bool) -> Exhibit:
+def pace(glacier: SpeedHistory, *, has_outlines: bool) -> Exhibit:
     """Draw the speed of the whole glacier through time."""
-    if not has_outlines:
-        what = "all moving ice"
-    elif glacier.is_only:
-        what = "the glacier"
-    else:
-        what = "the largest glacier"
+    what = (glacier.name or "the glacier") if has_outlines else "all moving ice"
     note = (
-        f"The mean speed of {what}, as far as its cells speed up and slow down together. The bands show the error of "
-        "these changes, without the error of the mean speed."
+        f"The mean speed of {what} in each window of the time series, with its 1σ and 2σ errors. "
+        "A part of these errors is the same at all times, so a change can be significant within the bands."
     )
-    if not glacier.pace.trust:
-        note += " The pairs show no clear change, so the line is level. A change within the bands is still possible."
-    figure = plot_pace(glacier.list_speeds(), glacier.speed)
+    figure = plot_pace(glacier.windows)
     return Exhibit("Speed of the glacier through time", style.picture(figure, _PAGE_DPI), note)
 
 
