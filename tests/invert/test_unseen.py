@@ -89,3 +89,10 @@ def test_a_surge_that_only_the_pairs_of_one_winter_saw_is_in_the_map(offset):
     glacier = make_changing(SUMMERS, lambda day: 50 + 450 * (abs(day - 430) < 50), offset=offset)
     mean = og.mean_map(glacier.pairs)
     np.testing.assert_allclose(mean["v"], glacier.measure_mean(mean), rtol=0.05)
+
+
+def test_a_map_allows_for_a_surge_that_the_offsets_have_taken_up():
+    glacier = make_changing(list_days(3), lambda day: 1 + 24 * (abs(day - 550) < 110), offset=2.0)
+    mean = og.mean_map(glacier.pairs)
+    assert (og.read_pace(mean)["trust"] == 0).all()
+    assert (abs(mean["v"] - glacier.measure_mean(mean)) < 3 * mean["v_error"]).all()

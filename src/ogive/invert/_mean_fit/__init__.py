@@ -25,6 +25,7 @@ Read `reference` first: it has the equations in plain NumPy, and the tests hold 
     neighbours     v of the cells in a window together, each tied to the adjacent ones
 
     shared         x (`pace`) and b (`offsets`), from a fixed `sample` of cells
+    paced_offsets  the errors from offsets that may have been motion
     passes         cells and neighbours twice: short pairs first, because they seldom stick, then all
     blocks         the variables of a velocity, turned into the input of `cells`
 

@@ -9,7 +9,6 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 import numpy as np
-from numpy.typing import NDArray
 
 from ...core.grid import YEAR_DAYS
 from .._outlines import MIN_CELLS
@@ -30,6 +29,7 @@ from .model import (
 )
 from .offsets import Offsets, OffsetSolver
 from .pace import Pooled, fit_pace
+from .paced_offsets import fit_offset_speed, widen_drift
 from .pairs import Pairs
 from .passes import fit_alone
 from .sample import Classed, Flow, compute_robust_weights, pool_pairs
@@ -57,10 +57,6 @@ cannot estimate the size of its errors from the motion across the flow."""
 _OWN_GAIN_SIGMAS = 3.0
 """A sampled cell is taken to follow its glacier wholly (gain 1) unless its gain differs by this many sigmas. Otherwise
 the gains and the glacier's speed history would fit each other's noise."""
-_MIN_OFFSETS = 4
-"""Fewer offsets follow any pace exactly."""
-_CHANCE_CHI_SQUARE = 6.0
-"""Random offsets follow a pace by less than this in 95 % of all cases. An untrusted pace allows for that much."""
 _RESOLVED_SIGMAS = 5.0
 """A long pair that moves by fewer sigmas may be stuck unnoticed, and would pass for a slow year."""
 
@@ -110,37 +106,10 @@ def estimate_shared(sample: Sample, pairs: Pairs, fields: Mapping[str, Any], is_
         elif not has_trusted_pace:
             break
     offsets = solver.finish()
-    paces = {number: replace(pace, offset_speed=_fit_offset_speed(pace, offsets)) for number, pace in paces.items()}
+    paces = {number: replace(pace, offset_speed=fit_offset_speed(pace, offsets)) for number, pace in paces.items()}
+    offsets = widen_drift(offsets, paces.values(), is_free)
     paced_pairs = offsets.pairs._replace(gained=_tabulate_gained(paces, pairs, fields))
     return Shared(offsets._replace(pairs=paced_pairs), paces)
-
-
-def _fit_offset_speed(pace: Pace, offsets: Offsets) -> float:
-    """Regress the image offsets on the time that a pace has gained; return the slope [meter/year].
-
-    Without rock, a change that all cells share looks like offsets. So these take up a pace that is not trusted, and
-    they can make steady ice seem to follow one that is.
-    """
-    is_estimated = np.isfinite(offsets.of_images)
-    if is_estimated.sum() < _MIN_OFFSETS:
-        return 0.0
-    years = np.cumsum(offsets.pairs.interval_years)[:-1][is_estimated]
-    gained = years * pace.measure_excess(np.array(pace.start), pace.start + years * YEAR_DAYS)
-    # A steady drift has an error of its own.
-    gained = _remove_line(gained, years)
-    shifts = _remove_line(offsets.of_images[is_estimated], years)
-    size = max(gained @ gained, 1e-12)
-    explained = np.abs(gained @ shifts) ** 2 / size
-    variance = (np.sum(np.abs(shifts) ** 2) - explained) / (2 * (len(years) - 3))
-    slope = np.sqrt(max(explained - (1 - pace.trust) * _CHANCE_CHI_SQUARE * variance, 0) / size)
-    # A few offsets in a corner of the record say little about the rest of it.
-    return round(float(slope * is_estimated.mean()), 2)
-
-
-def _remove_line(values: NDArray[Any], years: Float) -> NDArray[Any]:
-    """Return the residuals of a straight line through some values."""
-    centred = years - years.mean()
-    return np.asarray(values - values.mean() - centred * (centred @ values) / (centred @ centred))
 
 
 def _tabulate_gained(paces: dict[int, Pace], pairs: Pairs, fields: Mapping[str, Any]) -> Float:
