@@ -2,6 +2,7 @@
 
 from functools import cache
 
+import geopandas as gpd
 import numpy as np
 import pytest
 import rasterio
@@ -59,6 +60,8 @@ def test_figures_exports_and_tilings_agree(tmp_path):
     for other in (series.chunk(y=3, x=5), series.isel(y=slice(None, None, -1), time=slice(None, None, -1))):
         np.testing.assert_array_equal(export(other, tmp_path, when=2020)[0][0], speed)
     np.testing.assert_array_equal(og.regrid(series, series, when=2020)["v"], speed)
+    points = gpd.read_file(og.export.to_geopackage(series, tmp_path / "map.gpkg", when=2020))
+    np.testing.assert_allclose(points["v"], speed.ravel(), rtol=1e-4)
     line = [(BOX[0] + 40, BOX[3] - 40), (BOX[2] - 40, BOX[3] - 40)]
     assert og.view.speed_profile(series, line, when=2020).table["v"].mean() == pytest.approx(speed[0].mean(), rel=0.01)
     for draw in (og.view.speed_map, og.view.layer_map):

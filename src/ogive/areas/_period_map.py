@@ -40,8 +40,8 @@ _DAY = np.timedelta64(86400, "s")
 _MONTH = 30 * _DAY
 _CONTEXT = 365 * _DAY
 """Without a mean map, only the pairs within this time of a period are inverted. An archive may have decades of them."""
-_MIN_SEEN = 0.15
-"""A cell needs values on this share of the days: two months of a year, as an icefall has."""
+_MIN_SEEN = 14 * _DAY
+"""A cell needs values for this time, or for half of a shorter period. As in the mean map, one season is enough."""
 _MAX_SILENT_SHARE = 0.25
 """A warning says if the length of the period that is shown differs by a larger share from that which was asked for."""
 
@@ -119,7 +119,7 @@ def _average_windows(series: xr.Dataset, bounds: Dates) -> xr.Dataset:
     *velocities, seen = np.asarray(reduce_cells(source, average, len(_VELOCITIES) + 1))
 
     mean = series.drop_dims("time").assign_coords(time_coordinates(series, bounds[None])[1])
-    has_value = seen >= _MIN_SEEN
+    has_value = seen >= min(_MIN_SEEN / (bounds[1] - bounds[0]), 0.5)
     # The map's marks for unseen times are about its own period, so they are set anew.
     quality = np.nan_to_num(mean.get("quality", 0)).astype(np.uint8) & (Remark.MAYBE_STUCK | Remark.CONTRADICTED)
     is_seasonal = has_value & (seen < MIN_ANNUAL_MONTHS / 12) & (bounds[1] - bounds[0] > 6 * _MONTH)
