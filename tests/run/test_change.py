@@ -60,3 +60,18 @@ def test_the_change_names_its_glacier_and_is_that_of_the_area():
 def test_a_run_without_a_series_names_no_change():
     mean, _ = fit(2, lambda day: 100 + day / 5)
     assert describe_change(list_histories(mean, None, AREA, None)) == ""
+
+
+def test_a_large_glacier_is_thinned_and_shows_the_same_change(monkeypatch):
+    monkeypatch.setattr("ogive.run._change._MAX_VECTORS", 1000)
+    years, speed_on, expected = CHANGES["trend"]
+    (glacier,) = list_histories(*fit(years, speed_on), AREA, None)
+    assert glacier.series["v"].size < 1000
+    assert re.search(expected, describe_change([glacier]))
+
+
+@pytest.mark.parametrize("days", [430, 470, 540, 800])
+def test_windows_that_drift_through_a_strong_season_give_no_change_between_years(days):
+    pairs = make_changing(np.arange(60, 60 + days, 10), lambda day: 1000 + 400 * season(day)).pairs
+    mean = og.mean_map(pairs)
+    assert "months" not in describe_change(list_histories(mean, og.invert(pairs, mean=mean), AREA, None))

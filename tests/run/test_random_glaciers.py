@@ -130,7 +130,9 @@ def is_row_wrong(row, glacier, start, end):
     for claim in filter(None, row.split("; ")):
         months = [pd.Timestamp(text) for text in re.findall(rf"(?:{'|'.join(calendar.month_name[1:])}) \d+", claim)]
         month = pd.DateOffset(months=1)
-        if not months:
+        if "twelve months" in claim:
+            named, other = measure(end - 12 * month, end), measure(start, start + 12 * month)
+        elif not months:
             last, first = map(int, re.findall(r"(?:in|of) (\d{4})", claim))
             lag = pd.DateOffset(years=last - first)
             span = max(pd.Timestamp(first, 1, 1), start), min(pd.Timestamp(first + 1, 1, 1), end - lag)

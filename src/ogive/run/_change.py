@@ -16,9 +16,11 @@ import xarray as xr
 
 from .. import areas
 from ..areas._periods import members_of
+from ..core import grid
 from ..core._runtime.words import format_count
 from ..invert._calendar import JULIAN_YEAR, OMEGA, QUARTER_DAYS
 from ..invert._pace.curve import read_paces
+from ..invert._pace.outputs import SHARE
 from ..invert._pairs import to_epoch_days
 from ._steps.quiet import suppress_log
 
@@ -38,6 +40,8 @@ _MAX_RISE_YEARS = 3
 _MAX_NAMED_SURGES = 3
 _SEASON_STEPS = 3
 """A season needs this many changes between its fastest and slowest quarters. Two could be a single event."""
+_MAX_VECTORS = 2**21
+"""A mean holds all vectors of its place in memory. This many take about 250 MB."""
 _MONTH = pd.Timedelta(days=30)
 _QUARTER = pd.Timedelta(days=round(QUARTER_DAYS))
 
@@ -119,6 +123,7 @@ class SpeedHistory:
 
 def read_histories(series: xr.Dataset, outlines: gpd.GeoSeries, names: Iterable[str]) -> list[SpeedHistory]:
     """Return the speed through time of each outline that has a mean in at least two windows."""
+    series = _thin(series, float(outlines.area.max()))
     with suppress_log():  # the notes of the run already contain these warnings
         table = areas.table(series, outlines.reset_index(drop=True), min_cover=_MIN_COVER)
     n_windows = series.sizes["time"]
@@ -130,6 +135,18 @@ def read_histories(series: xr.Dataset, outlines: gpd.GeoSeries, names: Iterable[
     return histories
 
 
+def _thin(series: xr.Dataset, area: float) -> xr.Dataset:
+    """Keep every n-th row and column, so that a place of this area has at most `_MAX_VECTORS`."""
+    n_cells = area / abs(grid.geobox_of(series).affine.determinant)
+    stride = int(np.ceil(np.sqrt(n_cells * series.sizes["time"] / _MAX_VECTORS)))
+    if stride <= 1:
+        return series
+    thinned = series.thin(y=stride, x=stride)
+    if SHARE in thinned:
+        thinned[SHARE] = thinned[SHARE] * stride**2
+    return thinned
+
+
 def describe_change(glaciers: Sequence[SpeedHistory]) -> str:
     """Name how the first glacier has changed, and the surges of the others; "" if nothing is significant."""
     if not glaciers:
@@ -137,7 +154,8 @@ def describe_change(glaciers: Sequence[SpeedHistory]) -> str:
     first, *others = glaciers
     text = _describe_surge(first)
     if not text:
-        text = "; ".join(filter(None, [_describe_years(first), _describe_season(first)]))
+        years = _describe_years(first) or _describe_ends(first)
+        text = "; ".join(filter(None, [years, _describe_season(first)]))
     if not text:
         text = _describe_month(first)
     surges = list(filter(None, (_add_name(glacier, _describe_surge(glacier)) for glacier in others)))
@@ -196,6 +214,15 @@ def _describe_years(glacier: SpeedHistory) -> str:
     return f"{change.describe()} in {change.after[0].year} than in the same months of {change.before[0].year}"
 
 
+def _describe_ends(glacier: SpeedHistory) -> str:
+    """Compare the last twelve months with the first. They have smaller errors than two summers."""
+    year = pd.DateOffset(years=1)
+    if glacier.start + year > glacier.end - year:
+        return ""
+    change = glacier.compare((glacier.start, glacier.start + year), (glacier.end - year, glacier.end))
+    return "" if change is None else f"{change.describe()} in the last twelve months than in the first"
+
+
 def _describe_season(glacier: SpeedHistory) -> str:
     """Compare the fastest quarter of the year with the slowest, if the speed rises and falls between them in turn."""
     # A yearly wave on a trend tells which quarters these are.
@@ -212,7 +239,8 @@ def _describe_season(glacier: SpeedHistory) -> str:
     rises = []
     for step in pairwise(numbers[n_skipped : n_skipped + _SEASON_STEPS + 1]):
         centres = pd.to_datetime(np.rint(peak_day + np.array(step) * half_year), unit="D")
-        change = glacier.compare(*((centre - _QUARTER / 2, centre + _QUARTER / 2) for centre in centres))
+        before, after = ((centre - _QUARTER / 2, centre + _QUARTER / 2) for centre in centres)
+        change = glacier.compare(before, after)
         if change is not None and step[0] % 2 == 0:
             change = change.reverse()
         if change is None or change.dv < 0:

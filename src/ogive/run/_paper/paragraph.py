@@ -376,6 +376,8 @@ def _describe_inversion(series: xr.Dataset) -> str:
         text += (
             " The fit started from the change of speed that the cells of a glacier shared, where it was significant."
         )
+    if "vx_level_error" in series and "quality" in series:
+        text += " The mean of each cell was adjusted to the mean map, unless the cell's own pairs contradicted it."
     if options.get("guided"):
         text += " The fit was guided by an earlier series."
     if options.get("error_propagation", True):
