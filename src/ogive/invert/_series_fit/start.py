@@ -22,12 +22,12 @@ _MIN_WINDOW_PAIRS = 7
 """The window is widened until it holds this many pairs."""
 _SEASON_DAYS = 90.0
 """A window that reaches farther than this holds pairs of other seasons."""
-_MIN_SEASON_PAIRS = 3
-"""A window stays within its season if this many pairs agree. Other years must not outvote the summer of a surge."""
-_FAST_RATIO = 2.0
-"""A season with fewer short pairs also starts from its longer ones that are this many times as fast as usual."""
 _OTHER_SEASON_FACTOR = 4.0
 """The factor on a pair's tolerated deviation from the running median, where that median includes other seasons."""
+_MIN_SEASON_PAIRS = 3
+"""This many fast pairs that agree are not outvoted by other seasons."""
+_FAST_RATIO = 2.0
+"""A pair is fast from this multiple of the cell's usual speed on. Slow pairs may agree because they are stuck."""
 _UNSTEADY_FRACTION = 0.2
 """A pair may differ from the running median by this fraction of its displacement, besides its stated error."""
 _CHI_SQUARE_MEDIAN = 1.386
@@ -58,13 +58,8 @@ def start_from_short_pairs(cell: Cell, settings: Settings) -> Start:
     max_days = _find_max_limit(cell.pairs)
     if settings.slowdown > 0:  # else no pair counts as stuck
         max_days = _find_short_limit(cell, max_days, settings.pixel)
-    is_short = make_full(cell.pairs.size, 0)
-    for j in range(cell.pairs.size):
-        is_short[j] = cell.pairs[j].days < max_days
-    short, first_at_knot = _sort_short_pairs(cell, is_short)
+    short, first_at_knot = _sort_short_pairs(cell, max_days)
     cell.state[0].initial_velocity = _find_median_velocity(cell.pairs, short)
-    _add_fast_pairs(cell, first_at_knot, settings.slowest, is_short)
-    short, first_at_knot = _sort_short_pairs(cell, is_short)
 
     n_intervals = cell.knots.size - 1
     running_median = make_full(n_intervals, 0j)
@@ -76,38 +71,34 @@ def start_from_short_pairs(cell: Cell, settings: Settings) -> Start:
             stop = first_at_knot[min(knot + reach + 1, n_intervals)]
             if stop - first >= min(_MIN_WINDOW_PAIRS, short.size):
                 break
-            is_whole_season = reach == int(_SEASON_DAYS / cell.layout.spacing)
-            if is_whole_season and _count_agreeing(cell.pairs, short[first:stop]) >= _MIN_SEASON_PAIRS:
-                break
             reach += 1
         running_median[knot] = _find_median_velocity(cell.pairs, short[first:stop])
         reach_days[knot] = reach * cell.layout.spacing
 
     overdispersion = _weigh_short_pairs(cell, short, running_median, reach_days)
+    _admit_fast_seasons(cell, reach_days, settings.slowest)
     return Start(max_days, running_median, overdispersion)
 
 
 @njit(**JIT)
-def _add_fast_pairs(cell: Cell, first_at_knot: Integers, slowest: float, is_short: Integers) -> None:
-    """Mark in `is_short` the fast pairs of seasons that have too few short ones. Slower pairs might be stuck."""
+def _admit_fast_seasons(cell: Cell, reach_days: Float, slowest: float) -> None:
+    """Give full weight to fast pairs that agree, where the running median is mostly that of other seasons."""
     min_speed = _FAST_RATIO * max(abs(cell.state[0].initial_velocity), slowest)
-    reach = int(_SEASON_DAYS / cell.layout.spacing)
-    for j in range(cell.pairs.size):
-        pair = cell.pairs[j]
-        knot = _find_middle_knot(pair, cell.images)
-        n_short = first_at_knot[min(knot + reach + 1, first_at_knot.size - 1)] - first_at_knot[max(knot - reach, 0)]
-        if _is_fast_in_season(pair, min_speed) and n_short < _MIN_SEASON_PAIRS:
-            is_short[j] |= _count_confirming(cell.pairs, pair, min_speed) >= _MIN_SEASON_PAIRS
+    for pair in cell.pairs:
+        is_outvoted = reach_days[_find_middle_knot(pair, cell.images)] > _SEASON_DAYS
+        is_candidate = is_outvoted and _is_fast_in_season(pair, min_speed)
+        if is_candidate and _count_agreeing(cell.pairs, pair, min_speed) >= _MIN_SEASON_PAIRS:
+            pair.weight = 1.0
 
 
 @njit(**JIT)
-def _count_confirming(pairs: Records[Pair], pair: Pair, min_speed: float) -> int:
+def _count_agreeing(pairs: Records[Pair], pair: Pair, min_speed: float) -> int:
     """Count the fast pairs that touch the time of one pair and show its velocity, including that pair."""
-    velocity = pair.displacement * (1 / pair.days)
     count = 0
     for other in pairs:
         if _is_fast_in_season(other, min_speed) and other.first <= pair.second and pair.first <= other.second:
-            count += _agrees(other, velocity)
+            expected = pair.displacement * (other.days / pair.days)
+            count += square(other.displacement - expected) < AGREEMENT_FRACTION**2 * square(expected)
     return count
 
 
@@ -115,25 +106,6 @@ def _count_confirming(pairs: Records[Pair], pair: Pair, min_speed: float) -> int
 def _is_fast_in_season(pair: Pair, speed: float) -> bool:
     """Test whether a pair lies within one season, and exceeds a speed."""
     return pair.days < MAP_SHORT_YEARS * YEAR_DAYS and square(pair.displacement) > (speed * pair.days) ** 2
-
-
-@njit(**JIT)
-def _agrees(pair: Pair, velocity: complex) -> bool:
-    """Test whether a pair is near a velocity, relative to the speed. So stuck pairs seldom agree with each other."""
-    expected = velocity * pair.days
-    return square(pair.displacement - expected) < AGREEMENT_FRACTION**2 * square(expected)
-
-
-@njit(**JIT)
-def _count_agreeing(pairs: Records[Pair], chosen: Integers) -> int:
-    """Count the chosen pairs that agree with their median."""
-    if chosen.size == 0:
-        return 0
-    velocity = _find_median_velocity(pairs, chosen)
-    count = 0
-    for j in chosen:
-        count += _agrees(pairs[j], velocity)
-    return count
 
 
 @njit(**JIT)
@@ -175,19 +147,19 @@ def _find_middle_knot(pair: Pair, images: Records[Image]) -> int:
 
 
 @njit(**JIT)
-def _sort_short_pairs(cell: Cell, is_short: Integers) -> tuple[Integers, Integers]:
+def _sort_short_pairs(cell: Cell, max_days: float) -> tuple[Integers, Integers]:
     """Return the indices of the short pairs, sorted by the knot at their mid-date, and the start of each group."""
     first_at_knot = make_full(cell.knots.size, 0)
-    for j in range(cell.pairs.size):
-        if is_short[j]:
-            first_at_knot[_find_middle_knot(cell.pairs[j], cell.images) + 1] += 1
+    for pair in cell.pairs:
+        if pair.days < max_days:
+            first_at_knot[_find_middle_knot(pair, cell.images) + 1] += 1
     for knot in range(1, first_at_knot.size):
         first_at_knot[knot] += first_at_knot[knot - 1]
 
     short = make_full(first_at_knot[-1], 0)
     n_placed = make_full(cell.knots.size, 0)
     for j in range(cell.pairs.size):
-        if is_short[j]:
+        if cell.pairs[j].days < max_days:
             knot = _find_middle_knot(cell.pairs[j], cell.images)
             short[first_at_knot[knot] + n_placed[knot]] = j
             n_placed[knot] += 1
