@@ -77,7 +77,7 @@ def test_every_warning_of_a_run_has_a_link(monkeypatch):
     ("cell", "words", "section"),
     [
         ({"quality": Remark.SEASONAL}, "only pairs of one season matched (mostly May, Jul-Sep)", guide.WINTER),
-        ({"quality": Remark.SOME_YEARS}, "the good pairs miss more than a year", guide.WINTER),
+        ({"quality": Remark.SOME_YEARS}, "the good pairs leave out months", guide.WINTER),
         ({"quality": Remark.MAYBE_STUCK}, "a speed near zero may be false", guide.ICEFALL),
         ({"stuck_count": 2}, "some long pairs were left out", guide.ICEFALL),
         ({COARSE_STUCK: 1}, "long pairs of coarse images", guide.ICEFALL),

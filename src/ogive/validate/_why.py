@@ -23,9 +23,8 @@ from ..cube.places import read_point
 from ..errors import ParameterError
 from ..invert import screening
 from ..invert._annual_fit.itslive import LEAST
-from ..invert._mean_fit.passes import Remark
 from ..invert._series_fit.model import ENOUGH, MIN_PAIRS
-from ..products.regional.layout import describe_months
+from ._remarks import list_doubts, list_unseen_times
 
 SURGE = 1.0
 """kappa from which the velocity changes by its own size within a month: a surge, or a few outliers taken for one."""
@@ -335,21 +334,7 @@ def _describe_mean(cell: xr.Dataset) -> str:
     text = f"{float(cell['v']):.0f} ± {float(cell['v_error']):.0f} m/yr on average, from {basis}"
     if n_stuck:
         text += f"; {format_count(n_stuck, 'pair')} matched relief that stays in place"
-    text += "."
-    if quality & Remark.SEASONAL:
-        text += f" The good pairs cover only {describe_months(int(cell['months']))}, so this is no annual mean."
-    if quality & Remark.SOME_YEARS:
-        text += " The good pairs leave out months or years, so this is no mean of the whole period."
-    return " ".join([text, *_list_doubts(quality)])
-
-
-def _list_doubts(quality: int) -> list[str]:
-    """List the doubts that a mean map and its series share."""
-    if quality & Remark.CONTRADICTED:
-        return ["Its shortest pairs and the mean map differ greatly, so the error covers both. Add more short pairs."]
-    if quality & Remark.MAYBE_STUCK:
-        return ["The ice may be faster: long pairs may have matched standing relief. Add pairs of a few weeks."]
-    return []
+    return " ".join([f"{text}.", *list_unseen_times(quality, int(cell.get("months", 0))), *list_doubts(quality)])
 
 
 def _describe_series(cell: xr.Dataset) -> str:
@@ -381,7 +366,7 @@ def _describe_fit(cell: xr.Dataset) -> str:
 
 def _list_caveats(cell: xr.Dataset, n_entered: int) -> list[str]:
     """List the signs that the series of a cell is unreliable. `n_entered` pairs have passed the screening."""
-    caveats = _list_doubts(int(np.nan_to_num(cell.get("quality", 0)).max()))
+    caveats = list_doubts(int(np.nan_to_num(cell.get("quality", 0)).max()))
     if n_entered < ENOUGH and np.isfinite(cell["vx"].values).any():
         caveats.append(f"With fewer than {ENOUGH} pairs, errors are wide.")
     if "residual" in cell and float(cell["residual"]) > _SUSPECT_RATIO:

@@ -108,7 +108,8 @@ def speed_map(
         A map with `vx` and `vy` [meter/year], or the result of a run. Pairs of a run or of `apply_mean_map` give their
         mean map. Other pairs, and a series, give the median of each component, adjusted for each cell's gaps.
     when : int or str, optional
-        Position in time, or a date, month, year or period; of a result, in its series. None: all times.
+        Position in time, or a date, month, year or period, whose mean velocity is drawn. Pairs are inverted for it,
+        and a result gives its series. None: all times.
     scale : {"auto", "linear", "log"}
         The scale of the colours; auto decides by the range of the data.
     limits : (float, float), optional
