@@ -22,6 +22,7 @@ def test_the_few_pairs_of_a_fast_summer_are_no_outliers(images, year):
     pairs = make_changing(days, lambda day: np.where(day // 365 == year, 400, 25)).pairs
     summer = og.invert(pairs.isel(y=[0]), every=[f"{2019 + year}-07-01", f"{2019 + year}-09-01"])
     np.testing.assert_allclose(summer["v"], 400, rtol=0.08)
+    assert summer["v_error"].median() < 20
     assert summer["n_rejected"].median() == 0
 
 

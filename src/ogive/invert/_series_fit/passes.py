@@ -79,6 +79,9 @@ def fit_cell(cell: Cell, settings: Settings, kappa: float) -> Findings:
 
     shading = _remove_shading_across(cell)
     lasting_variance = estimate_lasting_variance(cell, of_short_pairs, observed)
+    if start.fast_pair >= 0 and cell.pairs[start.fast_pair].weight > 0:
+        # The fit has kept a fast season. That explains why the short pairs are faster than the mean.
+        of_short_pairs = observed
     steady_variance = estimate_steady_variance(cell, of_short_pairs, observed, settings.contrast)
     # Both components are read with the same prior, so that the series follows ice that turns.
     set_variances(cell, complex(1.0, 0.0), 1.0)

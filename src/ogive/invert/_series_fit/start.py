@@ -47,6 +47,8 @@ class Start(NamedTuple):
     """The running median of the short pairs' velocities, with one value for each interval between knots [m/day]."""
     overdispersion: float
     """The variance of the short pairs around that median, over the expected variance; at least 1."""
+    fast_pair: int
+    """The index of a pair that `_admit_fast_seasons` has let in; -1 if there is none."""
 
 
 @njit(**JIT)
@@ -76,19 +78,26 @@ def start_from_short_pairs(cell: Cell, settings: Settings) -> Start:
         reach_days[knot] = reach * cell.layout.spacing
 
     overdispersion = _weigh_short_pairs(cell, short, running_median, reach_days)
-    _admit_fast_seasons(cell, reach_days, settings.slowest)
-    return Start(max_days, running_median, overdispersion)
+    fast_pair = _admit_fast_seasons(cell, reach_days, settings.slowest)
+    return Start(max_days, running_median, overdispersion, fast_pair)
 
 
 @njit(**JIT)
-def _admit_fast_seasons(cell: Cell, reach_days: Float, slowest: float) -> None:
-    """Give full weight to fast pairs that agree, where the running median is mostly that of other seasons."""
+def _admit_fast_seasons(cell: Cell, reach_days: Float, slowest: float) -> int:
+    """Give full weight to fast pairs that agree, where the running median is mostly that of other seasons.
+
+    Returns the index of the last such pair, or -1.
+    """
+    last = -1
     min_speed = _FAST_RATIO * max(abs(cell.state[0].initial_velocity), slowest)
-    for pair in cell.pairs:
+    for j in range(cell.pairs.size):
+        pair = cell.pairs[j]
         is_outvoted = reach_days[_find_middle_knot(pair, cell.images)] > _SEASON_DAYS
         is_candidate = is_outvoted and _is_fast_in_season(pair, min_speed)
         if is_candidate and _count_agreeing(cell.pairs, pair, min_speed) >= _MIN_SEASON_PAIRS:
             pair.weight = 1.0
+            last = j
+    return last
 
 
 @njit(**JIT)
