@@ -94,21 +94,24 @@ def _admit_fast_seasons(cell: Cell, reach_days: Float, slowest: float) -> int:
         pair = cell.pairs[j]
         is_outvoted = reach_days[_find_middle_knot(pair, cell.images)] > _SEASON_DAYS
         is_candidate = is_outvoted and _is_fast_in_season(pair, min_speed)
-        if is_candidate and _count_agreeing(cell.pairs, pair, min_speed) >= _MIN_SEASON_PAIRS:
+        if is_candidate and _is_confirmed(cell.pairs, pair, min_speed):
             pair.weight = 1.0
             last = j
     return last
 
 
 @njit(**JIT)
-def _count_agreeing(pairs: Records[Pair], pair: Pair, min_speed: float) -> int:
-    """Count the fast pairs that touch the time of one pair and show its velocity, including that pair."""
-    count = 0
+def _is_confirmed(pairs: Records[Pair], pair: Pair, min_speed: float) -> bool:
+    """Test whether most pairs of a fast pair's season show its velocity. Among many pairs, a few agree by chance."""
+    n_touching = 0
+    n_agreeing = 0
     for other in pairs:
-        if _is_fast_in_season(other, min_speed) and other.first <= pair.second and pair.first <= other.second:
+        if other.days < MAP_SHORT_YEARS * YEAR_DAYS and other.first <= pair.second and pair.first <= other.second:
+            n_touching += 1
             expected = pair.displacement * (other.days / pair.days)
-            count += square(other.displacement - expected) < AGREEMENT_FRACTION**2 * square(expected)
-    return count
+            is_near = square(other.displacement - expected) < AGREEMENT_FRACTION**2 * square(expected)
+            n_agreeing += is_near and _is_fast_in_season(other, min_speed)
+    return n_agreeing >= _MIN_SEASON_PAIRS and 2 * n_agreeing > n_touching
 
 
 @njit(**JIT)
