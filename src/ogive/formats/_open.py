@@ -24,6 +24,7 @@ from ._own_rasters import ESTIMATOR, is_own_maps, open_own_maps
 from ._point_tables import open_point
 from ._readings import NOTHING, UNDERSTOOD, Given, open_geotiff, open_raw, read_lengths
 from ._velocity_maps import has_maps, is_geotiff, is_map, open_maps
+from ._zeros import warn_of_zeros
 
 
 def open_foreign(path: Any, given: Given = NOTHING, *, partial: bool = False) -> xr.Dataset:
@@ -51,6 +52,7 @@ def open_foreign(path: Any, given: Given = NOTHING, *, partial: bool = False) ->
         if not paths:
             raise StoreError("paths", rule="needs at least one file", value=0)
         opened = _open(paths, given, partial)
+        warn_of_zeros(opened, strip_secrets(paths[0]))
         if "projection" in opened.attrs or "mapping" not in opened.variables:
             return opened
         # The components of a file lie along its own axes; a reprojection from here on must not go unnoticed.
