@@ -23,7 +23,7 @@ from ..core._storage.paths import as_path
 from ..cube._io.cache_policy import reserve_run
 from ..cube._overcast import find_overcast
 from ..errors import PairError, ParameterError, StoreError, join_names
-from ..track import radar, track
+from ..track import radar, stack_of, track
 from ..track._metres import read_lengths
 from ..track.ladder import candidate_pairs
 from ._advice import RUN_FILE
@@ -66,7 +66,7 @@ from ._steps.sharing import compute_here
 from ._steps.stable import (
     check_masks,
 )
-from ._steps.stored_pairs import restore_stored_cube
+from ._steps.stored_pairs import order_pairs, restore_stored_cube
 from ._steps.zones import drop_scenes, list_copies
 from .config import MATCHES, RunConfig, pair_rules
 
@@ -197,6 +197,8 @@ def prepare_matching(
     pairs = pairs_of(config, cube_to_match, check=check, choices=choices)
     if kernel is None:
         kernel = choices.kernel(config)
+    if stack_of(kernel, config.stack) is None:
+        pairs = order_pairs(config, pairs)
     lengths = read_lengths(as_path(config.output) / MATCHES)
     options: dict[str, Any] = {"stack": config.stack, "unreadable": config.unreadable, "lengths": lengths, "ice": ice}
     matches = track(cube_to_match, pairs, kernel, **options)

@@ -103,18 +103,29 @@ def _convert_to_strain_rates(
     }
 
 
+def compute_mid_dates(pairs: pd.DataFrame) -> NDArray[np.datetime64]:
+    """Return the coordinate `mid_date` of a table of pairs."""
+    # ITS_LIVE adds the date of image 1 to mid_date as YYMMDD microseconds: almost unique, and it encodes date 1.
+    date1 = pd.DatetimeIndex(pairs["t1"].to_numpy("datetime64[ns]"))
+    yymmdd = date1.year % 100 * 10000 + date1.month * 100 + date1.day
+    return np.asarray(_compute_centres(pairs) + yymmdd.to_numpy().astype("timedelta64[us]"))
+
+
+def _compute_centres(pairs: pd.DataFrame) -> NDArray[np.datetime64]:
+    """Return the time halfway between the images of each pair."""
+    t1 = pairs["t1"].to_numpy("datetime64[ns]")
+    t2 = pairs["t2"].to_numpy("datetime64[ns]")
+    # Integer microseconds, as in the store; half of an odd number of them would be a fraction.
+    return np.asarray((t1 + (t2 - t1) // 2).astype("datetime64[us]").astype("datetime64[ns]"))
+
+
 def _build_pair_coordinates(cube: xr.Dataset, layers: pd.DataFrame) -> dict[str, xr.Variable]:
     """Return the coordinates along `mid_date`: the dates of each layer, and the labels of its two images."""
     t1 = layers["t1"].to_numpy("datetime64[ns]")
     t2 = layers["t2"].to_numpy("datetime64[ns]")
-    # Integer microseconds, as in the store; half of an odd number of them would be a fraction.
-    centre = (t1 + (t2 - t1) // 2).astype("datetime64[us]").astype("datetime64[ns]")
-    # ITS_LIVE adds the date of image 1 to mid_date as YYMMDD microseconds: almost unique, and it encodes date 1.
-    date1 = pd.DatetimeIndex(t1)
-    yymmdd = date1.year % 100 * 10000 + date1.month * 100 + date1.day
     coordinates: dict[str, NDArray[Any]] = {
-        "mid_date": centre + yymmdd.to_numpy().astype("timedelta64[us]"),
-        "date_center": centre,
+        "mid_date": compute_mid_dates(layers),
+        "date_center": _compute_centres(layers),
         "acquisition_date_img1": t1,
         "acquisition_date_img2": t2,
         "date_dt": layers["date_dt"].to_numpy(np.float32),

@@ -8,7 +8,7 @@ from numpy.typing import NDArray
 
 from ..core._dates import parse_duration
 from ..errors import ParameterError
-from ..kernels import Kernel, Speckle
+from ..kernels import Speckle
 from . import radar
 
 STACK_SPANS = 1.1
@@ -17,7 +17,7 @@ of the shortest keep a peak at 5 px within half a pixel."""
 _NS_PER_HALF_DAY = 43200e9
 
 
-def stack_of(kernel: Kernel, stack: str | Sequence[Sequence[int]] | None) -> str | Sequence[Sequence[int]] | None:
+def stack_of(kernel: object, stack: str | Sequence[Sequence[int]] | None) -> str | Sequence[Sequence[int]] | None:
     """Return the argument `stack` of `track` with the kernel's default filled in; None means single pairs.
 
     Examples

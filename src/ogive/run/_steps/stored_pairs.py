@@ -2,6 +2,7 @@
 
 import logging
 from collections.abc import Sequence
+from contextlib import suppress
 
 import numpy as np
 import pandas as pd
@@ -19,6 +20,7 @@ from ...core._storage._ledger import LostError, is_store
 from ...core._storage.paths import AnyPath, as_path
 from ...cube._pixel_sizes import SAME_SIZE_RATIO, group_sizes, list_native_pixels
 from ...store._append import pair_names
+from ...track._dataset import compute_mid_dates
 from ...track._geometries import ANY_GEOMETRY, restore_geometries
 from ...track._orbits import is_assumed
 from ...track._overpasses import SceneCoverage
@@ -80,6 +82,20 @@ def _restore_times(cube: xr.Dataset, stored: xr.Dataset) -> xr.Dataset:
         return cube
     order = np.lexsort([ids.astype(str), times])
     return cube.assign_coords(time=times.astype("datetime64[ns]")).isel(time=order)
+
+
+def order_pairs(config: RunConfig, pairs: pd.DataFrame) -> pd.DataFrame:
+    """Sort the pairs of a run by `mid_date`, and number them anew.
+
+    A run that an earlier version began keeps the order of the first images.
+    """
+    path = as_path(config.output) / MATCHES
+    if is_store(storage_of(path)):
+        with suppress(LostError):  # its table of pairs is gone; `write` compares what is left
+            if not store.open_store(path, partial=True).indexes["mid_date"].is_monotonic_increasing:
+                return pairs
+    ordered = pairs.iloc[np.argsort(compute_mid_dates(pairs), kind="stable")].reset_index(drop=True)
+    return ordered.assign(pair_id=pairs["pair_id"].to_numpy())
 
 
 def find_enforced_pixel(config: RunConfig, cube: xr.Dataset) -> float | None:
