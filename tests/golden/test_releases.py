@@ -22,7 +22,7 @@ import ogive as og
 from ogive import run
 from ogive.core._storage import ledger
 from support import GOLDEN, long
-from support.runs import answer_only, blank_pictures, plain_report
+from support.runs import answer_only, blank_pictures, correct_as_in_version_0_3, plain_report
 
 RELEASES = {path.name.split(".")[0].removeprefix("results-"): path for path in sorted(GOLDEN.glob("results-*.zip*"))}
 """c441b2e7 also stands for 448ace55: they have the same names and interface, and differ in one error of clusters."""
@@ -197,8 +197,8 @@ def test_fusions_areas_and_gates_keep_their_values_and_errors(results, make) -> 
     indirect=["results"],
 )
 def test_a_finished_run_is_reported_from_its_stores(results, output: str) -> None:
-    """A report estimates the mean map and its corrections anew if they are missing, or were made by another version."""
-    before = {path: ledger(path) for path in Path(output).glob("*.zarr") if path.stem not in ("map", "corrections")}
+    """A report estimates the mean map anew if it is missing, or was made by another version."""
+    before = {path: ledger(path) for path in Path(output).glob("*.zarr") if path.stem != "map"}
     result = run.report(output)
     assert Path(output, "report.html").is_file()
     assert np.isfinite(open_whole(Path(output, "map.zarr"))["v"]).any()
@@ -322,3 +322,26 @@ def test_a_second_run_renews_the_mean_map(results, monkeypatch: pytest.MonkeyPat
     assert_same(renewed, estimates[-1], VECTORS)
     assert ledger("no-rock/matches.zarr") == rows
     assert np.isfinite(open_whole("no-rock/series.zarr")["v"]).any()
+
+
+@pytest.mark.parametrize("results", ["c441b2e7"], indirect=True)
+def test_the_two_lines_of_version_0_3_give_the_pairs_before_and_after_a_second_run(results) -> None:
+    """That version stored the pairs without their offsets and stuck vectors removed; a second run removes them."""
+    for is_renewed in (False, True):
+        if is_renewed:
+            with answer_only():
+                run.run(run.load("no-rock.yaml"), progress=False)
+        pairs, stored = og.open_velocity("no-rock").compute(), xr.open_zarr("no-rock/velocity.zarr")
+        assert pairs["vx_image_offset"].any()
+        assert pairs["stuck"].any()
+        for found, name in zip(correct_as_in_version_0_3(Path("no-rock")), ("vx", "vy"), strict=True):
+            np.testing.assert_array_equal(found, pairs[name])
+            assert np.array_equal(stored[name], pairs[name], equal_nan=True) == is_renewed
+            assert (f"{name}_stuck" in pairs) != is_renewed
+
+
+@pytest.mark.parametrize("results", ["c441b2e7"], indirect=True)
+def test_corrections_of_other_pairs_are_ignored(results) -> None:
+    stored = og.open_store("no-rock/velocity.zarr").compute()
+    og.write(stored.isel(mid_date=slice(3)).chunk(), "no-rock/velocity.zarr", overwrite=True, progress=False)
+    np.testing.assert_array_equal(og.open_velocity("no-rock")["vx"], stored["vx"][:3])

@@ -1,11 +1,13 @@
 """Every documented route to a map, a yearly mean and a series of a real run gives the same answer."""
 
-import re
 import shutil
-from contextlib import chdir
+import subprocess
+import sys
+from textwrap import dedent
 
 import numpy as np
 import pandas as pd
+import pyproj
 import pytest
 import rasterio
 import xarray as xr
@@ -13,8 +15,7 @@ from typer.testing import CliRunner
 
 import ogive as og
 from ogive.cli import app
-from support import ROOT
-from support.runs import blank_pictures
+from support.runs import blank_pictures, correct_as_in_version_0_3
 
 pytestmark = [pytest.mark.slow, pytest.mark.real("imagery/swiss_s2_rhone")]
 
@@ -57,30 +58,104 @@ def show(capsys, title, rows):
         print(f"\n{title}\n{pd.DataFrame(rows).T.astype(float).round(1).to_string()}")  # noqa: T201
 
 
-def test_every_route_to_the_pairs_gives_the_same(result, pairs):
-    folder = result.report.parent
-    for path in (folder, result.velocity, f"{result.velocity}/"):
+def test_every_route_to_the_pairs_gives_the_same(result, mean, pairs, tmp_path):
+    """The copy has another name, and neither a ledger nor a store beside it."""
+    copy = shutil.copytree(result.velocity, tmp_path / "rhone.zarr")
+    for path in (result.report.parent, result.velocity, f"{result.velocity}/"):
         xr.testing.assert_identical(og.open_velocity(path).compute(), pairs)
-    stored = og.open_store(result.velocity).compute()
-    assert stored["vx"].count() > pairs["vx"].count()
-    xr.testing.assert_equal(og.apply_mean_map(stored, result.open_map()), pairs)
-
-    page = (ROOT / "docs/stores.md").read_text(encoding="utf-8")
-    names = {"xr": xr}
-    with chdir(folder.parent):
-        exec(next(block for block in re.findall(r"```py\n(.*?)```", page, re.DOTALL) if "corrections" in block), names)
-        np.testing.assert_array_equal(names["vx"], pairs["vx"])
+    routes = [og.open_store(result.velocity), og.open_velocity(copy), xr.open_zarr(copy)]
+    assert pairs["stuck"].sum() > 1000
+    assert pairs["vx_image_offset"].all()
+    for opened in routes:
+        for name in ("vx", "vy", "v", "vx_error", "vx_error_px", "flag"):
+            np.testing.assert_array_equal(opened[name], pairs[name], err_msg=name)
+        np.testing.assert_array_equal(og.mosaic(opened)["v"], mean["v"])
 
 
-def test_corrections_of_other_pairs_are_ignored(result, tmp_path, caplog):
-    stored = og.open_store(result.velocity)
-    og.write(stored.isel(mid_date=slice(30)), tmp_path / "velocity.zarr", progress=False)
-    for name in ("corrections.zarr", "corrections.zarr.ledger"):
-        shutil.copytree(result.report.parent / name, tmp_path / name)
-    other = og.open_velocity(tmp_path / "velocity.zarr")
-    np.testing.assert_array_equal(other["vx"], stored["vx"][:30])
-    og.invert(other)
-    assert "apply_mean_map" in caplog.text
+def test_the_two_lines_of_version_0_3_subtract_nothing_twice(result, pairs):
+    for found, name in zip(correct_as_in_version_0_3(result.report.parent), ("vx", "vy"), strict=True):
+        np.testing.assert_array_equal(found, pairs[name])
+
+
+def test_a_selection_shows_its_own_vectors(mean, pairs):
+    is_stuck_ice = (mean["glacier"] > 0) & (mean["v"] > 30) & (mean["stuck_count"] > 0)
+    annual = pairs.isel(mid_date=pairs["date_dt"].values > 300)
+    visible = np.hypot(annual["vx"].median("mid_date"), annual["vy"].median("mid_date")).where(is_stuck_ice)
+    assert visible.count() > 40
+    speed = og.mosaic(annual)["v"].where(is_stuck_ice)
+    assert (speed.isnull() >= visible.isnull()).all()
+    is_confirmed = is_stuck_ice & (annual["vx"].count("mid_date") > 2)  # a lone vector among failures is dropped
+    assert speed.where(is_confirmed).count() > 0.9 * is_confirmed.sum() > 10
+    assert float(speed.median()) == pytest.approx(float(visible.median()), rel=0.15)
+
+    # One pair less makes a new fit, which must hardly differ from the run's.
+    deviation = abs(og.mosaic(pairs.isel(mid_date=slice(1, None)))["v"] - mean["v"]) / mean["v_error"]
+    assert 0 < deviation.quantile(0.95) < 0.5
+
+
+def test_what_the_tutorials_of_itslive_do_needs_only_xarray(result, pairs, outline):
+    """They slice in time, pick a point, filter by baseline, clip to an outline, and average by period."""
+    code = f"""
+        import sys
+        import geopandas as gpd, numpy as np, rioxarray, xarray as xr
+        found = {{}}
+        for store in ("velocity", "matches"):
+            cube = xr.open_zarr({str(result.report.parent)!r} + f"/{{store}}.zarr")
+            cube = cube.rio.write_crs(cube["mapping"].attrs["crs_wkt"])
+            ice = gpd.read_file({str(outline)!r}).to_crs(cube.rio.crs)
+            found |= {{
+                f"{{store}} year": cube.sel(mid_date=slice("2017-01-01", "2017-12-31"))["v"],
+                f"{{store}} point": cube["v"].sel(x=-1441, y=5_159_467, method="nearest"),
+                f"{{store}} long": cube["v"].where(cube["date_dt"] > 300).mean("mid_date"),
+                f"{{store}} ice": cube["v"].rio.clip(ice.geometry, drop=False).mean(),
+                f"{{store}} quarters": cube["v"].resample(mid_date="QS").mean(),
+                f"{{store}} seasons": cube["v"].groupby("mid_date.season").mean().sel(season="JJA"),
+            }}
+        np.savez("found.npz", **found)
+        assert "ogive" not in sys.modules
+    """
+    folder = result.report.parent.parent
+    subprocess.run([sys.executable, "-c", dedent(code)], cwd=folder, check=True)
+    dates = pairs["mid_date"].dt
+    for store, speed in {"velocity": pairs["v"], "matches": og.open_velocity(result.matches)["v"].compute()}.items():
+        expected = {
+            "year": speed[dates.year == 2017],
+            "point": speed.sel(x=-1441, y=5_159_467, method="nearest"),
+            "long": speed[pairs["date_dt"] > 300].mean("mid_date"),
+            "ice": speed.where(og.masks.outlines(outline, pairs)).mean(),
+            "seasons": speed[dates.season == "JJA"].mean("mid_date"),
+        }
+        with np.load(folder / "found.npz") as found:
+            for name, values in expected.items():
+                assert values.count(), name
+                np.testing.assert_allclose(found[f"{store} {name}"], values, rtol=1e-4, err_msg=name)
+            first_quarter = speed.sel(mid_date=slice("2016-01", "2016-03")).mean("mid_date")
+            np.testing.assert_allclose(found[f"{store} quarters"][0], first_quarter, rtol=1e-4)
+
+
+@pytest.mark.filterwarnings("default")  # those of other packages are theirs to mend
+def test_intake_ticoi_and_nasas_client_read_the_corrected_pairs(result, pairs, monkeypatch):
+    import intake
+    from itslive.velocity_cubes import _cubes
+    from ticoi.cube_data_classxr import CubeDataClass
+
+    path = str(result.velocity)
+    np.testing.assert_array_equal(
+        intake.readers.XArrayDatasetReader(intake.datatypes.Zarr(path)).read()["vx"], pairs["vx"]
+    )
+
+    CubeDataClass.register_loader("ogive", "_loader_itslive")
+    cube = CubeDataClass()
+    cube.load(path)
+    np.testing.assert_array_equal(cube.ds["vx"].sortby("mid_date").transpose(*pairs["vx"].dims), pairs["vx"])
+
+    cell = pairs.sel(x=-1441, y=5_159_467, method="nearest")
+    crs = 32632  # the client needs a code to find the cell; these images have none
+    found = [{"properties": {"zarr_url": path, "epsg": str(crs)}}]
+    monkeypatch.setattr(_cubes, "find_by_point", lambda lon, lat: found)
+    point = pyproj.Transformer.from_crs(crs, 4326, always_xy=True).transform(float(cell["x"]), float(cell["y"]))
+    (answer,) = _cubes.get_time_series([point], ["vx"])
+    np.testing.assert_array_equal(answer["time_series"]["vx"], cell["vx"])
 
 
 def test_every_route_to_a_map_gives_the_mean_map(result, mean, pairs, outline, tmp_path, capsys):
@@ -129,13 +204,13 @@ def test_every_route_to_a_year_gives_one_mean(result, mean, pairs, outline, caps
 
 
 def test_every_route_to_a_series_gives_that_of_the_run(result, mean, pairs, tmp_path, capsys):
-    series, stored = result.open_series().compute(), og.open_store(result.velocity).compute()
+    series = result.open_series().compute()
     assert CliRunner().invoke(app, ["invert", str(result.velocity), "-o", str(tmp_path / "cli.zarr")]).exit_code == 0
     routes = {
         "result.open_series()": series,
         "invert(pairs)": og.invert(pairs),
         "invert(pairs, mean=)": og.invert(pairs, mean=mean),
-        "invert(stored pairs, mean=)": og.invert(stored, mean=mean),
+        "invert(xarray's pairs)": og.invert(xr.open_zarr(result.velocity)).compute(),
         "ogive invert": og.open_velocity(tmp_path / "cli.zarr").compute(),
     }
     is_fast = (mean["glacier"] > 0) & (mean["v"] > 30)
@@ -157,7 +232,7 @@ def test_every_route_to_a_series_gives_that_of_the_run(result, mean, pairs, tmp_
 
 def test_the_methods_agree_with_the_stores(result, pairs):
     text = (result.report.parent / "methods.txt").read_text(encoding="utf-8")
-    series, total = result.open_series().compute(), int(og.open_store(result.velocity)["vx"].count())
+    series, total = result.open_series().compute(), int(pairs["vx"].count() + pairs["stuck"].sum())
     kept, screened, rejected = (int(series[name].sum()) for name in ("n_pairs", "n_screened", "n_rejected"))
     order = [
         "No pair had enough stable ground",

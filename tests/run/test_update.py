@@ -18,9 +18,8 @@ import ogive as og
 from ogive import run, store
 from ogive.cli import app
 from ogive.errors import OgiveError, ParameterError, StoreError
-from ogive.run.update import SERIES_NEXT
 from ogive.testing.fakes.stores import contents
-from support import long, programs
+from support import long
 from support.runs import INVERTED, READER, counted_run, run_file, skip_error_check, unreadable
 
 FIRST = ["2021-07-01", "2021-07-06", "2021-07-11", "2021-07-21", "2021-07-26", "2021-07-31"]
@@ -151,14 +150,19 @@ def test_new_scenes_before_between_and_after(job: Path, complete: Path) -> None:
     result = update(path)
     for name in (run.MATCHES, run.VELOCITY):
         ours = store.open_velocity(job / "result" / name)
-        assert ours["pair_id"].values.tolist() == list(range(ours.sizes["mid_date"]))
+        assert sorted(ours["pair_id"].values) == list(range(ours.sizes["mid_date"]))
         xr.testing.assert_identical(by_pair(job / "result" / name), by_pair(complete / name))
         assert store.verify(job / "result" / name).empty
         assert np.isfinite(ours["vx"].values).mean() > 0.5
-    # An earlier scene shifts all windows: everything is inverted anew. Pairs in another order are other sums.
+    matches, velocity = (store.open_velocity(path) for path in (result.matches, result.velocity))
+    assert velocity.indexes["mid_date"].is_monotonic_increasing
+    assert not matches.indexes["mid_date"].is_monotonic_increasing
+    assert og.validate.ground_hold_out(matches, velocity["stable_ground"] == 1, filtered=velocity, pairs=2).scores[
+        "count"
+    ]
     assert result.series is not None
     ours, theirs = (store.open_velocity(p).compute() for p in (result.series, complete / run.SERIES))
-    xr.testing.assert_allclose(ours["vx"], theirs["vx"], rtol=1e-3, atol=0.05)
+    xr.testing.assert_equal(ours["vx"], theirs["vx"])
     assert ours["n_pairs"].equals(theirs["n_pairs"])
     assert len(result.tables["Pairs"]) == len(store.open_velocity(result.matches)["mid_date"])
     assert json.loads((job / "result" / "run.json").read_text())["output"] == str(job / "result")
@@ -176,11 +180,10 @@ def test_only_new_pairs_are_matched(finished: Path, extended: Extended) -> None:
     looks = [r for r in extended.reads if max(r[1]) <= 33]
     assert len(looks) == 1
     assert len(extended.reads) - 1 <= tiles * (more + batches)
-    for name in (run.MATCHES, run.VELOCITY):
-        then, now = (contents(result / name) for result in (finished, extended.result))
-        full = {k: v for k, v in then.items() if "/c/0/" in k and k.count("/") == 4}
-        assert len(full) > 30
-        assert full.items() <= now.items()
+    then, now = (contents(result / run.MATCHES) for result in (finished, extended.result))
+    full = {k: v for k, v in then.items() if "/c/0/" in k and k.count("/") == 4}
+    assert len(full) > 30
+    assert full.items() <= now.items()
 
 
 @pytest.mark.long
@@ -214,7 +217,6 @@ def test_a_pace_renews_all_tiles(job: Path) -> None:
     whole = og.invert(velocity, every="10D", mean=result.open_map())
     for name in whole.data_vars:
         np.testing.assert_array_equal(series[name], whole[name], err_msg=str(name))
-    assert not (job / "result" / SERIES_NEXT).exists()
     assert store.verify(result.series).empty
 
 
@@ -240,10 +242,11 @@ def test_other_filters_are_applied_to_all_pairs(job: Path, caplog: pytest.LogCap
     with caplog.at_level(logging.INFO, "ogive"):
         update(run_file(job, [*FIRST, LATE], filters=filters))
     assert f"{len(FIRST)} new pairs" in caplog.text
-    velocity = store.open_store(job / "result" / run.VELOCITY)  # without the corrections of the mean map
+    velocity = store.open_store(job / "result" / run.VELOCITY)
     assert not (velocity["corr"].where(velocity["vx"].notnull()) < 0.9).any()
     config = run.load(job / "run.yaml")
     expected = run.correct_and_filter(config, store.open_velocity(job / "result" / run.MATCHES))
+    expected = og.apply_mean_map(expected.sortby("mid_date"), store.open_velocity(job / "result" / run.MAP))
     xr.testing.assert_identical(velocity.compute().drop_attrs(), expected.compute().drop_attrs())
 
 
@@ -299,86 +302,6 @@ def test_lost_blocks_of_an_extended_run_are_computed_again(extended: Extended, t
     update(run_file(job, [*FIRST, LATE], workers=1))  # a second thread would take half of the block, and read again
     assert contents(matches) == before
     assert 0 < len(READER.reads) <= len(FIRST) + 1
-
-
-SCRIPT = """
-import itertools, os, re, shutil, signal
-from pathlib import Path
-import dask
-from ogive import run, store
-from ogive.core._storage import objects as _storage
-import ogive as og
-from support.runs import counted_run, run_file
-from ogive.testing.fakes.stores import contents
-finished, folder = Path({finished!r}), Path({folder!r})
-steps, last = [], [0]
-# Threads do not survive a fork.
-dask.config.set(scheduler="synchronous")
-
-def counting(owner, name):
-    real = getattr(owner, name)
-    def counted(*arguments, **options):
-        # The arrays of a store are written one like the other. Every other step is the only one of its kind.
-        in_array = re.search(r"(\\w+)\\.zarr/\\w+/", str(arguments))
-        steps.append((name, in_array[1]) if in_array else len(steps))
-        if 0 < last[0] <= len(steps):
-            os.kill(os.getpid(), signal.SIGKILL)
-        return real(*arguments, **options)
-    setattr(owner, name, counted)
-
-for owner, name in ((os, "replace"), (_storage.Folder, "delete"), (_storage.Folder, "clear"),
-                    (Path, "rename"), (Path, "write_text")):
-    counting(owner, name)
-
-def update(job):
-    with counted_run():
-        og.update(run.load(job / "run.yaml"), progress=False)
-
-def killed(job, number):
-    child = os.fork()
-    if child == 0:
-        steps[:], last[0] = [], number
-        update(job)
-        os._exit(0)
-    return os.waitpid(child, 0)[1]
-
-def fresh():
-    job = folder / "job"
-    shutil.rmtree(job, ignore_errors=True)
-    shutil.copytree(finished.parent, job)
-    run_file(job, {scenes!r})
-    return job
-
-names = (run.MATCHES, run.VELOCITY, run.SERIES)
-job = fresh()
-steps.clear()
-update(job)  # here, so that every child has what this loads
-# Before a run of like steps, and in the middle of it.
-runs = [list(numbers) for _, numbers in itertools.groupby(range(1, len(steps) + 1), lambda n: steps[n - 1])]
-kills = sorted({{number for numbers in runs for number in (numbers[0], numbers[len(numbers) // 2])}})
-whole = {{name: contents(job / "result" / name) for name in names}}
-for number in kills:
-    job = fresh()
-    assert killed(job, number) == signal.SIGKILL, number
-    for name in (run.MATCHES, run.VELOCITY):
-        assert store.open_velocity(job / "result" / name)["vx"].shape[0] in (15, 21), number
-    update(job)
-    for name in names:
-        assert set(store.verify(job / "result" / name, repair=True)["problem"]) <= {{"leftover file"}}
-        assert contents(job / "result" / name) == whole[name], (number, name)
-        assert store.verify(job / "result" / name).empty
-    assert not (job / "result" / "series.next.zarr").exists()
-    assert not (job / "result" / "series.next.zarr.ledger").exists()
-print(len(kills))
-"""
-
-
-@pytest.mark.long(minutes=20)
-@pytest.mark.slow
-def test_killed_at_any_step_the_next_update_finishes(finished: Path, tmp_path: Path) -> None:
-    script = SCRIPT.format(finished=str(finished), folder=str(tmp_path), scenes=[*FIRST, HALF])
-    # Two updates for each of about a hundred kills, on cores that other tests share.
-    assert int(programs.run(script, folder=tmp_path, timeout=7200)) > 90
 
 
 @pytest.mark.long

@@ -9,7 +9,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ..core._velocity.error_parts import drift_fraction
-from ..invert._mean_map import pool_correlation
+from ..invert._map_dataset import pool_correlation
 from ._footprint import Footprint
 from ._gaps import Pattern, fill_variance, fit_pace, fit_pattern, misfit, unseen_of
 from ._pace import keep_long_errors, read_pace_gain

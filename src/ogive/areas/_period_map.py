@@ -19,8 +19,8 @@ from ..core._velocity.corrections import read_findings
 from ..formats._own_rasters import ESTIMATOR
 from ..invert import invert
 from ..invert._end_windows import quiet_windows
+from ..invert._map_dataset import VARIABLES as MAP_VARIABLES
 from ..invert._mean_fit.passes import MIN_ANNUAL_MONTHS, Remark
-from ..invert._mean_map import VARIABLES as MAP_VARIABLES
 from ..invert._outlines import OUTLINE
 from ..invert._pace.cells import PacedCells
 from ..invert._pace.curve import Pace, read_paces

@@ -18,6 +18,7 @@ from ..core import grid, ground
 from ..core._advice import advise
 from ..core._attrs import ATTRIBUTES, make_variable, map_attributes
 from ..core._datasets import standard_input
+from ..core._velocity.error_parts import OFFSETS, add_part
 from ..core._velocity.pair_error import modelled_error as modelled_error
 from ..core._velocity.rock_check import IS_ROCK, STABLE_GROUND, label_ground
 from ..core._velocity.vector_errors import has_matcher_errors
@@ -72,7 +73,7 @@ class _StableSample(NamedTuple):
     """Area of stable ground that each vector stands for [m2]."""
 
 
-@standard_input(directions="warn", velocity=("pairs", "measured"))
+@standard_input(directions="warn", velocity="pairs")
 def stable_ground(
     velocity: xr.Dataset,
     mask: Any,
@@ -165,6 +166,7 @@ def stable_ground(
         grid.assert_mask(
             ignore, velocity, "ignore", true_on="cells to ignore", made_by=advise("{ogive.masks.outlines}")
         )
+    offset_drift = velocity.variables.get(OFFSETS.variable)
     velocity = restore_kernel_errors(velocity)
     pixel = masks.image_pixel(velocity)
     # Recorded separately, so that stores whose provenance has the default of 10 m pixels can be extended.
@@ -201,6 +203,8 @@ def stable_ground(
         ice_sample = _subtract_from_sample(ice_sample, rock.shifts)
     registration = estimate_registration(velocity, ice_sample, rock)
     corrected = apply_registration(corrected, registration, rock)
+    if offset_drift is not None:  # it stays in the pairs that only a mean map has corrected
+        corrected = add_part(corrected, OFFSETS, offset_drift * ~stationary)
     correlation = _choose_correlation(registration, rock_sample, rock, sampled_pairs)
     if correlation is not None:
         corrected = corrected.assign_attrs(correlation.attributes())

@@ -92,7 +92,7 @@ def find_step(ds: xr.Dataset, *names: str) -> dict[str, Any] | None:
 
 
 def remove_step(ds: xr.Dataset, name: str) -> xr.Dataset:
-    """Return the dataset without the record of a step that was undone."""
+    """Return the dataset without the record of a step, so that another can take its place."""
     history = read(ds)
     steps = [step for step in history.pop("steps", []) if step.get("step") != name]
     return ds.assign_attrs(provenance=json.dumps(history | ({"steps": steps} if steps else {}), sort_keys=True))

@@ -20,6 +20,7 @@ from ..core._storage import status
 from ..core._storage.paths import as_path, reading
 from ..errors import CancelledError, ParameterError
 from ..run._display import shorten_path
+from ..run.config import FILTERED
 from ..run.result import CHECK, DOUBTS, FAILED_CHECK
 from ..run.runfile import dump
 from ..store.explain import duration, explain
@@ -41,7 +42,12 @@ _PLACES: dict[str | None, tuple[str, str]] = {
 }
 """The description of each `cluster` of the run file, and of its default number of workers."""
 _RESULT = (*MATCHING, "filters", "correct", "invert", "areas", "change", "points", "profile", "background")
-_STAGES = {runs.MATCHES: "matching", runs.VELOCITY: "correcting and filtering", runs.SERIES: "time series"}
+_STAGES = {
+    runs.MATCHES: "matching",
+    FILTERED: "correcting and filtering",
+    runs.VELOCITY: "writing the pairs",
+    runs.SERIES: "time series",
+}
 
 
 class Running:

@@ -10,28 +10,29 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..clean._error_parts import add_error_parts
-from ..core import grid
+from ..core import grid, provenance
 from ..core._advice import advise
 from ..core._datasets import standard_input
+from ..core._datasets.variables import DATES
 from ..core._velocity import corrections
 from ..core._velocity.corrections import (
     GAIN_ERROR,
     GLACIER,
+    IMAGE_OFFSETS,
     IS_STUCK,
-    LEVEL_LAYERS,
     MEAN_FLOW,
-    MEAN_QUALITY,
     PACE_LAYERS,
     PACES,
 )
-from ..core._velocity.error_parts import OFFSETS, STUCK, find_parts, read_parts, subtract_parts
+from ..core._velocity.error_parts import OFFSETS, STUCK, find_parts, read_parts
 from ..core._velocity.rock_check import MAP_CHECK, STILL_GROUND, read_check
 from ..errors import GridError, ParameterError
+from ._carried_map import COPIED_ATTRIBUTES, copy_layers
 from ._coarse_pairs import COARSE_STUCK, find_coarse_long
 from ._from_mean import FLOW_VARIABLES, read_own_error, spans_pairs
 from ._image_offsets import find_offsets, state_registration
-from ._mean_map import GLACIER_ATTRIBUTES, VARIABLES, mean_map, summarize_findings
-from ._on_rock import STILL_ATTRIBUTES
+from ._map_dataset import ALL_VARIABLES
+from ._mean_map import mean_map, summarize_findings
 from ._outlines import OUTLINE
 from ._pace import outputs as pace_outputs
 from ._pace.curve import Pace, read_paces
@@ -52,19 +53,9 @@ _MIN_STUCK_FRACTION = 0.01
 _STRAY_STUCK_SHARE = 0.25
 """The ratio of stuck to good pairs at which a cell's weight in the mean of its glacier, `pace_share`, falls to 0."""
 _ATTRIBUTES = {
-    **VARIABLES,
-    **{
-        name: variable[2]
-        for name, variable in (pace_outputs.VARIABLES | FLOW_VARIABLES).items()
-        if name not in VARIABLES
-    },
-    **{
-        name: VARIABLES[source] | {"long_name": f"{source} of the mean map, before its check on stable ground"}
-        for name, source in LEVEL_LAYERS.items()
-    },
-    MEAN_QUALITY: VARIABLES["quality"] | {"long_name": "remarks on the value of the mean map"},
-    GLACIER: GLACIER_ATTRIBUTES,
-    STILL_GROUND: STILL_ATTRIBUTES,
+    **{name: variable[2] for name, variable in (pace_outputs.VARIABLES | FLOW_VARIABLES).items()},
+    **ALL_VARIABLES,
+    **COPIED_ATTRIBUTES,
     IS_STUCK: {"long_name": "1 where a long pair matched relief which stays in place"},
 }
 
@@ -73,8 +64,8 @@ _ATTRIBUTES = {
 def apply_mean_map(velocity: xr.Dataset, mean: xr.Dataset | None = None, *, ice: Any = None) -> xr.Dataset:
     """Correct pairs by their mean map: subtract the offsets of whole images, and remove stuck vectors.
 
-    The pairs of a run are opened with this step; `open_store` opens them without it. A second call replaces the
-    corrections of the first, so nothing is subtracted twice.
+    The pairs of a run are stored with this step. Its corrections are final: a second call gives the pairs a new map,
+    but estimates no offset again and restores no vector.
 
     Parameters
     ----------
@@ -89,10 +80,10 @@ def apply_mean_map(velocity: xr.Dataset, mean: xr.Dataset | None = None, *, ice:
     -------
     xr.Dataset
         The pairs; lazy if they were. Long pairs that lie nearer to zero than to the flow of their time are NaN with
-        the flag AMBIGUOUS, in the cells where the map found such; `vx_stuck` and `vy_stuck` keep their values.
+        the flag AMBIGUOUS, in the cells where the map found such; the variable `stuck` marks them.
         `vx_image_offset` and `vy_image_offset` were subtracted, and the errors hold what that leaves. The pairs also
-        carry the map's values, errors, marks and paces, and its check on stable ground, which `invert` uses. Figures,
-        exports and flow lines that need one map of such pairs take their mean map.
+        carry the map, from which `invert` takes the level, errors, marks and paces. Figures, exports and flow lines
+        that need one map of such pairs take their `mean_map`.
 
     Raises
     ------
@@ -112,8 +103,8 @@ def apply_mean_map(velocity: xr.Dataset, mean: xr.Dataset | None = None, *, ice:
     if mean is None:
         mean = mean_map(velocity, ice=ice)
     read_pair_fields(velocity)  # refuses pairs without dates or errors
-    velocity = add_error_parts(corrections.undo_corrections(velocity))  # raw matches and older stores lack them
-    new_corrections = find_corrections(velocity, mean)
+    velocity = add_error_parts(velocity)  # raw matches and older stores lack them
+    new_corrections = _find_corrections(velocity, mean)
     if OFFSETS.variable in new_corrections:
         velocity = state_registration(velocity)
     return corrections.apply_corrections(velocity, new_corrections)
@@ -124,15 +115,15 @@ def average_pairs(dataset: xr.Dataset, when: int | None = None) -> xr.Dataset:
 
     Any other dataset is returned as it is, and so is one of which `when` chooses a single time.
     """
-    is_complete = {"vx_error", "vy_error", "acquisition_date_img1", "acquisition_date_img2"} <= set(dataset.variables)
+    is_complete = {"vx", "vy", "vx_error", "vy_error", *DATES} <= set(dataset.variables)
     has_several = when is None and dataset.sizes.get("mid_date", 0) > 1
-    if has_several and is_complete and corrections.can_undo(dataset):
+    if has_several and is_complete and corrections.read_findings(dataset) is not None:
         return mean_map(dataset)
     return dataset
 
 
-def find_corrections(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
-    """Derive the corrections of uncorrected pairs from a mean map, as input for `apply_corrections`.
+def _find_corrections(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
+    """Derive the corrections of pairs from a mean map, as input for `apply_corrections`.
 
     The mask of the vectors that are stuck at zero is lazy if the pairs are.
 
@@ -141,15 +132,16 @@ def find_corrections(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
     ParameterError, GridError
         `mean` is no mean map of this grid.
     """
-    maps = _read_maps(velocity, mean)
+    cells = _read_maps(velocity, mean)
+    maps = {name: np.nan_to_num(values) for name, values in cells.items()}
     paces = read_paces(mean.attrs) if {OUTLINE, "pace_gain", "count"} <= set(maps) else ()
     if not spans_pairs(paces, velocity):
         paces = ()
     layers = _read_stuck_errors(maps)
-    if _covers_pairs(mean, velocity):
-        layers |= _read_level_layers(maps, mean)
-    if "quality" in maps:
-        layers[MEAN_QUALITY] = maps["quality"].astype(np.uint8)
+    covers_pairs = _covers_pairs(mean, velocity)
+    if covers_pairs:
+        layers |= _read_flow_layers(maps)
+    layers |= copy_layers(cells, has_level=covers_pairs, is_whole=covers_pairs and _is_fitted_to(mean, velocity))
     if paces:
         layers |= _read_pace_layers(maps, paces)
     offsets = find_offsets(velocity, mean)
@@ -160,7 +152,7 @@ def find_corrections(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
     short_days = maps.get("short_days", np.full(flow.shape, _MAX_SHORT_DAYS))
 
     pace_attrs = {PACES: mean.attrs[PACES]} if paces else {}
-    findings = summarize_findings(offsets, paces, has_stuck=bool(flow.any() or is_coarse_stuck.any()))
+    findings = summarize_findings(velocity, offsets, paces, has_stuck=bool(flow.any() or is_coarse_stuck.any()))
     arrays = [*layers.values(), *(offset.values for offset in offsets.values())]
     arrays += [cells for cells in (flow, is_coarse_stuck) if cells.any()]
     if (short_days[flow != 0] < _MAX_SHORT_DAYS).any():
@@ -184,11 +176,9 @@ def find_corrections(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
         variable.attrs = {**_ATTRIBUTES[name], "grid_mapping": "mapping"}
     return xr.Dataset(
         variables | offsets,
-        {name: velocity.variables[name] for name in ("mid_date", "y", "x", "mapping") if name in velocity.variables},
-        {
-            "title": "Corrections of image pairs by their mean map",
+        attrs={
             corrections.FINDINGS: json.dumps(findings),
-            corrections.PAIRS_CHECKSUM: corrections.hash_pairs(velocity),
+            **({IMAGE_OFFSETS: mean.attrs[IMAGE_OFFSETS]} if offsets else {}),
             **pace_attrs,
             **({} if check is None else {MAP_CHECK: check.to_json()}),
         },
@@ -196,7 +186,7 @@ def find_corrections(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
 
 
 def _hash_corrections(arrays: list[NDArray[Any]], paces_json: str) -> int | None:
-    """Return a checksum of the corrections, by which a series or an update detects that they have changed.
+    """Return a checksum of the corrections, by which a store detects that they have changed.
 
     It is None if the map corrects nothing.
     """
@@ -205,16 +195,15 @@ def _hash_corrections(arrays: list[NDArray[Any]], paces_json: str) -> int | None
 
 
 def _read_maps(velocity: xr.Dataset, mean: xr.Dataset) -> Layers:
-    """Return the variables (y, x) of a map in the cells of the velocity, with 0 for NaN."""
+    """Return the variables (y, x) of a map in the cells of the velocity."""
     fix = advise("pass what {ogive.mean_map} gives for these pairs")
     if not all(name in mean and set(mean[name].dims) == {"y", "x"} for name in ("vx", "vy", "stuck_count")):
         raise ParameterError("mean", rule="needs the maps vx, vy and stuck_count", value=list(mean), fix=fix)
     if not all(np.isin(velocity[axis].values, mean[axis].values).all() for axis in ("y", "x")):
         raise GridError("mean", rule="must hold every cell of the velocity", value=dict(mean.sizes), fix=fix)
-    wanted = (*VARIABLES, COARSE_STUCK, GLACIER, STILL_GROUND)
-    names = [name for name in wanted if name in mean and mean[name].ndim == 2]
+    names = [name for name in ALL_VARIABLES if name in mean and mean[name].ndim == 2]
     maps = mean[names].sel(y=velocity["y"].values, x=velocity["x"].values).transpose("y", "x").compute()
-    return {name: np.nan_to_num(np.ascontiguousarray(maps[name].values)) for name in names}
+    return {name: np.ascontiguousarray(maps[name].values) for name in names}
 
 
 def _read_stuck_errors(maps: Layers) -> Layers:
@@ -253,21 +242,26 @@ def _covers_pairs(mean: xr.Dataset, velocity: xr.Dataset) -> bool:
     return bool(start - day <= t1.min() and t2.max() <= end + day)
 
 
-def _read_level_layers(maps: Layers, mean: xr.Dataset) -> Layers:
-    """Return the map's velocity and noise (`MEAN_FLOW`), and the `LEVEL_LAYERS` if the map has them."""
+def _is_fitted_to(mean: xr.Dataset, velocity: xr.Dataset) -> bool:
+    """Test whether a map that covers these pairs was fitted to as many, after the same steps."""
+    fit = provenance.find_step(mean, provenance.MAP_FIT) or {}
+    return fit.get("pairs") == velocity.sizes["mid_date"] and _list_other_steps(mean) == _list_other_steps(velocity)
+
+
+def _list_other_steps(dataset: xr.Dataset) -> list[dict[str, Any]]:
+    """Return the steps in a provenance, except those of a mean map."""
+    steps = provenance.without_versions(dataset.attrs).get("provenance", {}).get("steps", [])
+    return [step for step in steps if step.get("step") not in (provenance.MAP_FIT, provenance.MAP_STEP)]
+
+
+def _read_flow_layers(maps: Layers) -> Layers:
+    """Return the map's velocity and noise (`MEAN_FLOW`)."""
     parts = find_parts(maps, "map")
     no_error = np.zeros_like(maps["vx"])
     vx_variance = read_parts(maps, parts, "vx", maps.get("vx_error", no_error)).noise
     vy_variance = read_parts(maps, parts, "vy", maps.get("vy_error", no_error)).noise
     noise = np.sqrt((vx_variance + vy_variance) / 2)
     layers = dict(zip(MEAN_FLOW, (maps["vx"], maps["vy"], noise), strict=True))
-    if set(LEVEL_LAYERS.values()) <= set(maps):
-        layers |= {name: maps[source] for name, source in LEVEL_LAYERS.items()}
-        check = read_check(mean.attrs)
-        if check is not None:  # a series adds this error by itself
-            for component, rock_error in zip(("vx", "vy"), check.added, strict=True):
-                for name in (f"{component}_mean_error", f"{component}_mean_common_error"):
-                    layers[name] = np.sqrt(subtract_parts(layers[name], rock_error, min_fraction=1e-6))
     return {name: values.astype(np.float32) for name, values in layers.items()}
 
 
@@ -284,7 +278,7 @@ def _find_stuck(
         return xr.zeros_like(velocity.variables["vx"], np.bool_)
     pairs = velocity
     if offsets:
-        pairs = corrections.remove_offsets(state_registration(velocity).assign(offsets))
+        pairs = corrections.remove_offsets(state_registration(velocity), offsets)
     fields = read_pair_fields(velocity)[0]
     t1 = fields["t1"]
     t2 = fields["t2"]

@@ -10,11 +10,20 @@ from numpy.typing import NDArray
 
 from ..core import grid, provenance
 from ..core._advice import advise
-from ..core._velocity.corrections import GAIN_ERROR, LEVEL_LAYERS, MEAN_FLOW, MEAN_QUALITY, PACE_LAYERS, read_findings
+from ..core._velocity.corrections import (
+    FOR_LEVEL,
+    GAIN_ERROR,
+    MEAN,
+    MEAN_FLOW,
+    MEAN_QUALITY,
+    PACE_LAYERS,
+    read_findings,
+)
 from ..core._velocity.error_parts import OFFSETS, STUCK, subtract_parts
+from ..core._velocity.rock_check import read_check
 from ._level import MapLevels, limit_error_ratios, read_levels
+from ._map_dataset import VARIABLES as MAP_VARIABLES
 from ._mean_fit.passes import Remark
-from ._mean_map import VARIABLES as MAP_VARIABLES
 from ._observations import Real, Variable
 from ._outlines import MIN_CELLS, OUTLINE
 from ._pace import outputs as pace_outputs
@@ -72,7 +81,7 @@ def read_map_layers(velocity: xr.Dataset, *, is_paced: bool) -> tuple[tuple[Pace
     groups: list[tuple[str, ...]] = [STUCK.variables, (MEAN_QUALITY,)]
     paces: tuple[Pace, ...] = ()
     if is_paced and set(MEAN_FLOW) <= set(velocity):
-        groups += [MEAN_FLOW, tuple(LEVEL_LAYERS)]
+        groups += [MEAN_FLOW, tuple(MEAN.format(name) for name in FOR_LEVEL)]
         if set(PACE_LAYERS) <= set(velocity) and spans_pairs(read_paces(velocity.attrs), velocity):
             paces = read_paces(velocity.attrs)
             groups += [PACE_LAYERS, (GAIN_ERROR,)]
@@ -82,7 +91,20 @@ def read_map_layers(velocity: xr.Dataset, *, is_paced: bool) -> tuple[tuple[Pace
         # A selection with `where` leaves NaN.
         layer = velocity.variables[name].transpose("y", "x").fillna(0)  # type: ignore[no-untyped-call]
         layers[_INPUT_NAMES.get(name, name)] = xr.DataArray(layer.astype(np.uint16 if name == OUTLINE else np.float32))
-    return paces, layers
+    return paces, layers | _subtract_rock_error(layers, velocity)
+
+
+def _subtract_rock_error(layers: Mapping[str, xr.DataArray], velocity: xr.Dataset) -> dict[str, xr.DataArray]:
+    """Return the map's errors without what its check on rock has added: a series adds that by itself."""
+    check = read_check(velocity.attrs)
+    errors: dict[str, xr.DataArray] = {}
+    if check is None or MEAN.format("vx_error") not in layers:
+        return errors
+    for component, rock_error in zip(("vx", "vy"), check.added, strict=True):
+        for name in (MEAN.format(f"{component}_error"), MEAN.format(f"{component}_common_error")):
+            variance = subtract_parts(layers[name], rock_error, min_fraction=1e-6)
+            errors[name] = np.sqrt(variance).astype(np.float32)
+    return errors
 
 
 def list_map_variables(inputs: Mapping[str, Any]) -> dict[str, Variable]:

@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 
 from ..core import grid
 from ..core._attrs import RATE
-from ..core._velocity.corrections import OFFSET, OFFSET_ERROR, OFFSET_PRIOR, find_without_offset
+from ..core._velocity.corrections import IMAGE_OFFSETS, OFFSET, OFFSET_ERROR, OFFSET_PRIOR, find_without_offset
 from ..core._velocity.error_parts import GEOMETRY, OFFSETS, REGISTRATION, subtract_parts
 from ..core._velocity.vector_errors import has_matcher_errors, registration_error, split_total, total_error
 from ._mean_fit.offsets import Offsets
@@ -18,10 +18,6 @@ from ._pairs import _read_satellites, read_pair_fields
 
 Float = NDArray[np.float64]
 
-IMAGE_OFFSETS = "image_offsets"
-"""Attribute of a mean map, in JSON. `images`: for each the time [day since 1970], the offset along x and y, and 1 sigma
-of what remains [m]. `satellites`: the satellite of each; earlier releases stored none. `velocity_error`: 1 sigma of the
-part that looks like a uniform flow [meter/year]."""
 _SAME_IMAGE_DAYS = 0.002
 """A stored time matches an image within this tolerance; times are stored to a thousandth of a day."""
 _ASSUMED_COMMON_FRACTION = 0.5**0.5

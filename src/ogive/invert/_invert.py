@@ -22,6 +22,7 @@ from ..core.provenance import without_versions
 from ..errors import ParameterError, enough_memory
 from . import _smoothing
 from ._apply_map import apply_mean_map
+from ._carried_map import is_map_outdated
 from ._end_windows import WindowRequest, drop_extrapolated, is_quiet, log_end_windows, plan_windows
 from ._from_mean import (
     add_map_outputs,
@@ -129,6 +130,7 @@ def invert(
     may be stuck at zero displacement, and its check on stable ground (`vx_rock_error`).
     A sample of that ground is inverted during this call, and each window's errors grow until 95 % of it is inside.
     A crop without stable ground lacks this second check, so crop the series rather than the pairs.
+    Corrected pairs are read once during this call. If some were left out or changed, they first get a new map.
 
     Months, quarters and years begin on their first day, and weeks on Monday; `every="YS-OCT"` gives years from 1
     October. In a window that is cut to the images, a cell needs pairs on three quarters of the days. Acquisitions of
@@ -155,7 +157,7 @@ def invert(
     ({'time': 23, 'y': 1, 'x': 1, 'bnds': 2}, 'meter/year')
     """
     estimator, options, screening = _choose_method(method, options, screening, partial, is_guided=guide is not None)
-    if mean is not None:
+    if mean is not None or is_map_outdated(velocity):
         velocity = apply_mean_map(velocity, mean)
     pairs, t1, t2 = read_pair_fields(velocity)
     check_groups(screening, pairs["groups"])

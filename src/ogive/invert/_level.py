@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from ..core._velocity.corrections import LEVEL_LAYERS
+from ..core._velocity.corrections import FOR_LEVEL, MEAN
 from ..core._velocity.error_parts import COMMON_LEVEL, LEVEL, STUCK, subtract_parts
 from ..core.grid import YEAR_DAYS
 from ._calendar import JULIAN_YEAR, QUARTER_DAYS
@@ -84,10 +84,10 @@ def read_levels(inputs: Mapping[str, NDArray[Any]], smoothing_error: Float) -> M
         return np.stack([inputs[pattern.format(name)].ravel() for name in _COMPONENTS], 1).astype(np.float64)
 
     stuck_error = read(STUCK.variable)
-    if not set(LEVEL_LAYERS) <= set(inputs):  # earlier releases have corrected the pairs
+    if not all(MEAN.format(name) in inputs for name in FOR_LEVEL):  # earlier releases have corrected the pairs
         return MapLevels(zeros + np.nan, zeros, zeros + np.inf, stuck_error**2)
-    error = read("{}_mean_error")
-    common_error = read("{}_mean_common_error")
+    error = read("mean_{}_error")
+    common_error = read("mean_{}_common_error")
     common_variance = subtract_parts(common_error, stuck_error, min_fraction=0)
     local_variance = subtract_parts(error, common_error, smoothing_error, min_fraction=0)
     noise_variance = inputs["flow_noise"].reshape(-1, 1).astype(np.float64) ** 2

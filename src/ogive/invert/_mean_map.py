@@ -7,40 +7,36 @@ from functools import partial
 from typing import Any, NamedTuple
 
 import numpy as np
-import pandas as pd
 import xarray as xr
 from numpy.typing import NDArray
 
 from .. import flags
-from ..clean._correlation import Correlation, assume_correlation, read_correlation
 from ..clean._error_parts import add_error_parts
 from ..clean._geometry import list_jumps, read_geometries
 from ..clean._pixel_sizes import split_by_pixel
 from ..clean._scales import scales_of
 from ..clean._sunlight import is_sunlit
-from ..core import grid
-from ..core._attrs import RATE, map_attributes
+from ..core import provenance
 from ..core._chunks import merge_time_chunks, reduce_in_batches
 from ..core._datasets import standard_input
 from ..core._runtime.cores import use_cores
 from ..core._velocity import not_asked
 from ..core._velocity.baselines import baselines_of
-from ..core._velocity.corrections import GAIN_ERROR, GLACIER, OFFSET, drop_vectors, undo_corrections
-from ..core._velocity.error_parts import COMMON, REGISTRATION, STUCK
-from ..core._velocity.rock_check import MAP_CHECK, STILL_GROUND
+from ..core._velocity.corrections import GLACIER, OFFSET, PACES, drop_vectors, read_findings
+from ..core._velocity.error_parts import REGISTRATION
+from ..core._velocity.rock_check import MAP_CHECK
 from ..core._velocity.vector_errors import total_error
-from ..core.ground import LENGTHS
-from ..core.provenance import MAP_FIT, correction_attributes, record
 from ..errors import enough_memory
-from ._coarse_pairs import COARSE_STUCK, STUCK_ATTRIBUTES, find_coarse_long, find_stuck_cells
+from ._carried_map import inherit_doubts, read_carried_ice, read_carried_map
+from ._coarse_pairs import COARSE_STUCK, find_coarse_long, find_stuck_cells
 from ._image_offsets import describe_offsets, find_offsets, find_uncorrected, read_common_error
+from ._map_dataset import build_map, choose_correlation, label_map
 from ._mean_fit.blocks import CellFitter, Layers
 from ._mean_fit.model import FIT, Fits, Indices, Priors, make_empty_fits
-from ._mean_fit.neighbours import RADIUS_CELLS
 from ._mean_fit.pairs import describe_pairs
-from ._mean_fit.passes import REACH_CELLS, Ground, Remark, Variables, estimate_map
+from ._mean_fit.passes import REACH_CELLS, Ground, Variables, estimate_map
 from ._mean_fit.shared import Sample, estimate_shared, renumber
-from ._on_rock import STILL_ATTRIBUTES, check_and_widen_map
+from ._on_rock import check_and_widen_map
 from ._outlines import OUTLINE, draw_sample, number_outlines
 from ._pace.curve import Pace, describe_paces, read_paces
 from ._pairs import read_pair_fields, split_pair_errors
@@ -51,41 +47,6 @@ _MAX_LOADED_VECTORS = 2**22
 """A cube of up to this many vectors is read once, and stays in memory: 150 MB."""
 _MAX_STRIP_CELLS = 2**19
 """The number of cells that are estimated at once; each takes some 600 bytes."""
-_MONTHS = "january february march april may june july august september october november december"
-_ERROR_LONG_NAMES = {
-    "error": "error of {}, 1 sigma",
-    "common_error": COMMON.long_name,
-    "smoothing_error": "part of {}_error from the smoothing by chips and among neighbours",
-    "stuck_error": STUCK.long_name,
-}
-VARIABLES: dict[str, dict[str, Any]] = {
-    **{name: map_attributes(name) for name in ("vx", "vy", "v")},
-    **{
-        f"{component}_{part}": {**RATE, "long_name": long_name.format(component)}
-        for part, long_name in _ERROR_LONG_NAMES.items()
-        for component in _COMPONENTS
-    },
-    "v_error": {**RATE, "long_name": _ERROR_LONG_NAMES["error"].format("v")},
-    "count": {"units": "1", "long_name": "number of good pairs"},
-    "stuck_count": {"units": "1", "long_name": "number of pairs that matched relief which stays in place"},
-    "short_days": {"units": "day", "long_name": "baseline below which pairs are short, and judge the longer ones"},
-    "months": {
-        "long_name": "months of the year that good pairs cover",
-        "flag_masks": 1 << np.arange(12, dtype=np.uint16),
-        "flag_meanings": _MONTHS,
-    },
-    "flag": flags.attributes(),
-    "quality": {
-        "long_name": "remarks on the value",
-        "flag_masks": np.array(list(Remark), np.uint8),
-        "flag_meanings": " ".join(str(bit.name).lower() for bit in Remark),
-    },
-    OUTLINE: {"long_name": "number of the cell's pace in the attribute paces, from 1; 0 = none"},
-    "pace_gain": {"units": "1", "long_name": "how far the cell follows the pace: 1 = wholly, 0 = it is steady"},
-    GAIN_ERROR: {"units": "1", "long_name": "error of pace_gain, 1 sigma"},
-}
-"""The attributes of the variables that every mean map has."""
-GLACIER_ATTRIBUTES = {"long_name": "number of the cell's outline, from 1 for the largest; 0 = no ice"}
 
 
 class _Survey(NamedTuple):
@@ -110,8 +71,10 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
     Parameters
     ----------
     velocity : xr.Dataset
-        Filtered pairs with errors, as for `invert`. They are read now, block by block. Those that `apply_mean_map` has
-        corrected count as they were measured, so the pairs of a run give its map again.
+        Filtered pairs with errors, as for `invert`. They are read now, block by block.
+        The pairs of a run, or of `apply_mean_map`, give the map that they carry, also after cells were cropped or
+        masked. After any other change, their present vectors are fitted. No offset is then estimated again, and the
+        errors and marks for stuck pairs stay.
     ice : mask or outlines, optional
         Neighbours share nothing across its edge, and outside it a long pair that shows no motion is believed.
         Each polygon, or each connected piece of a mask, gets a pace of its own. Without it, the whole map has one.
@@ -154,55 +117,67 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
     """
     read_pair_fields(velocity)  # refuses pairs without dates
     if ice is None:
-        ice = _read_carried_ice(velocity)
-    velocity = undo_corrections(velocity)
-    if find_coarse_long(velocity).any():
+        ice = read_carried_ice(velocity)
+    glacier = None if ice is None else number_outlines(ice, velocity)
+    carried = read_carried_map(velocity, glacier)
+    if carried is not None:
+        findings = {name: velocity.attrs[name] for name in (PACES, MAP_CHECK) if name in velocity.attrs}
+        mean = build_map(carried, velocity, findings)
+    elif find_coarse_long(velocity).any():
         mean = _estimate_mean_of_several_pixel_sizes(velocity, ice)
     else:
         mean = _estimate_mean(velocity, ice)
+    return _record_fit(mean, velocity)
+
+
+def _record_fit(mean: xr.Dataset, velocity: xr.Dataset) -> xr.Dataset:
+    """Record the fit in the map's provenance. It includes the findings of a map that has corrected the pairs."""
     has_stuck = any(bool(mean[name].any()) for name in ("stuck_count", COARSE_STUCK) if name in mean)
-    findings = summarize_findings(find_offsets(velocity, mean), read_paces(mean.attrs), has_stuck=has_stuck)
-    ice_crc = None if ice is None else zlib.crc32((mean[GLACIER].values > 0).tobytes())
-    return record(mean, MAP_FIT, ice_crc=ice_crc, **findings)
+    findings = summarize_findings(velocity, find_offsets(velocity, mean), read_paces(mean.attrs), has_stuck=has_stuck)
+    ice_crc = zlib.crc32((mean[GLACIER].values > 0).tobytes()) if GLACIER in mean else None
+    if read_findings(mean) is not None:
+        mean = provenance.remove_step(mean, provenance.MAP_STEP)
+    return provenance.record(mean, provenance.MAP_FIT, ice_crc=ice_crc, **findings)
 
 
-def summarize_findings(offsets: Mapping[str, xr.Variable], paces: Iterable[Pace], *, has_stuck: bool) -> dict[str, Any]:
-    """Count the pairs with an offset and the trusted paces, for the provenance of a step."""
-    n_shifted = 0
-    if offsets:
-        is_shifted = np.any([offsets[OFFSET.format(name)].values for name in _COMPONENTS], 0)
-        n_shifted = int(np.sum(is_shifted))
-    return {"offsets": n_shifted, "paces": sum(pace.trust > 0 for pace in paces), "stuck": has_stuck}
+def summarize_findings(
+    velocity: xr.Dataset, offsets: Mapping[str, xr.Variable], paces: Iterable[Pace], *, has_stuck: bool
+) -> dict[str, Any]:
+    """Count the pairs, those with an offset, and the trusted paces, for the provenance of a step.
+
+    The offsets and stuck vectors that an earlier map has removed from `velocity` count, too.
+    """
+    earlier = read_findings(velocity) or {}
+    n_pairs = velocity.sizes["mid_date"]
+    n_earlier = min(earlier.get("offsets", 0), n_pairs)
+    if OFFSET.format("vx") in velocity:
+        n_earlier = _count_shifted(velocity.variables)
+    return {
+        "pairs": n_pairs,
+        "offsets": n_earlier + (_count_shifted(offsets) if offsets else 0),
+        "paces": sum(pace.trust > 0 for pace in paces),
+        "stuck": has_stuck or bool(earlier.get("stuck")),
+    }
 
 
-def _read_carried_ice(velocity: xr.Dataset) -> xr.DataArray | None:
-    """Return the mask of the outlines that corrected pairs carry; None if they carry none."""
-    if GLACIER not in velocity:
-        return None
-    numbers = np.nan_to_num(velocity[GLACIER].values).astype(np.intp)
-    if not numbers.any():
-        return None
-    coords = _read_map_coordinates(velocity) | {OUTLINE: xr.Variable(("y", "x"), numbers)}
-    return xr.DataArray(numbers > 0, coords, ("y", "x"))
-
-
-def _read_map_coordinates(velocity: xr.Dataset) -> dict[str, xr.Variable]:
-    """Return `y`, `x` and `mapping`, as far as the pairs have them."""
-    return {name: velocity.variables[name] for name in ("y", "x", "mapping") if name in velocity.variables}
+def _count_shifted(offsets: Mapping[Any, xr.Variable]) -> int:
+    """Count the pairs with an offset."""
+    components = [np.nan_to_num(offsets[OFFSET.format(name)].values) for name in _COMPONENTS]
+    return int(np.any(components, 0).sum())
 
 
 def _estimate_mean_of_several_pixel_sizes(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
     """Return the mean map of several sensors, without coarse long pairs where they read slower than the finest."""
     finest_mean = _estimate_mean(split_by_pixel(velocity)[0], ice)
     is_stuck = find_stuck_cells(velocity, finest_mean)
-    stuck = xr.Variable(("y", "x"), is_stuck.astype(np.uint8), {**STUCK_ATTRIBUTES, "grid_mapping": "mapping"})
+    stuck = label_map(COARSE_STUCK, is_stuck.astype(np.uint8))
     is_dropped = velocity.variables["vx"].notnull() & find_coarse_long(velocity) & (stuck == 1)
     return _estimate_mean(drop_vectors(velocity, is_dropped), ice).assign({COARSE_STUCK: stuck})
 
 
 @use_cores()
 def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
-    """Return the mean map of pairs without corrections; `ice` is as in `mean_map`."""
+    """Fit the mean map to the vectors of these pairs; `ice` is as in `mean_map`."""
     fields, t1, t2 = read_pair_fields(velocity)
     glacier = number_outlines(ice, velocity)
     scales = scales_of(velocity)
@@ -227,12 +202,11 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
     outline = renumber(glacier, list(paces))
 
     # 2. All cells are fitted.
-    correlation = read_correlation(velocity.attrs) or assume_correlation(scales, scales.cell)
     ground = Ground(
         glacier > 0,
         scales.cell,
         scales.pixel,
-        correlation,
+        choose_correlation(velocity),
         outline=outline,
         paces=tuple(paces.values()),
         counts_gaps=True,
@@ -243,50 +217,16 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
 
     # 3. The stable ground shows whether the errors are large enough.
     check = check_and_widen_map(maps, velocity, is_ice=(glacier > 0) & (ice is not None))
+    check = inherit_doubts(maps, velocity, check)
 
     # 4. The arrays become a dataset.
-    attrs = _describe_map(velocity, t1.min(), t2.max(), correlation, scales.cell)
-    if needs_offsets:
-        attrs |= describe_offsets(offsets, pairs, order)
-    attrs |= describe_paces(_add_sizes(paces.values(), maps))
-    attrs["provenance"] = velocity.attrs.get("provenance", "{}")
-    variables = {name: _label_map(maps[name], variable_attrs) for name, variable_attrs in VARIABLES.items()}
-    mean = xr.Dataset(variables, _read_map_coordinates(velocity), attrs)
+    findings = describe_offsets(offsets, pairs, order) if needs_offsets else {}
+    findings |= describe_paces(_add_sizes(paces.values(), maps))
     if check is not None:
-        mean[STILL_GROUND] = _label_map(maps[STILL_GROUND], STILL_ATTRIBUTES)
-        mean.attrs[MAP_CHECK] = check.to_json()
+        findings[MAP_CHECK] = check.to_json()
     if ice is not None:
-        numbers = np.minimum(glacier, np.iinfo(np.uint16).max).astype(np.uint16)
-        mean[GLACIER] = _label_map(numbers, GLACIER_ATTRIBUTES)
-    return mean
-
-
-def _label_map(values: NDArray[Any], attrs: Mapping[str, Any]) -> xr.Variable:
-    """Return an array (y, x) as a variable with these attributes and a grid mapping."""
-    return xr.Variable(("y", "x"), values, {**attrs, "grid_mapping": "mapping"})
-
-
-def _describe_map(
-    velocity: xr.Dataset, start: np.datetime64, end: np.datetime64, correlation: Correlation, cell: float
-) -> dict[str, Any]:
-    """Return the attributes of a mean map that do not depend on its fit. `cell` is the side of a cell [m]."""
-    return {
-        "Conventions": "CF-1.11",
-        "title": "Glacier surface velocity, mean map",
-        "kind": "mosaic",
-        "schema_version": grid.SCHEMA_VERSION,
-        "time_coverage_start": pd.Timestamp(start).isoformat(timespec="seconds"),
-        "time_coverage_end": pd.Timestamp(end).isoformat(timespec="seconds"),
-        "year_length_days": grid.YEAR_DAYS,
-        **{name: velocity.attrs[name] for name in (LENGTHS, "projection") if name in velocity.attrs},
-        **correction_attributes(velocity),
-        **pool_correlation(correlation, cell).attributes(),
-    }
-
-
-def pool_correlation(correlation: Correlation, cell: float) -> Correlation:
-    """Return the correlation in a mean map from that in its pairs: cells with shared neighbours act as larger chips."""
-    return correlation._replace(chip=correlation.chip + RADIUS_CELLS * cell)
+        maps[GLACIER] = np.minimum(glacier, np.iinfo(np.uint16).max).astype(np.uint16)
+    return build_map(maps, velocity, findings)
 
 
 def _mark_gaps(maps: Variables, survey: _Survey) -> None:

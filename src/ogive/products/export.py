@@ -36,7 +36,7 @@ from ..formats import _itslive, _ticoi_layout
 from ..formats._own_rasters import ESTIMATOR, PERIOD
 from ..formats._point_tables import describe_table
 from ..invert._apply_map import average_pairs
-from ..invert._mean_map import VARIABLES as MAP_VARIABLES
+from ..invert._map_dataset import VARIABLES as MAP_VARIABLES
 from ..store._schema import add_derived, itslive_attributes
 from . import _netcdf
 from ._gis import write_bands, write_map, write_points

@@ -8,7 +8,7 @@ from ._analyses.steps import write_analyses, write_masks
 from ._dispatch import analyse, run
 from ._prepare import pairs_of
 from ._reporting import open_results, report
-from ._run import client_of, find_and_save_ground, save_config, write_series, write_velocity
+from ._run import client_of, find_and_save_ground, save_config, write_series
 from ._scripting import prepare, prepare_run, write_matches
 from ._search import align_scenes, find, resolve_config, without_empty
 from ._steps.cleaning import apply_filters, correct_and_filter
@@ -18,6 +18,7 @@ from ._steps.mean import write_map
 from ._steps.parallax import correct_parallax
 from ._steps.stable import find_ground, stable_mask
 from ._steps.sunlight import correct_sunlight
+from ._steps.velocity import write_velocity
 from .config import (
     MAP,
     MATCHES,

@@ -1,8 +1,7 @@
 """The order of a run: prepare, match, and then a list of steps from the matches to the analyses.
 
-`run` executes the list, `update` swaps the steps that write for steps that append, and `script` prints it. Whatever
-depends on the settings, the scenes or the folder is decided inside a step. So a program that is printed before the run
-still does what the run will do.
+`run` and `update` execute the list, and `script` prints it. Whatever depends on the settings, the scenes or the folder
+is decided inside a step. So a program that is printed before the run still does what the run will do.
 """
 
 from collections.abc import Callable, Iterable
@@ -18,9 +17,10 @@ from ._analyses.steps import write_analyses, write_masks
 from ._defaults.choices import UserKernel
 from ._prepare import check_output, prepare_for_output
 from ._reporting import report_run
-from ._run import client_of, find_and_save_ground, match_pairs, write_series, write_velocity
+from ._run import client_of, find_and_save_ground, match_pairs, write_series
 from ._steps.cleaning import correct_and_filter
 from ._steps.mean import write_map
+from ._steps.velocity import write_velocity
 from ._steps.warmup import compile_in_background
 from .config import RunConfig
 from .result import RunResult

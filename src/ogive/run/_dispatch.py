@@ -19,8 +19,8 @@ from ._defaults.choices import Choices, UserKernel, load_choices
 from ._search import align_scenes, find, open_run_cube, without_empty
 from ._steps.fronts import has_current_flags
 from ._steps.outlines import restore_outlines
+from ._steps.records import is_finished_store
 from ._steps.scenes import select_items
-from ._steps.series_update import is_finished_store
 from ._steps.zones import drop_scenes, list_copies
 from .config import SERIES, VELOCITY, RunConfig
 

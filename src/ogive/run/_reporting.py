@@ -10,12 +10,12 @@ from numpy.typing import NDArray
 
 from .. import store
 from ..core._advice import advise_in
+from ..core._datasets.axes import sort_pairs
 from ..core._inputs.arguments import accepts_text
 from ..core._runtime.progress import begin_step
 from ..core._storage.paths import AnyPath, as_path
-from ..core._velocity.rock_check import STILL_GROUND
+from ..core._velocity.corrections import drop_map
 from ..errors import ParameterError, command
-from ..invert import apply_mean_map
 from . import summary
 from ._advice import RUN_FILE
 from ._analyses.steps import report_analyses
@@ -33,7 +33,7 @@ from ._steps.checks import RunCheck, check_errors
 from ._steps.exports import write_exports
 from ._steps.extent import ice_mask
 from ._steps.glaciers import find_area, list_glaciers, tabulate_glaciers
-from ._steps.mean import renew_map
+from ._steps.mean import ensure_corrected, renew_map
 from ._steps.outlines import restore_outlines
 from ._steps.series import plan_series
 from ._steps.sharing import restore_settings_files
@@ -111,6 +111,8 @@ def _report_stores(
     if raw.nbytes + velocity.nbytes <= _MAX_LOADED_BYTES:
         raw = raw.compute()
         velocity = velocity.compute()
+    raw = sort_pairs(raw)  # an update appends to the matches
+    velocity = ensure_corrected(sort_pairs(velocity), mean)
 
     # 1. The speed, the notes, and the check of the errors.
     area = find_area(config, mean)
@@ -156,7 +158,7 @@ def _report_stores(
     write_exports(output, mean, glacier_table)
 
     # 3. Further sections, and the page.
-    chapters = _list_chapters(config, velocity, mean, series)
+    chapters = _list_chapters(config, velocity, series)
     page = summary.write(
         output,
         config,
@@ -193,15 +195,13 @@ def _make_check_note(check: RunCheck, doubts: list[str], on_rock: str) -> dict[s
     return {topic: text}
 
 
-def _list_chapters(
-    config: RunConfig, velocity: xr.Dataset, mean: xr.Dataset, series: xr.Dataset | None
-) -> list[Chapter]:
+def _list_chapters(config: RunConfig, velocity: xr.Dataset, series: xr.Dataset | None) -> list[Chapter]:
     """Return the chapters of the report on areas and on the analyses. The results of the areas are written here."""
     chapters = report_analyses(config)
     if config.areas.sources() or config.change.wanted:
         from ._html.areas import report_areas  # loads matplotlib
 
-        dataset = choose_dataset(apply_mean_map(velocity, mean), series)
+        dataset = choose_dataset(velocity, series)
         chapters.insert(0, report_areas(config, dataset))
     return chapters
 
@@ -238,7 +238,7 @@ def open_results(output: str | Path) -> tuple[RunConfig, xr.Dataset, xr.Dataset 
     config = _read_config(output)
     velocity = store.open_velocity(output / VELOCITY)
     # Ignore a series left by an earlier run if the current settings produce none.
-    unchecked = velocity.drop_vars(STILL_GROUND, errors="ignore")  # so that the plan reads no vector
+    unchecked = drop_map(velocity)  # so that the plan reads no vector
     has_series = (output / SERIES).exists() and plan_series(config, unchecked).series is not None
     series = store.open_velocity(output / SERIES) if has_series else None
     return config, velocity, series

@@ -11,7 +11,6 @@ import xarray as xr
 from .. import store
 from ..clean._pixel_sizes import split_by_pixel
 from ..cluster import assert_room, connect
-from ..core import provenance
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.urls import strip_secrets
 from ..core._runtime.progress import begin_step
@@ -27,7 +26,6 @@ from ._analyses.steps import write_store
 from ._defaults.choices import save_choices
 from ._defaults.left_out import save_left_out
 from ._display import format_cost
-from ._html import reasons
 from ._prepare import PreparedRun
 from ._steps.alignment import ALIGNMENT, Alignment, save_alignment
 from ._steps.cleaning import apply_filters
@@ -47,7 +45,7 @@ from ._steps.stable import (
     save_ground,
 )
 from ._steps.stored_pairs import label_stored_pairs
-from .config import CELLS, CHOICES, ICE, MATCHES, SERIES, STABLE, VELOCITY, RunConfig
+from .config import CELLS, CHOICES, ICE, MATCHES, SERIES, STABLE, RunConfig
 
 if TYPE_CHECKING:
     from distributed import Client
@@ -128,30 +126,12 @@ def find_and_save_ground(config: RunConfig, raw: xr.Dataset) -> None:
     save_ground(ground, as_path(config.output))
 
 
-def write_velocity(config: RunConfig, velocity: xr.Dataset, **options: Any) -> xr.Dataset:
-    """Write the corrected pairs and open their store; the options are `client`, `progress` and `watch` of `run`."""
-    write_store(config, velocity, VELOCITY, overwrite=True, resume=True, **options)
-    return open_corrected(config)
-
-
-def open_corrected(config: RunConfig) -> xr.Dataset:
-    """Open the store of a run's corrected pairs, and warn if they had no stable ground at all.
-
-    `correct.stable_ground` itself warns of too little stable ground.
-    """
-    velocity = store.open_store(as_path(config.output) / VELOCITY)
-    if "stable_shift_flag" not in velocity and provenance.correction(velocity).state == "none":
-        log.warning("%s", reasons.stable_ground(config, velocity))
-    return velocity
-
-
 def write_series(
     config: RunConfig, velocity: xr.Dataset, mean: xr.Dataset | None = None, **options: Any
 ) -> xr.Dataset | None:
     """Invert the pairs and open the series, or return None if the run has none; options as in `write_velocity`.
 
-    `mean` is the mean map from `write_map`, which identifies the pairs that are stuck at zero displacement. Without
-    `mean`, the map is written first.
+    `mean` is the mean map from `write_map`, which gives the series its level. Without `mean`, the map is written first.
     """
     if mean is None:
         mean = write_map(config, velocity, **options)

@@ -58,8 +58,7 @@ class RunResult:
         The raw matches, retained so that corrections and filters never need the images again. If the run lies in a
         bucket, this and all other paths are strings with the reading methods of `Path`.
     velocity : Path
-        The velocity cube: corrected for stable ground and filtered. `open_store` opens it as it is, and
-        `open_velocity` with the corrections of the mean map.
+        The velocity cube: all pairs in order of time, filtered, and corrected by stable ground and by the mean map.
     series : Path or None
         The regular time series.
     report : Path

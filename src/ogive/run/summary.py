@@ -15,12 +15,11 @@ from .. import flags, validate
 from ..clean._sequence import FILTERS as FILTERS
 from ..core import grid, ground, provenance
 from ..core._chunks import slice_along_time
+from ..core._datasets.axes import sort_pairs
 from ..core._storage.paths import AnyPath, put_file
-from ..core._velocity.corrections import CORRECTIONS
 from ..core._velocity.median_map import map_at
 from ..cube.places import name_points
 from ..errors import enough_memory
-from ..invert import apply_mean_map
 from ..validate._why import coverage
 from ..view._significance import find_significant
 from ._analyses.exhibits import show_table
@@ -33,7 +32,7 @@ from ._steps.alignment import load_alignment
 from ._steps.cells import find_matched_cells
 from ._steps.exports import GEOTIFF, GLACIERS, list_exports
 from ._steps.extent import ice_outlines, mask_outlined_ice, rasterize_shapes, trace_water
-from ._steps.mean import estimate_run_map
+from ._steps.mean import ensure_corrected, estimate_run_map
 from ._trunk import TRUNK, Trunk, measure_trunk
 from .config import MAP, MATCHES, SERIES, VELOCITY
 from .report import Chapter, Exhibit, Part, _render_page
@@ -67,7 +66,6 @@ _FILES = {
     MAP: "The mean map with all its variables. Zarr stores are folders; open them with xarray or ogive.open_velocity.",
     SERIES: "The time series.",
     VELOCITY: "The corrected and filtered velocities of all pairs.",
-    CORRECTIONS: "The offsets and stuck vectors that the mean map found in them; ogive.open_velocity removes these.",
     MATCHES: "The velocities of all pairs before correction and filters.",
     "pairs.csv": "The dates, valid shares and offsets of all pairs.",
     "run.json": "All settings of the run.",
@@ -98,8 +96,10 @@ def tables(
     -------
     dict of DataFrame
         "Stable ground" has the offset and scatter before and after the correction; it needs the mask `stable`.
-        "Pairs" has one row for each pair. "Flags" has the share of the vectors with each flag that occurs.
+        "Pairs" has a row for each pair, by time. "Flags" has the share of the vectors with each flag that occurs.
     """
+    raw = sort_pairs(raw)  # an update appends to the matches
+    corrected = sort_pairs(corrected)
     census = _take_census(corrected, stable, ice)
     pairs = _list_pairs(raw).join(census.pairs.filter(like="valid on"))
     result: dict[str, pd.DataFrame] = {}
@@ -267,7 +267,7 @@ def write(
 
     # The figures of the speed, and the tables.
     speed: list[Part] = [figures.speed_map(output, config, mean, points, outlines), *describe_map(config, mean)]
-    pairs_of_map = apply_mean_map(corrected, mean)
+    pairs_of_map = ensure_corrected(corrected, mean)
     if series is not None:
         speed.append(figures.time_series(output, series, pairs_of_map, points))
     if pace is not None:

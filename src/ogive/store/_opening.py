@@ -7,7 +7,6 @@ extended, each coordinate is read by itself.
 
 import asyncio
 import contextlib
-import re
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
@@ -44,12 +43,12 @@ from ..core._storage._ledger import (
 from ..core._storage.icechunk import Snapshot
 from ..core._storage.objects import Bucket, Folder, Storage, wait_if_busy
 from ..core._storage.paths import AnyPath, as_path
-from ..core._velocity.corrections import CORRECTIONS, PAIRS_CHECKSUM, apply_corrections, hash_pairs
 from ..core.kinds import PAIR_DIMENSION
 from ..errors import StoreError
 from ..formats import open_foreign
 from ..formats._readings import Given
 from ._lost import RequiredObjects, assert_no_metadata_lost
+from ._old_runs import correct_old_pairs
 from ._preflight.shared_files import SharedStore
 from ._resume import state_token
 from ._schema import drop_derived
@@ -57,9 +56,6 @@ from ._template import open_dataset, to_buffers
 
 if TYPE_CHECKING:
     import icechunk
-
-_RUN_VELOCITY = re.compile(r"(?<![^/\\])velocity\.zarr/?(?=\?|$)")
-"""Matches `velocity.zarr`, the store of a run's pairs, at the end of a path or URL."""
 
 
 @accepts_text
@@ -69,8 +65,7 @@ def open_store(
     """Open a store that `write` made, of any kind, whether or not this process has registered that kind.
 
     Maps are lazy, in the blocks of the store; coordinates and variables of one dimension are in memory. For velocities,
-    `open_velocity` also corrects the pairs of a run by its mean map, converts other units to m/yr, and has arguments
-    for the products of other programs.
+    `open_velocity` also converts other units to m/yr, and has arguments for the products of other programs.
 
     Parameters
     ----------
@@ -151,8 +146,7 @@ def open_velocity(
 ) -> xr.Dataset:
     """Open velocities lazily: a store written by `write`, the pairs in a run's folder, or another program's product.
 
-    The pairs of a run come corrected by its mean map (`apply_mean_map`), from the store `corrections.zarr` beside them.
-    `open_store` opens them as they are stored. Runs of earlier releases have no such store until they are run again.
+    A run of version 0.3.0 has its corrections in `corrections.zarr`, beside its pairs; they are applied here.
 
     These products are supported: ITS_LIVE cubes, version 2 and 2.2 (Zarr, also by URL, or netCDF); ITS_LIVE image
     pairs, version 1 and 2 (netCDF, one file or a list of files); ITS_LIVE point tables (CSV); cubes in the generic
@@ -229,9 +223,7 @@ def open_velocity(
     """
     path = _find_velocity_of_run(path) or path
     ds = _open(path, partial, snapshot, Given(units, dates, crs, vy_down, dem))
-    corrections = _open_corrections(path, ds)
-    if corrections is not None:
-        ds = apply_corrections(ds, corrections)
+    ds = correct_old_pairs(ds, path, open_store)
     # A store keeps the unit that it was written in.
     return decode_values(ds, "velocity", strict=False) if "vx" in ds else ds
 
@@ -421,24 +413,6 @@ def _zarr_store(storage: Storage, root: bytes, required: RequiredObjects) -> Any
     source.preloaded = to_buffers({ROOT: root})
     source.required = required
     return source
-
-
-def _open_corrections(path: object, velocity: xr.Dataset) -> xr.Dataset | None:
-    """Open the corrections that a run has stored beside its pairs; None unless they are finished and of these pairs."""
-    if not isinstance(path, str | Path):
-        return None
-    name, count = _RUN_VELOCITY.subn(CORRECTIONS, str(path))
-    if not count or "vx" not in velocity:
-        return None
-    target = _CachingStorage(storage_of(name))
-    try:
-        attributes = attributes_of(target) if is_store(target) else {}
-    except StoreError:  # a server may refuse to say that an object is missing
-        return None
-    if attributes.get(PAIRS_CHECKSUM) != hash_pairs(velocity) or attributes.get(STATUS) != COMPLETE:
-        return None
-    with wrap_parse_errors(target.name, StoreError):
-        return _open_with_ledger(target, partial=False)
 
 
 def _find_velocity_of_run(path: object) -> AnyPath | None:

@@ -106,6 +106,28 @@ def read_scene_record(ledger: Ledger, files: LedgerFiles = PRESENT) -> Record:
     return scenes
 
 
+def identify_dataset(ds: xr.Dataset) -> str:
+    """Return a checksum that two lazy datasets share only if they certainly have the same values."""
+    computation = identify_computation(ds)
+    if computation.unseen:
+        return uuid4().hex
+    content = json.dumps([fingerprint(ds, computation), asdict(computation)], sort_keys=True)
+    return hashlib.sha256(content.encode()).hexdigest()
+
+
+def write_origin(ledger: Ledger, origin: str) -> None:
+    """Add to the record of a store what it was made from by way of a temporary store. A rewrite drops the entry."""
+    record = read_record(ledger)
+    if record:
+        ledger.storage.put(PRESENT.computation, seal(record | {"origin": origin}))
+
+
+def read_origin(ledger: Ledger) -> str | None:
+    """Return what `write_origin` has recorded; None if there is no such entry."""
+    origin: str | None = read_record(ledger).get("origin")
+    return origin
+
+
 def is_same_release(record: dict[str, Any], origin: Computation) -> bool:
     """Return True if the record and the computation have the same source in the files of ogive that both use."""
     # A file that no longer exists was renamed or removed since.

@@ -7,7 +7,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core._datasets import standard_input
-from ..core._velocity.corrections import LEVEL_LAYERS
+from ..core._velocity.corrections import drop_map
 from ..core._velocity.vector_errors import total_error
 from ..errors import ParameterError
 from ..invert import Screening, invert
@@ -18,7 +18,7 @@ _DEFAULT = Screening()
 _DAY = np.timedelta64(86400, "s")
 
 
-@standard_input(directions="warn", velocity=("pairs", "measured"))
+@standard_input(directions="warn", velocity="pairs")
 def pairs_hold_out(
     velocity: xr.Dataset,
     fraction: float = 0.2,
@@ -87,8 +87,8 @@ def pairs_hold_out(
     if not scored.any():
         raise ParameterError("dt_max, span", rule="leave no held-out pair to score", value=(dt_max, span))
     intervals, number = np.unique(np.stack([t1, t2], 1)[scored], axis=0, return_inverse=True)
-    # The level of the mean map has seen the pairs that are held out.
-    training = velocity.isel(mid_date=~held_out).drop_vars(LEVEL_LAYERS, errors="ignore")
+    # The mean map has seen the pairs that are held out.
+    training = drop_map(velocity.isel(mid_date=~held_out))
     with quiet_windows():
         series = invert(training, method=method, every=intervals, partial=False, options=options, screening=screening)
     series = series.compute()

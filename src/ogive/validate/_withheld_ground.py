@@ -14,6 +14,7 @@ from ..clean import correct
 from ..core import provenance
 from ..core._advice import advise
 from ..core._datasets import standard_input
+from ..core._datasets.axes import sort_pairs
 from ..core._runtime.words import format_count
 from ..core._velocity.vector_errors import is_corrected
 from ..errors import MaskError, ParameterError
@@ -87,6 +88,9 @@ def ground_hold_out(
     >>> ground_hold_out(still, xr.ones_like(velocity["vx"][0], bool)).verdict
     'consistent'
     """
+    if filtered is not None and not np.array_equal(matches["mid_date"].values, filtered["mid_date"].values):
+        matches = sort_pairs(matches)  # after an update, only the corrected pairs of a run are in order of time
+        filtered = sort_pairs(filtered)
     network = read_network(matches)
     mask = require_mask(matches, mask)
     if split and provenance.correction(matches).state in ("some", "all"):

@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._runtime.words import format_count
+from ..core._velocity.corrections import drop_map
 from ..errors import ParameterError
 from ..invert import METHODS, Screening, invert
 from ..invert._end_windows import quiet_windows
@@ -57,7 +58,7 @@ class _Fold(NamedTuple):
     """Pairs between two withheld images, unless an earlier fold has tested them."""
 
 
-@standard_input(directions="warn", velocity=("pairs", "measured"))
+@standard_input(directions="warn", velocity="pairs")
 def images_hold_out(
     velocity: xr.Dataset,
     mask: Any = None,
@@ -157,7 +158,7 @@ def images_hold_out(
     return replace(check, scores=check.scores | {"own_fraction": float(own_fraction)})
 
 
-@standard_input(directions="warn", velocity=("pairs", "measured"))
+@standard_input(directions="warn", velocity="pairs")
 def series_halves(
     velocity: xr.Dataset,
     mask: Any = None,
@@ -269,7 +270,7 @@ def _read_sample(velocity: xr.Dataset, mask: Any, cells: int) -> _Sample:
     network = read_network(velocity)
     cells_in_memory = max(MOST_VECTORS // network.position.size, 1)
     drawn = draw_ice_cells("validate", velocity, mask, min(cells, cells_in_memory))
-    sample = read_cells(velocity, network.position, drawn)
+    sample = read_cells(drop_map(velocity), network.position, drawn)  # the mean map has seen all images
     has_values = (np.isfinite(sample["vx"].values) & np.isfinite(sample["vy"].values)).any((1, 2))
     if not has_values.any():
         fix = "pass the ice as mask, or draw more cells"

@@ -30,7 +30,7 @@ STEP = "correct.parallax"
 """Name of the step in the provenance."""
 
 
-@standard_input(directions="warn", velocity=("pairs", "flags", "measured"))
+@standard_input(directions="warn", velocity=("pairs", "flags"))
 def parallax(velocity: xr.Dataset) -> xr.Dataset:
     """Subtract from pairs across two orbits the offset that their view angles cause on ice.
 

@@ -138,6 +138,13 @@ def sort_windows(data: Data) -> Data:
     return data.isel(time=np.argsort(data["time"].values, kind="stable"))
 
 
+def sort_pairs(velocity: xr.Dataset) -> xr.Dataset:
+    """Sort pairs by `mid_date`; those of the same date keep their order."""
+    if velocity.indexes["mid_date"].is_monotonic_increasing:
+        return velocity
+    return velocity.isel(mid_date=np.argsort(velocity["mid_date"].values, kind="stable"))
+
+
 def name_mapping(data: Data) -> Data:
     """Make the coordinate `mapping` the coordinate system of the maps, where another library has named another."""
     if not isinstance(data, xr.Dataset) or "vx" not in data.variables:

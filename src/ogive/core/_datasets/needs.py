@@ -9,13 +9,11 @@ from ... import flags
 from ...errors import GridError, ParameterError
 from .._advice import advise
 from .._attrs import PAIR_ATTRIBUTES, map_attributes, with_attrs
-from .._velocity.corrections import undo_corrections
-from .variables import CELL_VARIABLE_PATTERN, DATES, PAIR_VARIABLE_PATTERN, is_missing, restore_variables
+from .variables import CELL_VARIABLE_PATTERN, DATES, PAIR_VARIABLE_PATTERN, is_missing
 
-Need = Literal["cells", "times", "windows", "layers", "dates", "pairs", "flags", "measured"]
+Need = Literal["cells", "times", "windows", "layers", "dates", "pairs", "flags"]
 """The axes y and x; any time axis; a series with the bounds of its windows; the axis `mid_date`; with the dates of the
-images; with their vectors, too; `v` and `flag`, which are derived where they are missing; pairs without the corrections
-of a mean map, which are undone."""
+images; with their vectors, too; `v` and `flag`, which are derived where they are missing."""
 
 _VARIABLES = {"layers": ("vx", "vy"), "dates": DATES, "pairs": ("vx", "vy", *DATES)}
 _BEFORE_MEAN_FIX = "take this step before a mean or resample over time"
@@ -28,8 +26,6 @@ def provide(dataset: xr.Dataset, name: str, need: Need) -> xr.Dataset:
     ------
     ParameterError, GridError
     """
-    if need == "measured":
-        return undo_corrections(restore_variables(dataset))
     if need in ("cells", "flags"):
         return _with_cells(dataset, name) if need == "cells" else _with_flags(dataset, name)
     out = _with_time_axis(dataset)

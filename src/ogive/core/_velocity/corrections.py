@@ -1,10 +1,8 @@
-"""The corrections that a mean map finds for its pairs: how they are applied, and how they are undone.
+"""Pairs that a mean map has corrected: what is taken from their vectors, and what they carry of the map.
 
-Corrected pairs keep all that was taken from them. So a step that needs the pairs as they were measured undoes the
-corrections first, and no offset is ever subtracted twice. `invert.apply_mean_map` finds them; a run stores them.
+Corrections are final: no function adds an offset back or restores a vector. `invert.apply_mean_map` finds them.
 """
 
-import hashlib
 import json
 from collections.abc import Mapping
 from typing import Any
@@ -15,42 +13,71 @@ from numpy.typing import NDArray
 
 from ... import flags
 from .. import provenance
-from .._attrs import make_variable
+from .._attrs import RATE, make_variable
 from ..provenance import MAP_STEP
 from .error_parts import OFFSETS, REGISTRATION, STUCK, subtract_parts
 from .rock_check import MAP_CHECK, STILL_GROUND
+from .vector_errors import total_error
 
 CORRECTIONS = "corrections.zarr"
-"""The store beside a run's `velocity.zarr`."""
-FINDINGS, PAIRS_CHECKSUM, PACES = "findings", "pairs_checksum", "paces"
-"""Attributes of corrections: the parameters of their step in JSON, the `hash_pairs` of their pairs, the map's paces."""
+"""The store beside a run's `velocity.zarr`, from which version 0.3.0 and its users' programs correct the pairs."""
+FINDINGS = "findings"
+"""Attribute of corrections: the parameters of their step, in JSON."""
+PACES = "paces"
+"""Attribute of a mean map, in JSON: the relative speed of each glacier through time."""
+IMAGE_OFFSETS = "image_offsets"
+"""Attribute of a mean map, in JSON. `images`: for each the time [day since 1970], the offset along x and y, and 1 sigma
+of what remains [m]. `satellites`: the satellite of each; earlier releases stored none. `velocity_error`: 1 sigma of the
+part that looks like a uniform flow [meter/year]."""
 OFFSET, OFFSET_ERROR, OFFSET_PRIOR = "{}_image_offset", "{}_image_offset_error", "{}_image_offset_prior"
 """On mid_date, for vx and vy: the offset that is subtracted, and its 1 sigma after and before the mean map."""
-IS_STUCK, STUCK_VECTOR = "stuck", "{}_stuck"
-"""On (mid_date, y, x): the mask in the corrections, and in corrected pairs the vectors that it has removed."""
+IS_STUCK = "stuck"
+"""On (mid_date, y, x): 1 where a vector was removed, because it had matched relief that stays in place."""
 GLACIER = "glacier"
 """The variable that numbers the outlines of the ice from 1 on, the largest first."""
 MEAN_FLOW = ("vx_mean", "vy_mean", "v_mean_noise")
 PACE_LAYERS = ("outline", "pace_gain", "pace_share")
 GAIN_ERROR = "pace_gain_error"
-LEVEL_LAYERS = {
-    "vx_mean_error": "vx_error",
-    "vy_mean_error": "vy_error",
-    "vx_mean_common_error": "vx_common_error",
-    "vy_mean_common_error": "vy_common_error",
-    "mean_count": "count",
-}
-"""The layers with which a series takes its level from the map, and their names in the map."""
-MEAN_QUALITY = "mean_quality"
-LAYERS = (*MEAN_FLOW, *PACE_LAYERS, GAIN_ERROR, *LEVEL_LAYERS, MEAN_QUALITY, *STUCK.variables, GLACIER, STILL_GROUND)
-"""On (y, x): what corrected pairs carry of their map, for a series and for another map."""
-_MAP_ATTRIBUTES = (PACES, MAP_CHECK)
-"""The attributes that corrected pairs carry of their map."""
-_COMPONENTS = ("vx", "vy")
-_PAIR_VARIABLES = (
-    *(pattern.format(name) for pattern in (OFFSET, OFFSET_ERROR, OFFSET_PRIOR) for name in _COMPONENTS),
-    OFFSETS.variable,
+MEAN = "mean_{}"
+"""The name in corrected pairs of a variable that is copied from their map."""
+FOR_LEVEL = ("vx_error", "vy_error", "vx_common_error", "vy_common_error", "count")
+"""The variables of a map with which a series takes its level from it."""
+FOR_WHOLE_MAP = (
+    "v",
+    "v_error",
+    "vx_smoothing_error",
+    "vy_smoothing_error",
+    *STUCK.variables,
+    "stuck_count",
+    "short_days",
+    "months",
+    "flag",
+    "coarse_stuck",
 )
+"""The variables of a map that no series needs. Pairs carry them only if the map was fitted to just these pairs."""
+MEAN_QUALITY = MEAN.format("quality")
+CELL_SUMMARY = {
+    "mapped_count": {"units": "1", "long_name": "number of the cell's vectors when the mean map was applied"},
+    "mapped_vx": {"units": RATE["units"], "long_name": "plain mean of vx when the mean map was applied"},
+    "mapped_vy": {"units": RATE["units"], "long_name": "plain mean of vy when the mean map was applied"},
+    "mapped_error": {"units": RATE["units"], "long_name": "plain mean of the errors when the mean map was applied"},
+}
+"""The layers that show whether a cell still has the vectors that its map describes, and their attributes."""
+LAYERS = (
+    *MEAN_FLOW,
+    *PACE_LAYERS,
+    GAIN_ERROR,
+    *STUCK.variables,
+    *(MEAN.format(name) for name in (*FOR_LEVEL, *FOR_WHOLE_MAP)),
+    MEAN_QUALITY,
+    GLACIER,
+    STILL_GROUND,
+    *CELL_SUMMARY,
+)
+"""On (y, x): what corrected pairs carry of their map."""
+_MAP_ATTRIBUTES = (PACES, MAP_CHECK)
+"""The attributes that belong to the `LAYERS`."""
+_COMPONENTS = ("vx", "vy")
 
 
 def read_findings(dataset: xr.Dataset) -> dict[str, Any] | None:
@@ -58,60 +85,95 @@ def read_findings(dataset: xr.Dataset) -> dict[str, Any] | None:
     return provenance.find_step(dataset, MAP_STEP)
 
 
-def hash_pairs(velocity: xr.Dataset) -> str:
-    """Hash the steps and the number of pairs, by which stored corrections recognise their pairs."""
-    history = provenance.without_versions(velocity.attrs).get("provenance", {})
-    content = [history | {"steps": history.get("steps", [])}, dict(velocity["vx"].sizes)]
-    return hashlib.sha256(json.dumps(content, sort_keys=True).encode()).hexdigest()[:32]
-
-
 def find_without_offset(velocity: xr.Dataset) -> NDArray[np.bool_]:
-    """Find the pairs that a mean map has freed of offsets for good, because `fuse` or a selection dropped these."""
+    """Find the pairs that a mean map has corrected already, so that no other may estimate their offsets."""
     if OFFSETS.variable in velocity:
         return np.asarray(velocity[OFFSETS.variable].values > 0)
-    return np.full(velocity.sizes["mid_date"], bool((read_findings(velocity) or {}).get("offsets")))
+    return np.full(velocity.sizes["mid_date"], read_findings(velocity) is not None)
 
 
 def apply_corrections(velocity: xr.Dataset, corrections: xr.Dataset) -> xr.Dataset:
-    """Subtract the offsets, remove the stuck vectors, and attach the `LAYERS`; lazy if the inputs are."""
+    """Subtract the offsets, remove the stuck vectors, and replace the `LAYERS`; lazy if the inputs are."""
     findings = json.loads(corrections.attrs[FINDINGS])
     found = corrections.variables
-    carried = {name: found[name] for name in (*_PAIR_VARIABLES, *LAYERS) if name in found}
-    out = velocity.assign({name: make_variable(values, values.attrs) for name, values in carried.items()})
+    out = drop_map(velocity)
     if OFFSETS.variable in found:
-        out = remove_offsets(out)
+        out = remove_offsets(out, found)
     if findings["stuck"]:
-        is_stuck = found[IS_STUCK] == 1
-        out = drop_vectors(out.assign(_keep_stuck(out, is_stuck)), is_stuck)
-    of_map = {name: corrections.attrs[name] for name in _MAP_ATTRIBUTES if name in corrections.attrs}
-    return provenance.record(out.assign_attrs(of_map), MAP_STEP, **findings)
+        out = _remove_stuck(out, found[IS_STUCK])
+    out = out.assign({name: make_variable(found[name], found[name].attrs) for name in LAYERS if name in found})
+    out = out.assign(summarize_cells(out))
+    out.attrs |= {name: value for name, value in corrections.attrs.items() if name in (*_MAP_ATTRIBUTES, IMAGE_OFFSETS)}
+    if read_findings(out) is not None:
+        out = provenance.remove_step(out, MAP_STEP)
+    return provenance.record(out, MAP_STEP, **findings)
 
 
-def remove_offsets(velocity: xr.Dataset) -> xr.Dataset:
-    """Subtract the offsets that pairs list, and give the pairs the errors that remain."""
-    return _shift(velocity, -1.0, removed=OFFSET_PRIOR, added=OFFSET_ERROR)
-
-
-def can_undo(velocity: xr.Dataset) -> bool:
-    """Test whether pairs have corrections, and still the offsets that were subtracted."""
-    findings = read_findings(velocity) if "mid_date" in velocity.coords and "vx" in velocity else None
-    return findings is not None and (not findings["offsets"] or set(_PAIR_VARIABLES) <= set(velocity.variables))
-
-
-def undo_corrections(velocity: xr.Dataset) -> xr.Dataset:
-    """Return pairs as they were before `apply_corrections`, to rounding; any other dataset as it is."""
-    if not can_undo(velocity):
-        return velocity
-    out = velocity
-    stuck_names = [STUCK_VECTOR.format(name) for name in _COMPONENTS]
-    if set(stuck_names) <= set(out.variables):
-        out = _restore_stuck(out)
-    if set(_PAIR_VARIABLES) <= set(out.variables):
-        out = _shift(out, 1.0, removed=OFFSET_ERROR, added=OFFSET_PRIOR)
-        out = out.drop_vars(_PAIR_VARIABLES, errors="ignore")
-    out = out.drop_vars([*stuck_names, *LAYERS], errors="ignore")
+def drop_map(velocity: xr.Dataset) -> xr.Dataset:
+    """Return pairs without what they carry of a mean map. Their vectors stay corrected."""
+    out = velocity.drop_vars(LAYERS, errors="ignore")
     out.attrs = {name: value for name, value in out.attrs.items() if name not in _MAP_ATTRIBUTES}
-    return provenance.remove_step(out, MAP_STEP)
+    return out
+
+
+def summarize_cells(velocity: xr.Dataset) -> dict[str, xr.Variable]:
+    """Return the `CELL_SUMMARY` of the vectors that pairs have now; lazy if they are."""
+    vx, vy = (velocity.variables[name] for name in _COMPONENTS)
+    is_valid = vx.notnull() & vy.notnull()
+    error = (total_error(velocity, "vx").variable + total_error(velocity, "vy").variable) / 2
+    count = is_valid.sum("mid_date")
+    layers = [count.astype(np.uint32)]
+    for values in (vx, vy, error):
+        # Single precision would make the sum depend on the order and the chunks of the pairs.
+        total = xr.where(is_valid & values.notnull(), values, 0).sum("mid_date", dtype=np.float64, skipna=False)  # type: ignore[no-untyped-call]
+        layers.append((total / count.clip(1)).astype(np.float32))
+    return {
+        name: make_variable(layer, {**attrs, "grid_mapping": "mapping"})
+        for (name, attrs), layer in zip(CELL_SUMMARY.items(), layers, strict=True)
+    }
+
+
+def remove_offsets(velocity: xr.Dataset, offsets: Mapping[Any, xr.Variable]) -> xr.Dataset:
+    """Subtract offsets from the pairs, and exchange their error for the one that remains."""
+    old = velocity.variables
+    new = {}
+    for name in _COMPONENTS:
+        offset = offsets[OFFSET.format(name)].fillna(0)  # type: ignore[no-untyped-call]
+        before = offsets[OFFSET_PRIOR.format(name)].fillna(0)  # type: ignore[no-untyped-call]
+        after = offsets[OFFSET_ERROR.format(name)].fillna(0)  # type: ignore[no-untyped-call]
+        new[name] = old[name] - offset
+        for key in (f"{name}_error", f"{name}_error_px", f"{name}_error_floor"):
+            if key in old:
+                # An assumed offset may exceed the error that a vector states. An error of 0 marks an unusable vector.
+                new[key] = np.sqrt(subtract_parts(old[key], before) + after**2).where(old[key] != 0, 0)
+        key = REGISTRATION.variable.format(name)
+        if key in old:
+            new[key] = np.sqrt(subtract_parts(old[key], before, min_fraction=0.0) + after**2)
+    if "v" in old:
+        new["v"] = np.hypot(new["vx"], new["vy"])
+    return _list_offsets(_replace(velocity, new), offsets)
+
+
+def _list_offsets(velocity: xr.Dataset, offsets: Mapping[Any, xr.Variable]) -> xr.Dataset:
+    """Record the subtracted offsets and their errors, together with any that an earlier map took from some pairs."""
+    ways_to_add = {OFFSETS.variable: np.hypot}
+    for name in _COMPONENTS:
+        ways_to_add |= {OFFSET.format(name): np.add, OFFSET_ERROR.format(name): np.hypot}  # type: ignore[dict-item]
+    listed = {}
+    for name, add in ways_to_add.items():
+        values = offsets[name].values
+        if name in velocity:
+            values = add(values, np.nan_to_num(velocity[name].values))
+        listed[name] = xr.Variable("mid_date", values, offsets[name].attrs)
+    return velocity.assign(listed)
+
+
+def _remove_stuck(velocity: xr.Dataset, stuck: xr.Variable) -> xr.Dataset:
+    """Remove the vectors where `stuck` is 1, and mark them in `IS_STUCK` beside any that were removed before."""
+    is_stuck = stuck == 1
+    was_removed = is_stuck | (velocity.variables[IS_STUCK] == 1) if IS_STUCK in velocity else is_stuck
+    marks = make_variable(was_removed.astype(np.uint8), stuck.attrs)
+    return drop_vectors(velocity, is_stuck).assign({IS_STUCK: marks})
 
 
 def drop_vectors(velocity: xr.Dataset, is_stuck: xr.Variable) -> xr.Dataset:
@@ -121,49 +183,6 @@ def drop_vectors(velocity: xr.Dataset, is_stuck: xr.Variable) -> xr.Dataset:
     if "flag" in old and old["flag"].dtype.kind == "u":
         new["flag"] = old["flag"] | is_stuck * old["flag"].dtype.type(flags.AMBIGUOUS)
     return _replace(velocity, new)
-
-
-def _keep_stuck(velocity: xr.Dataset, is_stuck: xr.Variable) -> dict[str, xr.Variable]:
-    kept = {}
-    for name in _COMPONENTS:
-        attrs = {"units": "meter/year", "long_name": f"{name} of stuck matches", "grid_mapping": "mapping"}
-        kept[STUCK_VECTOR.format(name)] = make_variable(velocity.variables[name].where(is_stuck), attrs)  # type: ignore[no-untyped-call]
-    return kept
-
-
-def _restore_stuck(velocity: xr.Dataset) -> xr.Dataset:
-    """Put the stuck vectors back, unless a later step has filled their cells or found another fault with them."""
-    old = velocity.variables
-    new = {}
-    is_stuck = old[STUCK_VECTOR.format("vx")].notnull() & old["vx"].isnull()
-    if "flag" in old and old["flag"].dtype.kind == "u":
-        cleared = old["flag"] & ~old["flag"].dtype.type(flags.AMBIGUOUS)
-        is_stuck = is_stuck & ~flags.invalid(cleared)
-        new["flag"] = old["flag"].where(~is_stuck, cleared)  # type: ignore[no-untyped-call]
-    for name in _COMPONENTS:
-        new[name] = old[name].where(~is_stuck, old[STUCK_VECTOR.format(name)])  # type: ignore[no-untyped-call]
-    return _replace(velocity, new | _derive_speed(old, new))
-
-
-def _shift(velocity: xr.Dataset, sign: float, *, removed: str, added: str) -> xr.Dataset:
-    """Add the offsets with a sign, and exchange one part for another in all errors that include them."""
-    old = velocity.variables
-    new = {}
-    for name in _COMPONENTS:
-        offset, before, after = (old[pattern.format(name)].fillna(0) for pattern in (OFFSET, removed, added))  # type: ignore[no-untyped-call]
-        new[name] = old[name] + np.float32(sign) * offset
-        totals = {f"{name}_error{suffix}": sign < 0 for suffix in ("", "_px", "_floor")}
-        for key, keeps_noise in (totals | {REGISTRATION.variable.format(name): False}).items():
-            if key in old:
-                # An assumed offset may exceed the error that a vector states.
-                rest = subtract_parts(old[key], before, **({} if keeps_noise else {"min_fraction": 0.0}))
-                is_unusable = (old[key] == 0) & keeps_noise
-                new[key] = np.sqrt(rest + after**2).where(~is_unusable, 0)
-    return _replace(velocity, new | _derive_speed(old, new))
-
-
-def _derive_speed(old: Mapping[Any, xr.Variable], new: Mapping[str, xr.Variable]) -> dict[str, Any]:
-    return {"v": np.hypot(new["vx"], new["vy"])} if "v" in old else {}
 
 
 def _replace(velocity: xr.Dataset, new: Mapping[str, xr.Variable]) -> xr.Dataset:

@@ -29,7 +29,7 @@ from ...core._affine import compose_affine
 from ...core._attrs import TIME
 from ...core._storage import storage_of
 from ...core._storage._ledger import ROOT
-from ...invert import _mean_map
+from ...invert import _map_dataset
 from ...invert._mean_fit.passes import Remark
 from ...store._template import build_template, decode_block, encode_block, to_buffers
 
@@ -67,7 +67,7 @@ class Quality(IntEnum):
     """The value is far from what the cell's own shortest pairs agree on."""
 
 
-_OF_MEAN_MAP = _mean_map.VARIABLES
+_OF_MEAN_MAP = _map_dataset.VARIABLES
 VARIABLES: dict[str, tuple[Any, dict[str, Any]]] = {
     **{name: (np.float32, _OF_MEAN_MAP[name]) for name in ("vx", "vy", "v", "vx_error", "vy_error", "v_error")},
     "count": (np.uint16, {"units": "1", "long_name": "pairs of acquisitions with a good vector in this year"}),

@@ -15,7 +15,7 @@ from ...errors import ParameterError, command
 from ...store._lost import is_intact
 from .._steps import records
 from .._steps.fronts import remove_fronts
-from .._steps.mean import renew_map
+from .._steps.mean import ensure_corrected, renew_map
 from .._steps.records import Record, load_record, save_record
 from .._steps.scenes import FindItems, Scenes
 from .._steps.sharing import compute_here, share_rasters
@@ -94,7 +94,7 @@ def write_analyses(
         save_record(output, name, results.record)
         inputs = records.hash_inputs(config, name)
         mean = renew_map(config, store.open_store(output / VELOCITY), **options)
-        velocity = store.open_velocity(output / VELOCITY)
+        velocity = ensure_corrected(store.open_velocity(output / VELOCITY), mean)
         with compute_here(config):
             analyses[name].write(velocity, mean, series, results)
         records.remove_results(config, set(results.record.results) - set(results.written))

@@ -115,7 +115,7 @@ _FLAGS = {
     flags.FLAT: "The chip has no contrast.",
     flags.RIM: "The best match is at the limit of the search; the ice may have moved further.",
     flags.LOW_CORRELATION: "The correlation is below the threshold.",
-    flags.AMBIGUOUS: "A second match is almost as good as the best.",
+    flags.AMBIGUOUS: "A second match is almost as good as the best, or the match was stuck on standing relief.",
     flags.NOT_REFINED: "Warning only: the sub-pixel refinement failed, so the vector is less precise.",
     flags.NEIGHBOURS: "Too few neighbouring vectors agree.",
     flags.OUTLIER: "An outlier filter rejected the vector.",

@@ -9,7 +9,7 @@ import xarray as xr
 from ...clean._registration import RegistrationSource
 from ...core import provenance
 from ...core._runtime.words import format_count
-from ...core._velocity.corrections import STUCK_VECTOR
+from ...core._velocity.corrections import IS_STUCK
 
 MAP_FITTED = (
     "A mean map was fitted to all pairs by robust generalised least squares, in which noisy cells drew on their "
@@ -42,11 +42,10 @@ def describe_mean_map(step: Mapping[str, Any], pairs: xr.Dataset | None) -> str:
 
 def _count_stuck(pairs: xr.Dataset | None) -> str:
     """Return " (n of m vectors)" for those that the mean map removed as stuck at zero; "" if that is not recorded."""
-    name = STUCK_VECTOR.format("vx")
-    if pairs is None or name not in pairs:
+    if pairs is None or IS_STUCK not in pairs:
         return ""
-    counts = pairs[[name, "vx"]].count().compute()
-    stuck = int(counts[name])
+    counts = xr.Dataset({"stuck": (pairs[IS_STUCK] == 1).sum(), "vx": pairs["vx"].count()}).compute()
+    stuck = int(counts["stuck"])
     kept = int(counts["vx"])
     return f" ({stuck} of {format_count(stuck + kept, 'vector')})"
 

@@ -11,12 +11,12 @@ import xarray as xr
 from pydantic import BaseModel
 
 from ... import structure
+from ...core import provenance
 from ...core._advice import advise_in
 from ...core._storage.paths import as_path, delete_file, put_file
 from .._advice import name_keys
 from ..config import RunConfig
 from .quiet import suppress_log
-from .series_update import read_steps
 
 SAVED_FRONTS = "fronts.json"
 """Name of the file with a run's fronts. A GeoPackage would round the times, and so change the velocity on resuming."""
@@ -97,9 +97,9 @@ def has_current_flags(config: RunConfig, velocity: xr.Dataset) -> bool:
 
     That includes a velocity without such flags in a run that has no fronts.
     """
-    steps = read_steps(velocity)
+    steps = provenance.read(velocity).get("steps", [])
     stored_flagging = [step for step in steps if step["step"] == _STEP]
     with suppress_log():
         flagged = flag_velocity(config, velocity)
-    new_flagging = read_steps(flagged)[len(steps) :]
-    return stored_flagging == new_flagging
+    new_flagging = provenance.read(flagged).get("steps", [])[len(steps) :]
+    return bool(stored_flagging == new_flagging)

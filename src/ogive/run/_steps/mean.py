@@ -9,14 +9,12 @@ import numpy as np
 import xarray as xr
 
 from ... import store
-from ...core._runtime.progress import begin_step
 from ...core._storage import storage_of
 from ...core._storage._ledger import attributes_of
 from ...core._storage.paths import as_path
-from ...core._velocity.corrections import CORRECTIONS, undo_corrections
+from ...core._velocity.corrections import read_findings
 from ...cube import masks
-from ...invert import mean_map
-from ...invert._apply_map import find_corrections
+from ...invert import apply_mean_map, mean_map
 from ...invert._outlines import OUTLINE
 from ...store._lost import is_intact
 from ..config import MAP, RunConfig
@@ -38,30 +36,30 @@ def estimate_run_map(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
 def write_map(
     config: RunConfig, velocity: xr.Dataset, *, watch: Callable[..., None] | None = None, **options: Any
 ) -> xr.Dataset:
-    """Estimate and return the mean map. Write it, and the corrections of the pairs that follow from it, as two stores.
+    """Write the mean map of these pairs, and return it. The pairs from `write_velocity` carry it already.
 
-    The options are those of `write_velocity`. `watch` is accepted, but is not called for these two stores.
+    The options are those of `write_velocity`. `watch` is accepted, but is not called for this store.
     """
-    begin_step("estimating the mean map")
-    output = as_path(config.output)
-    velocity = undo_corrections(velocity)
-    checksum = {_INPUTS: _hash_inputs(config, velocity)}
-    mean = estimate_run_map(config, velocity).assign_attrs(checksum)
+    mean = estimate_run_map(config, velocity).assign_attrs({_INPUTS: _hash_inputs(config, velocity)})
     chunks = {axis: velocity["vx"].chunksizes.get(axis, (-1,))[0] for axis in ("y", "x")}
-    store.write(mean.chunk(chunks), output / MAP, overwrite=True, resume=True, **options)
-    corrections = find_corrections(velocity, mean).assign_attrs(checksum)
-    maps = {name: layer.variable.chunk(chunks) for name, layer in corrections.items() if layer.ndim > 1}
-    store.write(corrections.assign(maps), output / CORRECTIONS, overwrite=True, resume=True, **options)
+    store.write(mean.chunk(chunks), as_path(config.output) / MAP, overwrite=True, resume=True, **options)
     return mean
 
 
 def renew_map(config: RunConfig, velocity: xr.Dataset, **options: Any) -> xr.Dataset:
-    """Return the mean map of the run's stored pairs; write it first if it or its corrections are missing or old."""
-    stores = [storage_of(as_path(config.output) / name) for name in (MAP, CORRECTIONS)]
-    inputs = _hash_inputs(config, velocity)
-    if all(is_intact(target) and attributes_of(target).get(_INPUTS) == inputs for target in stores):
-        return store.open_velocity(as_path(config.output) / MAP).compute()
+    """Return the mean map of the run's stored pairs; write it first if it is missing or old."""
+    path = as_path(config.output) / MAP
+    target = storage_of(path)
+    if is_intact(target) and attributes_of(target).get(_INPUTS) == _hash_inputs(config, velocity):
+        return store.open_velocity(path).compute()
     return write_map(config, velocity, **options)
+
+
+def ensure_corrected(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
+    """Return a run's pairs corrected by its map. Earlier releases stored them without that step."""
+    if read_findings(velocity) is None:
+        return apply_mean_map(velocity, mean)
+    return velocity
 
 
 def mask_ice_cells(config: RunConfig, velocity: xr.Dataset) -> xr.DataArray | None:
@@ -88,14 +86,16 @@ def _mask_all_ice(config: RunConfig, velocity: xr.Dataset) -> xr.DataArray | Non
     return ice.copy(data=ice.values | ground["moving"].values)
 
 
+def hash_ice(config: RunConfig, velocity: xr.Dataset) -> str:
+    """Return the checksum of the outlines that the mean map gets."""
+    ice = _mask_all_ice(config, velocity)
+    if ice is None:
+        return ""
+    outline_checksum = zlib.crc32(ice[OUTLINE].values.tobytes()) if OUTLINE in ice.coords else None
+    return hash_content([np.packbits(ice.values).tobytes().hex(), outline_checksum])
+
+
 def _hash_inputs(config: RunConfig, velocity: xr.Dataset) -> str:
     """Return the checksum of everything that the mean map depends on."""
-    ice = _mask_all_ice(config, velocity)
-    ice_cells = None
-    outline_checksum = None
-    if ice is not None:
-        ice_cells = np.packbits(ice.values).tobytes().hex()
-        if OUTLINE in ice.coords:
-            outline_checksum = zlib.crc32(ice[OUTLINE].values.tobytes())
     errors = velocity["vx_error"].values.tobytes().hex()
-    return hash_content([velocity.attrs.get("provenance"), errors, ice_cells, outline_checksum, version("ogive")])
+    return hash_content([velocity.attrs.get("provenance"), errors, hash_ice(config, velocity), version("ogive")])

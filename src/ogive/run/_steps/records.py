@@ -22,14 +22,13 @@ from ... import store
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._inputs.urls import strip_secrets
 from ...core._storage import open_ledger, storage_of
-from ...core._storage._ledger import Ledger
+from ...core._storage._ledger import COMPLETE, STATUS, Ledger, attributes_of, is_store
 from ...core._storage.paths import AnyPath, as_path, delete_file, put_file, read_time, reading
 from ...core._tables.table import unescape_formula
 from ...errors import ParameterError
 from ...store._resume import state_token
 from .._schema.parsing import PATHS, convert_paths
 from ..config import ANALYSES, MAP, MATCHES, SERIES, VELOCITY, RunConfig
-from .series_update import is_finished_store
 
 _TEXT_COLUMNS = ("id", "name", "scene_id", "note")
 _DATE_COLUMNS = ("time", "date", "mid_date", "start", "end")
@@ -185,6 +184,11 @@ def hash_stores(output: str | Path, names: Iterable[str]) -> str:
         if is_finished_store(path):
             tokens.append(state_token(Ledger(storage_of(path)), open_ledger(path)[1], True))
     return hash_content(tokens)
+
+
+def is_finished_store(path: AnyPath) -> bool:
+    """Return True if there is a complete store at the path."""
+    return is_store(storage_of(path)) and attributes_of(storage_of(path)).get(STATUS) == COMPLETE
 
 
 def _list_files(path: Path, output: AnyPath) -> Iterator[Path]:

@@ -22,9 +22,8 @@ from ..._schema import structure as names
 from ..._steps import records
 from ..._steps.areas import log_once
 from ..._steps.fronts import Fronts, load_fronts, remove_fronts, save_fronts
-from ..._steps.records import Record
+from ..._steps.records import Record, is_finished_store
 from ..._steps.scenes import Scenes
-from ..._steps.series_update import is_finished_store
 from ...config import MATCHES, RunConfig
 from ...report import Chapter
 from ..base import Analysis, Results, is_lasting

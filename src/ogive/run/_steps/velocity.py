@@ -1,0 +1,97 @@
+"""The store of a run's corrected pairs.
+
+The mean map reads the filtered pairs several times before it can correct them. So these go to a temporary store first:
+
+    matches.zarr ─ clean ─► filtered.tmp ─ mean map, corrections ─► velocity.zarr
+
+Both writes resume, and `velocity.zarr` never holds a pair without its corrections.
+"""
+
+import logging
+from importlib.metadata import version
+from typing import Any
+
+import numpy as np
+import xarray as xr
+
+from ... import store
+from ...core import provenance
+from ...core._datasets.axes import sort_pairs
+from ...core._runtime.progress import begin_step
+from ...core._storage import storage_of
+from ...core._storage._ledger import Ledger
+from ...core._storage.paths import as_path
+from ...core._velocity.corrections import CELL_SUMMARY, CORRECTIONS, IS_STUCK
+from ...invert import apply_mean_map
+from ...store._lost import is_intact
+from ...store._resume import identify_dataset, read_origin, write_origin
+from .._analyses.steps import write_store
+from .._html import reasons
+from ..config import FILTERED, VELOCITY, RunConfig
+from .mean import estimate_run_map, hash_ice
+from .records import hash_content
+
+log = logging.getLogger("ogive")
+
+_CORRECTIONS_ATTRIBUTES = {
+    "title": "For programs written for ogive 0.3.0",
+    "comment": "The pairs in velocity.zarr are corrected already, so there is no offset to subtract.",
+}
+
+
+def write_velocity(config: RunConfig, velocity: xr.Dataset, **options: Any) -> xr.Dataset:
+    """Correct filtered pairs by their mean map, write them in order of time, and open their store.
+
+    The options are `client`, `progress` and `watch` of `run`. A store that was made from the same pairs and outlines
+    is kept.
+    """
+    output = as_path(config.output)
+    target = storage_of(output / VELOCITY)
+    origin = hash_content([identify_dataset(velocity), hash_ice(config, velocity), version("ogive")])
+    if not is_intact(target) or read_origin(Ledger(target)) != origin:
+        _write_corrected(config, velocity, options)
+        write_origin(Ledger(target), origin)
+    store.remove(storage_of(output / FILTERED))
+
+    corrected = store.open_store(output / VELOCITY)
+    _write_empty_corrections(config, corrected, options)
+    # `correct.stable_ground` itself warns of too little stable ground.
+    if "stable_shift_flag" not in corrected and provenance.correction(corrected).state == "none":
+        log.warning("%s", reasons.stable_ground(config, corrected))
+    return corrected
+
+
+def _write_corrected(config: RunConfig, velocity: xr.Dataset, options: dict[str, Any]) -> None:
+    output = as_path(config.output)
+    write_store(config, velocity, FILTERED, overwrite=True, resume=True, **options)
+    filtered = store.open_store(output / FILTERED)
+
+    begin_step("estimating the mean map")
+    mean = estimate_run_map(config, filtered)
+    corrected = apply_mean_map(sort_pairs(filtered), mean)
+    # Left lazy, these layers would make one block of each tile read all pairs.
+    corrected = corrected.assign(corrected[list(CELL_SUMMARY)].compute().data_vars.variables)
+
+    # Earlier offsets must never lie beside pairs that are corrected, and earlier pairs never without their offsets.
+    corrections = storage_of(output / CORRECTIONS)
+    if corrections.exists():
+        store.remove(storage_of(output / VELOCITY))
+        store.remove(corrections)
+    write_store(config, _chunk_maps(corrected, filtered), VELOCITY, overwrite=True, resume=True, **options)
+
+
+def _write_empty_corrections(config: RunConfig, corrected: xr.Dataset, options: dict[str, Any]) -> None:
+    """Write the store that the manual of version 0.3.0 applies to a run's pairs. It now leaves them as they are."""
+    vx = corrected.variables["vx"]
+    stuck = corrected.variables[IS_STUCK] if IS_STUCK in corrected else xr.zeros_like(vx, np.uint8)
+    stuck = xr.Variable(vx.dims, stuck.data, {"long_name": "1 where a stuck vector was removed"})
+    coords = {name: corrected.variables[name] for name in (*vx.dims, "mapping")}
+    corrections = xr.Dataset({IS_STUCK: stuck}, coords, _CORRECTIONS_ATTRIBUTES)
+    write_store(config, corrections, CORRECTIONS, overwrite=True, resume=True, **options | {"watch": None})
+
+
+def _chunk_maps(dataset: xr.Dataset, like: xr.Dataset) -> xr.Dataset:
+    """Give all maps the blocks of `like`, so that none has to be read when the store is opened."""
+    chunks = like.variables["vx"].chunksizes
+    maps = {name: layer for name, layer in dataset.data_vars.variables.items() if layer.ndim > 1}
+    return dataset.assign({name: layer.chunk({dim: chunks[dim] for dim in layer.dims}) for name, layer in maps.items()})
