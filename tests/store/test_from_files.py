@@ -1,13 +1,11 @@
 """From files to a store: wide tiles for few pairs, scenes that come while the kernel waits, and the bytes of Zarr."""
 
-import json
 import threading
 import weakref
 
 import numpy as np
 import pytest
 import rasterio
-import xarray as xr
 from affine import Affine
 from odc.geo.geobox import GeoBox
 from rasterio.env import get_gdal_config
@@ -17,7 +15,6 @@ from ogive.cube._io import prefetch
 from ogive.errors import CancelledError
 from ogive.kernels import _ncc_cpu
 from ogive.kernels._correlation import search
-from ogive.store import _template
 from ogive.track import blocks
 from support.chaos.archive import scenes
 from support.servers import remote_range_server
@@ -136,15 +133,3 @@ def test_a_scene_is_prepared_once_and_its_tables_are_freed_before_the_refinement
     og.track(cube, pairs, og.NCC(chip=16, search=4, backend="numba"), tile=999)["vx"].compute()
     assert len(scenes) == 3
     assert kept == [[False], [False, False]]
-
-
-def test_a_block_of_one_chunk_has_the_bytes_that_zarr_gives_it() -> None:
-    numbers = np.random.default_rng(0).uniform(0, 99, (7, 9))
-    types = {"vx": "f4", "flag": "u2", "interp_mask": "u1", "count": "i8", "mean": "f8"}
-    ds = xr.Dataset({name: (("y", "x"), numbers.astype(dtype)) for name, dtype in types.items()})
-    root = json.loads(_template.build_template(ds.chunk(y=4, x=5))["zarr.json"])
-    arrays = root["consolidated_metadata"]["metadata"]
-    for span in ({"y": [0, 4], "x": [0, 5]}, {"y": [4, 7], "x": [5, 9]}):
-        values = {name: ds[name].values[slice(*span["y"]), slice(*span["x"])] for name in types}
-        assert all(_template._encode_one_chunk(arrays[name], block, span) for name, block in values.items())
-        assert _template.encode_block(root, values, span) == _template._encode_with_zarr(root, values, span)

@@ -12,14 +12,14 @@ from functools import lru_cache
 from typing import Any
 from uuid import uuid4
 
+import dask.array as da
 import numpy as np
 import xarray as xr
 import zarr
-from numcodecs import Zstd  # type: ignore[import-untyped]  # comes with zarr, which compresses with it
 from numpy.typing import NDArray
 from zarr.codecs import ZstdCodec
 from zarr.core.buffer import default_buffer_prototype
-from zarr.storage import MemoryStore
+from zarr.storage import LocalStore, MemoryStore
 
 from ..core._storage._ledger import COMPLETE, ROOT, STATUS, WRITING, Plan, Tiles, digest, digests
 from ..core._tokenize.graphs import STORE_PREFIX
@@ -27,16 +27,12 @@ from ..core.grid import SCHEMA_VERSION
 from ..core.kinds import OVERVIEW, PAIR_DIMENSION, Kind, kind_of
 from ..formats._own_exports import LABELS
 from . import _schema
+from ._codec import FolderArray, encode_file, read_layout
 
+LEFT_OUT_VALUES = "left_out_values"
+"""Key in the `encoding` of a dataset: by variable, what the blocks read as that `write` leaves out for `where`."""
 GROWING_CHUNK_LENGTH = 16384
 """Chunk length of variables in memory along the dimension that `append` extends, for any number of layers."""
-_UNSHARDED_CODECS = [
-    [{"name": "bytes", **byte_order}, {"name": "zstd", "configuration": {"level": level, "checksum": True}}]
-    for byte_order in ({}, {"configuration": {"endian": "little"}})
-    for level in range(1, 20)
-]
-"""The codecs of an array without shards: for numbers of one byte, and of several."""
-_DEFAULT_KEY_ENCODING = {"name": "default", "configuration": {"separator": "/"}}
 
 
 def build_template(ds: xr.Dataset, schema: int = SCHEMA_VERSION) -> dict[str, bytes]:
@@ -53,6 +49,8 @@ def build_template(ds: xr.Dataset, schema: int = SCHEMA_VERSION) -> dict[str, by
     stored = _schema.to_stored_form(ds, schema)
     stored.attrs = {"kind": kind.name, **stored.attrs, "schema_version": schema, STATUS: COMPLETE}
     encoding = {str(name): _encoding(str(name), v, schema, kind) for name, v in stored.variables.items()}
+    for name, value in ds.encoding.get(LEFT_OUT_VALUES, {}).items():
+        encoding[name]["fill_value"] = value
     buffers: dict[str, Any] = {}
     with warnings.catch_warnings():
         # Consolidated metadata and fixed-width text are extensions of Zarr 3: readers have them, the specification not.
@@ -104,28 +102,10 @@ def encode_block(
         The position of the block along each dimension.
     """
     arrays = metadata["consolidated_metadata"]["metadata"]
-    chunks = {name: _encode_one_chunk(arrays[name], block, spans) for name, block in values.items()}
+    chunks = {name: encode_file(arrays[name], block, spans) for name, block in values.items()}
     objects = {f"{name}/{chunk[0]}": chunk[1] for name, chunk in chunks.items() if chunk}
     remaining = {name: values[name] for name, chunk in chunks.items() if not chunk}
     return objects | (_encode_with_zarr(metadata, remaining, spans) if remaining else {})
-
-
-def _encode_one_chunk(array: dict[str, Any], block: Any, spans: Mapping[str, list[int]]) -> tuple[str, bytes] | None:
-    """Return key and bytes of a block of numbers that is one chunk of its array; None for any other block.
-
-    Zarr gives the same bytes, but its setup takes several times as long as the compression.
-    """
-    is_unsharded = array["codecs"] in _UNSHARDED_CODECS and array["chunk_key_encoding"] == _DEFAULT_KEY_ENCODING
-    if not is_unsharded or block.dtype.kind not in "fiu" or block.dtype.name != array["data_type"] or not block.ndim:
-        return None
-    shape = array["chunk_grid"]["configuration"]["chunk_shape"]
-    axes = list(zip((spans[dim] for dim in array["dimension_names"]), block.shape, shape, strict=True))
-    if any(start % size or length > size or stop - start != length for (start, stop), length, size in axes):
-        return None
-    chunk = np.full(shape, block.dtype.type(array["fill_value"]), block.dtype.newbyteorder("<"))
-    chunk[tuple(map(slice, block.shape))] = block
-    key = "/".join(["c", *(str(start // size) for (start, _), _, size in axes)])
-    return key, bytes(Zstd(**array["codecs"][1]["configuration"]).encode(chunk))
 
 
 def _encode_with_zarr(
@@ -195,7 +175,14 @@ def open_dataset(
         # otherwise they would now and then share a task, and get each other's values.
         task_name = f"{STORE_PREFIX}{uuid4().hex}-{state}-{name}-{uuid4().hex}"
         variable = ds.variables[name]
-        lazy[name] = variable.chunk({dim: size for dim, size in sizes.items() if dim in variable.dims}, name=task_name)
+        chunks = {dim: sizes.get(str(dim), -1) for dim in variable.dims}
+        array = _open_in_folder(source, plan, str(name), variable)
+        if array is None:
+            lazy[name] = variable.chunk(chunks, name=task_name)
+        else:
+            meta = np.empty((0,) * array.ndim, array.dtype)
+            data = da.from_array(array, tuple(chunks.values()), name=task_name, fancy=False, meta=meta)
+            lazy[name] = variable.copy(deep=False, data=data)
     ds = ds.assign(lazy)
     for variable in ds.variables.values():
         # The store's codecs, chunks and types fit neither a subset, nor a mean, nor another format that xarray saves.
@@ -203,6 +190,19 @@ def open_dataset(
         variable.encoding = {name: value for name, value in variable.encoding.items() if name in retained}
     ds.attrs.pop(STATUS, None)
     return ds
+
+
+def _open_in_folder(source: Any, plan: Plan, name: str, variable: xr.Variable) -> FolderArray | None:
+    """Return the direct reader of a variable; None unless it lies in a folder, and its numbers need no decoding."""
+    array = plan.metadata.get("consolidated_metadata", {}).get("metadata", {}).get(name)
+    layout = read_layout(array) if isinstance(source, LocalStore) and array is not None else None
+    encoding = variable.encoding
+    if layout is None or layout.dtype != variable.dtype or encoding.get("chunks") != layout.chunk_shape:
+        return None
+    is_packed = bool({"scale_factor", "add_offset", "missing_value"} & encoding.keys())
+    if is_packed or not np.isnan(encoding.get("_FillValue", np.nan)):
+        return None
+    return FolderArray(variable, source.root / name, layout)
 
 
 def open_template(objects: Mapping[str, bytes], plan: Plan) -> xr.Dataset:

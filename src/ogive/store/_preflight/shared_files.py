@@ -28,6 +28,7 @@ from ...cube._io.assets import Asset
 from ...cube._unreadable import is_absent_error, is_readable, list_local_files, unwrap_lazy
 from ...cube._window_reader import variables_of
 from ...errors import ReadError, StoreError
+from .._codec import FolderArray
 
 log = logging.getLogger("ogive")
 
@@ -167,6 +168,8 @@ def _first_existing(files: Iterable[str]) -> str:
 
 def _zarr_folder(value: Any) -> Path | None:
     """Return the folder of the Zarr store behind a lazy array, if there is one."""
+    if isinstance(value, FolderArray):
+        return value.folder.parent
     wrapped = unwrap_lazy(value)
     store = wrapped.get_array().store if hasattr(wrapped, "get_array") else None
     return store.root if isinstance(store, LocalStore) else None
