@@ -1,7 +1,7 @@
 """Does a vector fit its neighbours? Compiled tests of displacement fields, each in one pass.
 
-A row of points is tested at once: its neighbours are gathered into one row for each of the 24 places, and every further
-step, sorting included, treats all points alike, so that the processor does many of them in one instruction.
+A batch of points with vectors is tested at once: their neighbours are gathered into one row for each of the 24 places,
+and every further step, sorting included, treats all points alike, so that the processor does many in one instruction.
 
 A test looks at the 5 x 5 points around a point, taken at a stride: neighbours whose chips overlap see the same cloud
 edge and are wrong together, so they are no independent witnesses. What is beyond the field, or NaN, is no witness
@@ -24,6 +24,8 @@ AGREEMENT, NORMALISED, MAD, VECTOR = range(4)
 """The codes of the four neighbour tests."""
 MIN_NEIGHBOURS = 5
 """The fewest neighbours for a test; a median of fewer is decided by one vote."""
+_BATCH = 128
+"""The points that are tested at once. Their neighbours fit into the processor's nearest caches."""
 JIT: dict[str, Any] = {"error_model": "numpy", "boundscheck": False, "nogil": True, "cache": True}
 
 Field = NDArray[np.floating[Any]]
@@ -118,42 +120,61 @@ def _verdicts(
     number = np.result_type(dy, dx, np.float32).type
     shape = (-1, *dy.shape[-2:])
     missing = ~(np.isfinite(dy) & np.isfinite(dx))
-    fields = [np.ascontiguousarray(np.where(missing, np.inf, d), number).reshape(shape) for d in (dy, dx)]
-    # A copy: what cannot be written is another type, and compiled for anew.
-    steps = np.array(np.broadcast_to(stride, dy.shape), np.int64, order="C").reshape(shape)
-    out = np.empty(steps.shape, np.uint8)
-    around, width, limits = (2 * half + 1) ** 2 - 1, dy.shape[-1], (number(first), number(second))
-    room = np.empty((3, around, width), number), np.empty((2, width), np.int64), np.empty((5, width), number)
+    points = np.flatnonzero(~missing)
+    verdicts = np.full(dy.shape, PASSED, np.uint8)
+    if not points.size:
+        return verdicts
+    dy_field, dx_field = (np.ascontiguousarray(np.where(missing, np.inf, d), number).reshape(shape) for d in (dy, dx))
+    # The last batch is filled up with the first points.
+    batches = np.resize(points, (-(-points.size // _BATCH), _BATCH))
+    steps = np.broadcast_to(stride, dy.shape).flat[batches].astype(np.int64)
+    out = np.empty(batches.shape, np.uint8)
+    around = (2 * half + 1) ** 2 - 1
+    limits = number(first), number(second)
+    room = np.empty((3, around, _BATCH), number), np.empty((2, _BATCH), np.int64), np.empty((7, _BATCH), number)
     tests = (
         limits if test == AGREEMENT else None,
         (test == NORMALISED, *limits) if test in (NORMALISED, MAD) else None,
         limits if test == VECTOR else None,
     )
-    for m in range(len(out)):
-        _judge((fields[0][m], fields[1][m], steps[m]), half, few, room, out[m], *tests)
-    return out.reshape(dy.shape)
+    _judge((dy_field, dx_field), (batches, steps), half, few, room, out, *tests)
+    verdicts.flat[points] = out.ravel()[: points.size]
+    return verdicts
 
 
 @njit(**LEAN)
-def _gather(field: Any, y: Any, stride: Any, half: Any, near: Any) -> Any:
-    """Gather the neighbours of a row of points into near[neighbour, point]; infinite where there is none."""
-    (height, width), start = field.shape, 0
-    # Points side by side with one stride have their neighbours side by side, too.
-    for stop in range(1, width + 1):
-        if stop < width and stride[stop] == stride[start]:
-            continue
+def _gather_points(fields: Any, points: Any, stride: Any, half: Any, near: Any, own: Any) -> Any:
+    """Gather the values of points in fields (n, y, x) into `own`, and their neighbours into near[neighbour, point]."""
+    _, height, width = fields.shape
+    for p in range(points.size):
+        m = points[p] // (height * width)
+        y = points[p] // width - m * height
+        x = points[p] % width
+        own[p] = fields[m, y, x]
         k = 0
         for j in range(-half, half + 1):
+            v = y + j * stride[p]
             for i in range(-half, half + 1):
-                if i == 0 and j == 0:
-                    continue
-                v, shift = y + j * stride[start], i * stride[start]
-                for x in range(start, stop):
-                    near[k, x] = np.inf
-                for x in range(max(start, -shift), min(stop, width - shift) if 0 <= v < height else 0):
-                    near[k, x] = field[v, x + shift]
-                k += 1
-        start = stop
+                if i != 0 or j != 0:
+                    u = x + i * stride[p]
+                    near[k, p] = fields[m, v, u] if 0 <= v < height and 0 <= u < width else np.inf
+                    k += 1
+
+
+@njit(**LEAN)
+def _gather_row(field: Any, y: Any, half: Any, near: Any) -> Any:
+    """Gather the neighbours of a row of points into near[neighbour, point]; infinite where there is none."""
+    height, width = field.shape
+    k = 0
+    for j in range(-half, half + 1):
+        for i in range(-half, half + 1):
+            if i == 0 and j == 0:
+                continue
+            for x in range(width):
+                near[k, x] = np.inf
+            for x in range(max(0, -i), min(width, width - i) if 0 <= y + j < height else 0):
+                near[k, x] = field[y + j, x + i]
+            k += 1
 
 
 @njit(**JIT)
@@ -305,42 +326,47 @@ def _keep_least(v: Any, u: Any, total: Any, least: Any, y: Any, x: Any) -> Any:
 
 
 @njit(**JIT)
-def _judge(field: Any, half: Any, few: Any, room: Any, out: Any, agreeing: Any, median: Any, vector: Any) -> Any:
-    """Apply one test to one field, row by row. The limits of the other two are None, so that they are not compiled.
+def _judge(
+    fields: Any, batches: Any, half: Any, few: Any, room: Any, out: Any, agreeing: Any, median: Any, vector: Any
+) -> Any:
+    """Apply one test to batches of points. The limits of the other two are None, so that they are not compiled.
 
-    `room`: for the neighbours' dy, dx and distances; for two counts; for the excess and four more rows.
+    `batches`: the flat index of each point, and its stride. `room`: for the neighbours' dy, dx and distances; for two
+    counts; for the excess, four more rows, and the points' own dy and dx.
     """
-    (dy, dx, stride), (near, counts, rows) = field, room
-    (height, width), count, excess = dy.shape, counts[0], rows[0]
-    for y in range(height):
+    points, stride = batches
+    near, counts, rows = room
+    count = counts[0]
+    excess = rows[0]
+    dy = rows[5]
+    dx = rows[6]
+    for b in range(len(points)):
         for c in range(2):
-            _gather(dx if c else dy, y, stride[y], half, near[c])
+            _gather_points(fields[c], points[b], stride[b], half, near[c], rows[5 + c])
         _count(near[0], count)
         if agreeing is not None:
-            _beyond_agreement(dy[y], dx[y], near, counts, agreeing, excess)
+            _beyond_agreement(dy, dx, near, counts, agreeing, excess)
         if vector is not None:
-            _beyond_vector_median(dy[y], dx[y], near, count, vector, rows)
+            _beyond_vector_median(dy, dx, near, count, vector, rows)
         if median is not None:
             _fill(excess, -np.inf)
             for c in range(2):
-                _beyond_median(dx[y] if c else dy[y], near[c], count, median, rows)
-        for x in range(width):
-            if dy[y, x] == np.inf:
-                out[y, x] = PASSED
-            elif count[x] < few:
-                out[y, x] = ALONE
+                _beyond_median(rows[5 + c], near[c], count, median, rows)
+        for p in range(count.size):
+            if count[p] < few:
+                out[b, p] = ALONE
             else:
-                out[y, x] = REJECTED if excess[x] > 0 else PASSED
+                out[b, p] = REJECTED if excess[p] > 0 else PASSED
 
 
 @njit(**JIT)
 def _smooth(field: Any, half: Any, own: Any, least: Any, out: Any) -> Any:
     """Compute the median of the points around each, and of itself if `own`; NaN where there are fewer than `least`."""
     width, around = field.shape[1], (2 * half + 1) ** 2 - 1
-    near, stride = np.empty((around + (1 if own else 0), width), field.dtype), np.ones(width, np.int64)
+    near = np.empty((around + (1 if own else 0), width), field.dtype)
     count = np.empty(width, np.int64)
     for y in range(len(field)):
-        _gather(field, y, stride, half, near)
+        _gather_row(field, y, half, near)
         if own:
             for x in range(width):
                 near[around, x] = field[y, x]
