@@ -19,6 +19,7 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 import ogive as og
+from ogive.core._runtime.interrupts import Abandoned, abandon_when
 from ogive.cube._io import aligned, cache_policy, environment, handles
 from ogive.cube._io.backscatter import RadarFile
 from ogive.cube._io.cache_policy import TileCachePolicy
@@ -108,6 +109,17 @@ def test_a_stalled_request_is_overtaken(scene: Path, server: HeldServer, how: di
     np.testing.assert_array_equal(pixels(*address, **how), expected)
     assert len(server.held) == 1
     assert {arrival.target for arrival in server.arrivals} == {"/scenes/a.tif"}
+
+
+@pytest.mark.parametrize("may_hedge", [False, True])
+def test_an_abandoned_reader_does_not_wait_for_a_silent_server(scene: Path, server: HeldServer, monkeypatch, may_hedge):
+    """That is how Ctrl-C reaches the threads that read previews."""
+    monkeypatch.setattr(hosts.Host, "spend", lambda _: may_hedge)
+    server.rule = lambda arrival: "hold" if PARTS["tiles"](arrival) else ""
+    n_requests = 1 + may_hedge
+    with abandon_when(lambda: len(server.held) == n_requests), pytest.raises(Abandoned):
+        pixels(f"{server.url}/scenes/a.tif")
+    assert len(server.held) == n_requests
 
 
 def test_a_stalled_request_for_the_size_is_overtaken(scene: Path, server: HeldServer) -> None:

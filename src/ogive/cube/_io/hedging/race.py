@@ -10,7 +10,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future, as_completed, wait
+from concurrent.futures import FIRST_COMPLETED, Future, wait
 from contextlib import contextmanager
 from contextvars import ContextVar, copy_context
 from functools import cache, partial
@@ -23,6 +23,7 @@ from rasterio.env import getenv, setenv
 from rasterio.session import DummySession, Session
 
 from ....core._inputs.urls import is_http, is_web, strip_secrets
+from ....core._runtime.interrupts import Abandoned, stop_if_abandoned
 from ..handles import CLOSER
 from ..refusals import require_whole_header
 from .hosts import Host, host_of
@@ -31,7 +32,7 @@ log = logging.getLogger("ogive")
 
 _CACHE_OPTION = "CPL_VSIL_CURL_NON_CACHED"
 _POLL_S = 0.05
-"""A slow request that the budget cannot pay for asks again after this time."""
+"""After this time, a caller that waits looks again whether it is abandoned, or may send a second request."""
 _Result = TypeVar("_Result")
 _is_allowed: ContextVar[bool] = ContextVar("ogive_hedging", default=False)
 
@@ -128,17 +129,35 @@ def _wait_until_slow(request: _Request[Any], host: Host, kind: str, pixels: int)
         # Behind a stalled request, GDAL has probably sent nothing yet: the second one adds no load.
         if remaining_s <= 0 and (is_stalled(request.address) or host.spend()):
             return True
-        if wait([request.future], remaining_s if remaining_s > 0 else _POLL_S).done:
+        if _wait_briefly([request.future], remaining_s if remaining_s > 0 else _POLL_S):
             return False
 
 
 def _pick_winner(first: _Request[_Result], second: _Request[_Result]) -> _Request[_Result]:
     """Wait for the request that succeeds first; return `first` if both fail."""
-    requests: dict[Future[_Result], _Request[_Result]] = {first.future: first, second.future: second}
-    winner = next((requests[future] for future in as_completed(requests) if future.exception() is None), first)
-    if winner is second:
-        mark_stalled(first.address, first.future)
-    return winner
+    while True:
+        pending = [request.future for request in (first, second) if not request.future.done()]
+        if _has_succeeded(first) or not (pending or _has_succeeded(second)):
+            return first
+        if _has_succeeded(second):
+            mark_stalled(first.address, first.future)
+            return second
+        _wait_briefly(pending, _POLL_S)
+
+
+def _has_succeeded(request: _Request[Any]) -> bool:
+    return request.future.done() and request.future.exception() is None
+
+
+def _wait_briefly(futures: list[Future[Any]], seconds: float) -> bool:
+    """Return whether a request ends within a time of at most `_POLL_S`; leave them all if the task is abandoned."""
+    try:
+        stop_if_abandoned()
+    except Abandoned:
+        for future in futures:
+            CLOSER.expect_late(future)
+        raise
+    return bool(wait(futures, min(seconds, _POLL_S), FIRST_COMPLETED).done)
 
 
 # --- addresses --------------------------------------------------------------------------------------------------------
