@@ -19,6 +19,7 @@ from ..core._advice import advise
 from ..core._attrs import make_variable, with_attrs
 from ..core._datasets import standard_input
 from ..core._datasets.needs import provide
+from ..core._runtime.tasks import compute_calls, cut_evenly
 from ..core._statistics import MAD_TO_SIGMA
 from ..core._velocity.error_parts import PARTS, REGISTRATION, ErrorPart, list_outer_parts, subtract_parts
 from ..core._velocity.short_pairs import MATCH, MAX_SHORT_YEARS, find_short_pairs
@@ -33,7 +34,7 @@ from ._ground.calibration import MIN_VALUES, fit_errors
 from ._ground.offsets import OffsetNetwork, errors_from_ice, errors_from_shifts, widen_outlier_errors
 from ._ground.stationarity import MOTION_THRESHOLD_PX
 from ._ground.statistics import MISMATCH_SIGMAS
-from ._ground.steady import Complex, Float, SteadyFit, fit_steady
+from ._ground.steady import TASK_PAIRS, Complex, Float, SteadyFit, fit_steady
 
 COMPONENTS = ("vx", "vy")
 SAMPLE_VECTORS = 2_500_000
@@ -382,18 +383,26 @@ def _calibrate_on_ice(ice: _IceFit, pixel: float) -> tuple[Float, Float]:
     """Return the scale and floor [m] of each pair; a pair with too few vectors gets the median of the others."""
     calibrations = np.full((2, len(ice.across)), np.nan)
     fitted = np.flatnonzero(np.isfinite(ice.fit.offsets))
-    for p in fitted if fitted.size >= 3 else ():
-        deviation = np.abs(ice.across[p])
-        inliers = deviation <= max(
-            MOTION_THRESHOLD_PX * pixel, MISMATCH_SIGMAS * MAD_TO_SIGMA * np.nanmedian(deviation)
-        )
-        if inliers.sum() >= MIN_VALUES:
-            calibrations[:, p] = fit_errors(ice.across[p, inliers], ice.errors[p, inliers])
+    if fitted.size >= 3:
+        parts = [fitted[part] for part in cut_evenly(fitted.size, TASK_PAIRS)]
+        calls = [(ice.across[pairs], ice.errors[pairs], pixel) for pairs in parts]
+        calibrations[:, fitted] = np.hstack(compute_calls(_calibrate_pairs, calls))
     calibrated = np.isfinite(calibrations[0])
     calibrations[:, ~calibrated] = (
         np.median(calibrations[:, calibrated], axis=1, keepdims=True) if calibrated.any() else [[1.0], [0.0]]
     )
     return calibrations[0], calibrations[1]
+
+
+def _calibrate_pairs(across: Float, errors: Float, pixel: float) -> Float:
+    """Return scale and floor (2, pairs) from the motion across the flow; NaN for a pair with too few vectors."""
+    calibrations = np.full((2, len(across)), np.nan)
+    for p, deviation in enumerate(np.abs(across)):
+        limit = max(MOTION_THRESHOLD_PX * pixel, MISMATCH_SIGMAS * MAD_TO_SIGMA * np.nanmedian(deviation))
+        inliers = deviation <= limit
+        if inliers.sum() >= MIN_VALUES:
+            calibrations[:, p] = fit_errors(across[p, inliers], errors[p, inliers])
+    return calibrations
 
 
 def _correlation_on_ice(ice: _IceFit, scales: Float, floors: Float) -> Correlation | None:

@@ -14,6 +14,7 @@ from .. import flags
 from ..clean._error_parts import add_error_parts
 from ..clean._geometry import list_jumps, read_geometries
 from ..core._chunks import split_spatial_chunks
+from ..core._columns import read_in_columns
 from ..core._datasets import standard_input
 from ..core._runtime.cores import map_cells, use_cores
 from ..core._velocity.baselines import Baselines, baselines_of
@@ -157,7 +158,9 @@ def invert(
     ({'time': 23, 'y': 1, 'x': 1, 'bnds': 2}, 'meter/year')
     """
     estimator, options, screening = _choose_method(method, options, screening, partial, is_guided=guide is not None)
-    if mean is not None or is_map_outdated(velocity):
+    is_outdated = mean is None and is_map_outdated(velocity)
+    velocity = read_in_columns(velocity)
+    if mean is not None or is_outdated:
         velocity = apply_mean_map(velocity, mean)
     pairs, t1, t2 = read_pair_fields(velocity)
     check_groups(screening, pairs["groups"])

@@ -1,7 +1,7 @@
 """`mean_map`: read the pairs in blocks, run the estimator of `_mean_fit` on them, and build the dataset."""
 
 import zlib
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple
@@ -17,7 +17,7 @@ from ..clean._pixel_sizes import split_by_pixel
 from ..clean._scales import scales_of
 from ..clean._sunlight import is_sunlit
 from ..core import provenance
-from ..core._chunks import merge_time_chunks, reduce_in_batches
+from ..core._columns import is_in_columns, read_in_columns
 from ..core._datasets import standard_input
 from ..core._runtime.cores import use_cores
 from ..core._velocity import not_asked
@@ -31,8 +31,9 @@ from ._carried_map import inherit_doubts, read_carried_ice, read_carried_map
 from ._coarse_pairs import COARSE_STUCK, find_coarse_long, find_stuck_cells
 from ._image_offsets import describe_offsets, find_offsets, find_uncorrected, read_common_error
 from ._map_dataset import build_map, choose_correlation, label_map
+from ._map_tasks import fit_blocks
 from ._mean_fit.blocks import CellFitter, Layers
-from ._mean_fit.model import FIT, Fits, Indices, Priors, make_empty_fits
+from ._mean_fit.model import Fits, Indices, Mask
 from ._mean_fit.pairs import describe_pairs
 from ._mean_fit.passes import REACH_CELLS, Ground, Variables, estimate_map
 from ._mean_fit.shared import Sample, estimate_shared, renumber
@@ -44,7 +45,7 @@ from ._smoothing import read_smoothing
 
 _COMPONENTS = ("vx", "vy")
 _MAX_LOADED_VECTORS = 2**22
-"""A cube of up to this many vectors is read once, and stays in memory: 150 MB."""
+"""A computed cube of up to this many vectors stays in memory, so that it is computed only once: 150 MB."""
 _MAX_STRIP_CELLS = 2**19
 """The number of cells that are estimated at once; each takes some 600 bytes."""
 
@@ -185,7 +186,10 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
     # The pairs are fitted in the order of their dates, so that no sum depends on the order of the store.
     order = np.lexsort([t2, t1])
     layers = _collect_layers(pairs)
-    if layers["vx"].size <= _MAX_LOADED_VECTORS:
+    # Whole maps and samples are read in the store's blocks, and the cells are fitted in columns.
+    columns = read_in_columns(velocity)
+    in_columns = is_in_columns(columns.variables["vx"])
+    if not in_columns and layers["vx"].size <= _MAX_LOADED_VECTORS:
         layers = layers.compute()
     survey = _survey_cells(layers)
     fitter = _make_fitter(pairs, order, scales.pixel)
@@ -193,9 +197,9 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
     # 1. A sample of cells gives the offsets and the paces.
     is_free = find_uncorrected(pairs)[order] & survey.n_vectors.any()
     needs_offsets = bool(is_free.any())
-    (rows, columns), sample_outline = draw_sample(glacier, survey.n_vectors > 0, len(order), for_offsets=needs_offsets)
-    vectors = fitter.read_vectors(_read_sample(layers, order, rows, columns))
-    position = np.asarray(columns + 1j * rows, np.complex128) * (scales.cell / scales.pixel)
+    sampled, sample_outline = draw_sample(glacier, survey.n_vectors > 0, len(order), for_offsets=needs_offsets)
+    vectors = fitter.read_vectors(_read_sample(layers, order, *sampled))
+    position = np.asarray(sampled[1] + 1j * sampled[0], np.complex128) * (scales.cell / scales.pixel)
     sample = Sample(vectors, sample_outline, position)
     offsets, paces = estimate_shared(sample, fitter.pairs, _select_fields(fields, order), is_free, scales.pixel)
     fitter = replace(fitter, pairs=offsets.pairs, offsets=offsets.velocity)
@@ -211,7 +215,10 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
         paces=tuple(paces.values()),
         counts_gaps=True,
     )
-    maps = _estimate_in_strips(layers, order, fitter, ground)
+    if in_columns:
+        layers = _collect_layers(add_error_parts(columns, warn=False))
+    fit = partial(fit_blocks, order=order, fitter=fitter, in_columns=in_columns)
+    maps = _estimate_in_strips(layers, survey.n_vectors > 0, fit, ground)
     maps[OUTLINE] = np.where(np.isfinite(maps["v"]), outline, 0).astype(np.uint16)
     _mark_gaps(maps, survey)
 
@@ -305,49 +312,16 @@ def _add_sizes(paces: Iterable[Pace], maps: Variables) -> list[Pace]:
     return sized
 
 
-def _estimate_in_strips(layers: xr.Dataset, order: Indices, fitter: CellFitter, ground: Ground) -> Variables:
-    """Estimate the variables of the map in overlapping strips of rows, and join the strips."""
+def _estimate_in_strips(layers: xr.Dataset, has_vector: Mask, fit: Callable[..., Fits], ground: Ground) -> Variables:
+    """Estimate the variables of the map in overlapping strips of rows, and join the strips; `fit` is `fit_blocks`."""
     height, width = ground.is_ice.shape
     outline = np.broadcast_to(ground.outline, (height, width))
     n_rows = max(_MAX_STRIP_CELLS // width, REACH_CELLS)
     strips = []
     for start in range(0, height, n_rows):
         with_halo = slice(max(start - REACH_CELLS, 0), start + n_rows + REACH_CELLS)
-        fit_map = partial(_fit_blocks, layers.isel(y=with_halo), order, fitter)
+        fit_map = partial(fit, layers=layers.isel(y=with_halo), has_vector=has_vector[with_halo])
         maps = estimate_map(fit_map, ground._replace(is_ice=ground.is_ice[with_halo], outline=outline[with_halo]))
         n_above = start - with_halo.start
         strips.append({name: values[n_above : n_above + n_rows] for name, values in maps.items()})
     return {name: np.concatenate([strip[name] for strip in strips]) for name in strips[0]}
-
-
-def _fit_blocks(layers: xr.Dataset, order: Indices, fitter: CellFitter, priors: Priors, *, short_only: bool) -> Fits:
-    """Fit all cells (y, x), one batch of blocks after another; see `passes.FitMap`."""
-    chosen = np.flatnonzero(fitter.pairs.may_be_short) if short_only else np.arange(len(order))
-    if not chosen.size:
-        return make_empty_fits(priors.shape)
-    names = [str(name) for name in layers]
-    fit_block = partial(_fit_block, names=names, indices=order[chosen], fitter=fitter.select(chosen))
-
-    def fit_lazily(part: xr.Dataset) -> xr.Dataset:
-        fits = xr.apply_ufunc(
-            fit_block,
-            part["priors"],
-            *(merge_time_chunks(part[name], "mid_date") for name in names),
-            input_core_dims=[[]] + [["mid_date"]] * len(names),
-            dask="parallelized",
-            # Given only a dtype, Dask would try to cast the records of the priors to it.
-            dask_gufunc_kwargs={"meta": np.empty((0, 0), FIT)},
-        )
-        return xr.Dataset({"fits": fits})
-
-    with_priors = layers.assign(priors=(("y", "x"), priors))
-    return reduce_in_batches(with_priors, "mid_date", fit_lazily)["fits"].values
-
-
-def _fit_block(priors: Priors, *arrays: NDArray[Any], names: list[str], indices: Indices, fitter: CellFitter) -> Fits:
-    """Fit a block to the pairs at `indices`. The arrays have these names, and broadcast to (y, x, pairs)."""
-    layers = {}
-    for name, array in zip(names, arrays, strict=True):
-        values = np.moveaxis(array, -1, 0)[indices].reshape(len(indices), -1)
-        layers[name] = np.broadcast_to(values, (len(indices), priors.size))
-    return fitter(layers, priors.ravel()).reshape(priors.shape)

@@ -10,6 +10,7 @@ from numpy.typing import NDArray
 
 from ..clean._ground.drift import measure_removed_drift
 from ..core import grid
+from ..core._runtime.tasks import compute_calls, cut_evenly
 from ..core._velocity import rock_check
 from ..core._velocity.error_parts import COMMON, ROCK
 from ..core._velocity.rock_check import STABLE_GROUND, STILL_GROUND, Float, Mask, RockCheck
@@ -21,6 +22,8 @@ STILL_ATTRIBUTES = {"long_name": "1 on the stable ground on which the errors wer
 _COMPONENTS = ("vx", "vy")
 _SAMPLE_CELLS = 400
 """The number of cells on which a series is checked. They give a coverage of 95 % to about 1 %."""
+_TASK_VECTORS = 2**16
+"""The vectors of the sample that one task inverts, in about half a second."""
 
 
 def check_and_widen_map(maps: Outputs, pairs: xr.Dataset, is_ice: Mask) -> RockCheck | None:
@@ -103,9 +106,11 @@ def check_and_widen_series(
     sample = _read_sample(inputs, pairs)
     if not sample:
         return method, None
-    series = invert_block(*sample)
-    values = np.array([series[name][:, 0] for name in _COMPONENTS])
-    errors = np.array([series[f"{name}_error"][:, 0] for name in _COMPONENTS])
+    n_pairs, _, n_sampled = sample[0].shape
+    calls = []
+    for part in cut_evenly(n_sampled, _TASK_VECTORS // n_pairs):
+        calls.append((invert_block, [array.isel(cell=part, missing_dims="ignore").values for array in sample]))
+    values, errors = np.concatenate(compute_calls(_invert_sample, calls), axis=-1)
     is_valid = np.isfinite(values + errors).all(0)
     n_cells = int(is_valid.any(0).sum())
     if n_cells < rock_check.MIN_CELLS:
@@ -121,7 +126,13 @@ def check_and_widen_series(
     return replace(method, estimate=_WidenedEstimator(method.estimate, added, is_lasting=False)), check
 
 
-def _read_sample(inputs: Iterable[xr.DataArray], pairs: xr.Dataset) -> list[NDArray[Any]]:
+def _invert_sample(invert_block: Callable[..., Outputs], inputs: list[NDArray[Any]]) -> NDArray[Any]:
+    """Return values and errors of a block of one row, as (2, components, windows, cells)."""
+    series = invert_block(*inputs)
+    return np.array([[series[name + suffix][:, 0] for name in _COMPONENTS] for suffix in ("", "_error")])
+
+
+def _read_sample(inputs: Iterable[xr.DataArray], pairs: xr.Dataset) -> list[xr.DataArray]:
     """Read the inputs in a fixed sample of the still ground, as a block of one row; none if that is too small."""
     if STILL_GROUND not in pairs:
         return []
@@ -132,4 +143,4 @@ def _read_sample(inputs: Iterable[xr.DataArray], pairs: xr.Dataset) -> list[NDAr
     at = {"y": xr.Variable(("row", "cell"), rows[None]), "x": xr.Variable(("row", "cell"), columns[None])}
     # As one dataset, the inputs are read in one pass over the pairs.
     sample = xr.Dataset({k: array.variable.isel(at, missing_dims="ignore") for k, array in enumerate(inputs)})
-    return [array.values for array in sample.compute().values()]
+    return list(sample.compute().values())

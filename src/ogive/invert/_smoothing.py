@@ -99,18 +99,23 @@ def average_smoothing(
     Where the pairs detect smoothing, this is the mean of their errors. A bias below the noise of a single pair shows in
     the mean of their estimates.
     """
-    # Pair by pair: the order of a sum must not depend on the block.
     sums = np.zeros((4, len(windows), error.shape[1]))
     squares = np.zeros((len(windows), error.shape[1]))
-    for k in np.flatnonzero(np.isfinite(noise).any(1)):
-        start = dates[0][k]
-        end = dates[1][k]
-        overlap = (np.minimum(end, windows[:, 1]) - np.maximum(start, windows[:, 0])) / (end - start)
-        rows = np.flatnonzero(overlap > 0)
-        weight = overlap[rows, None] / noise[k].astype(np.float64) ** 2
-        terms = np.nan_to_num([np.ones_like(error[k]), error[k] > 0, error[k], estimate[k]])
-        sums[:, rows] += weight * terms[:, None]
-        squares[rows] += overlap[rows, None] * weight
+    is_used = np.isfinite(noise)
+    cells = np.flatnonzero(is_used.any(0))
+    has_vectors = is_used.any(1)
+    variance = noise[:, cells].astype(np.float64) ** 2
+    terms = [np.float32(1), error[:, cells] > 0, np.nan_to_num(error[:, cells]), np.nan_to_num(estimate[:, cells])]
+    starts, ends = dates
+    for k, (first, last) in enumerate(windows):
+        overlap = (np.minimum(ends, last) - np.maximum(starts, first)) / (ends - starts)
+        pairs = np.flatnonzero((overlap > 0) & has_vectors)
+        if not pairs.size:
+            continue
+        weight = overlap[pairs, None] / variance[pairs]
+        for total, term in zip(sums, terms, strict=True):
+            total[k, cells] = _sum_in_order(weight * np.broadcast_to(term, variance.shape)[pairs])
+        squares[k, cells] = _sum_in_order(overlap[pairs, None] * weight)
     weights = np.where(sums[0] > 0, sums[0], np.inf)
     detected_fraction, mean_error, mean_estimate = sums[1:] / weights
     # Noise is mistaken for curvature in some pairs: it counts from a third of their weight, and fully from two thirds.
@@ -119,6 +124,11 @@ def average_smoothing(
         np.maximum(mean_estimate**2 - _ESTIMATE_NOISE_RATIO**2 * squares / weights**2, 0)
     )
     return np.maximum(detected, hidden)
+
+
+def _sum_in_order(values: NDArray[np.float64]) -> NDArray[np.float64]:
+    """Add the rows one after another. The order of `sum` would depend on the shape of the block. Changes `values`."""
+    return np.asarray(np.cumsum(values, axis=0, out=values)[-1])
 
 
 def _widen_errors(series: dict[str, NDArray[Any]], names: Sequence[str], x: Any, y: Any) -> dict[str, NDArray[Any]]:

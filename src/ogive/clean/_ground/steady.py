@@ -4,11 +4,13 @@ Pair p measures d_p(x) = a_p U(x) dt_p + o_p, with U the steady map, a_p how fas
 offset of its images. Slow and fast cells together separate a_p from o_p. Vectors are complex, east + i north.
 """
 
+from itertools import chain
 from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
+from ...core._runtime.tasks import compute_calls, cut_evenly
 from ...core._statistics import quick_median
 from ...core._velocity.median_map import median_valid
 
@@ -23,6 +25,8 @@ MAX_MISFIT_RATIO = 4.0
 """A pair counts as false matches if its median residual is this many times the usual one, and not negligible."""
 _NEGLIGIBLE_MISFIT = 0.01
 """Residual, as a fraction of a pair's displacement, that never marks it as false, however exact other pairs are."""
+TASK_PAIRS = 256
+"""The pairs that one task fits, in about a tenth of a second."""
 _REWEIGHTINGS = 3
 _UNIFORM_FLOW_FRACTION = 0.1
 """If speeds vary by less than this fraction of their mean, a pair's speed factor is held near 1.
@@ -62,8 +66,9 @@ def fit_steady(displacements: Complex, days: Float) -> SteadyFit:
     misfits = np.zeros(len(days))
     for _ in range(ROUNDS):
         flow = estimate_flow(displacements - offsets[:, None], factors * days)
-        for p, (vectors, dt) in enumerate(zip(displacements, days, strict=True)):
-            factors[p], offsets[p], misfits[p] = _fit_pair(vectors, flow * dt)
+        calls = [(displacements[part], flow, days[part]) for part in cut_evenly(len(days), TASK_PAIRS)]
+        for p, fit in enumerate(chain.from_iterable(compute_calls(_fit_pairs, calls))):
+            factors[p], offsets[p], misfits[p] = fit
         if np.isnan(misfits).all():
             break
         fitted = misfits <= np.fmax(
@@ -84,6 +89,10 @@ def estimate_flow(displacements: Complex, spans: Float) -> Complex:
     with np.errstate(invalid="ignore"):  # the shorter pairs, and those without a vector
         rates = displacements / np.where(spans >= median_valid(spans.T), spans, np.nan)
     return np.asarray(median_valid(rates.real.T) + 1j * median_valid(rates.imag.T))
+
+
+def _fit_pairs(displacements: Complex, flow: Complex, days: Float) -> list[tuple[float, complex, float]]:
+    return [_fit_pair(vectors, flow * dt) for vectors, dt in zip(displacements, days, strict=True)]
 
 
 def _fit_pair(vectors: Complex, steady: Complex) -> tuple[float, complex, float]:

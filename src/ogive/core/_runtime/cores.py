@@ -26,6 +26,8 @@ _PARTS_PER_THREAD = 8
 """Threads then end within an eighth of their work of each other."""
 _MIN_CELLS = 128
 """Cells with data in a part. With fewer, the Python around the compiled fits would take more than a tenth."""
+_PART_VECTORS = 2**17
+"""Vectors in a part of a large block. That bounds its memory, and Ctrl-C waits only a second or two for it."""
 _EMPTY_SHARE = 0.05
 """Work for a cell without data, over that for the cell with the most."""
 MIN_PAIRS = 3
@@ -68,9 +70,14 @@ def map_cells(function: Callable[[slice], Result], n_vectors: NDArray[Any]) -> l
     """
     own_pool = get_own_pool()
     pool = own_pool or _opened_pool.get()
-    parts = cut_cells(n_vectors, 1 if pool is None else pool.threads)
-    if pool is None or len(parts) == 1:
-        return [function(parts[0])]
+    threads = 1 if pool is None else pool.threads
+    parts = cut_cells(n_vectors, threads)
+    if pool is None or threads == 1 or len(parts) == 1:
+        results = []
+        for part in parts:
+            stop_if_abandoned()
+            results.append(function(part))
+        return results
     if own_pool is not None:
         return _share_parts(function, parts, own_pool)
     futures = [pool.submit(copy_context().run, function, part) for part in parts]
@@ -86,7 +93,8 @@ def cut_cells(n_vectors: NDArray[Any], threads: int) -> list[slice]:
     [(0, 642), (642, 1000)]
     """
     n_parts = min(_PARTS_PER_THREAD * threads, int(np.count_nonzero(n_vectors)) // _MIN_CELLS)
-    if threads == 1 or n_parts < 2:
+    n_parts = max(n_parts if threads > 1 else 1, int(n_vectors.sum()) // _PART_VECTORS)
+    if n_parts < 2:
         return [slice(0, len(n_vectors))]
     work = np.cumsum(n_vectors + _EMPTY_SHARE * n_vectors.max())
     cuts = np.searchsorted(work, work[-1] * np.arange(1, n_parts) / n_parts, side="right")

@@ -8,7 +8,7 @@ from numpy.typing import NDArray
 
 from ... import flags
 from ...clean._correlation import Correlation
-from ...core._runtime.cores import map_cells
+from ...core._runtime.tasks import compute_calls, cut_evenly
 from ...core._velocity.corrections import GAIN_ERROR
 from ...core._velocity.speed import speed
 from ...core.grid import YEAR_DAYS
@@ -58,6 +58,8 @@ _MIN_LOCAL_ERROR = 1e-6
 """No cell's own estimate is more precise than this, so that its weight is finite [meter/year]."""
 _AMBIGUOUS_PROBABILITY = 0.5
 """A cell is marked `MAYBE_STUCK` if the probability that its ice moves while its long pairs read zero exceeds this."""
+_TASK_VECTORS = 2**15
+"""The vectors of a sample that one task fits, in about a tenth of a second."""
 _PULL_VARIANCES = 4.0
 """The squared distance, in variances, beyond which a smoothed velocity contradicts the cell's own short pairs. Noise
 alone exceeds it in one cell of seven."""
@@ -122,12 +124,11 @@ class _Variances(NamedTuple):
 
 def fit_alone(vectors: Vectors, pairs: Pairs, pace_rows: Indices, pixel: float) -> FittedCells:
     """Fit each cell without its neighbours: to short pairs, then to all. `pace_rows` are its rows in `Pairs.gained`."""
-
-    def fit_part(part: slice) -> FittedCells:
+    calls = []
+    for part in cut_evenly(len(pace_rows), _TASK_VECTORS // len(pairs.years)):
         of_part = Vectors(vectors.flow[part], np.ascontiguousarray(vectors.variances[:, part]))
-        return _fit_twice(of_part, pairs, pace_rows[part], pixel)
-
-    parts = map_cells(fit_part, np.isfinite(vectors.flow).sum(1))
+        calls.append((of_part, pairs, pace_rows[part], pixel))
+    parts = compute_calls(_fit_twice, calls)
     return FittedCells(
         fits=np.concatenate([part.fits for part in parts]),
         p_good=np.concatenate([part.p_good for part in parts]),

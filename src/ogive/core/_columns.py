@@ -1,0 +1,78 @@
+"""Columns: all pairs of a small square of cells. Maps and series take one task for each.
+
+A store has its pairs in blocks of a few pairs and many cells. Rechunking these would hold whole tiles of all pairs in
+memory. So the variables of an opened store are read anew instead, each column by itself.
+"""
+
+from uuid import uuid4
+
+import dask.array as da
+import numpy as np
+import xarray as xr
+
+from ._tokenize.graphs import STORE_PREFIX
+
+_USUAL_SIDE = 32
+"""The side of a column [cells]: that of the chunks in a store's shards."""
+_MIN_VECTORS = 2**16
+"""Columns of few pairs are wider. With fewer vectors, most of a task's time would go to its files."""
+MAX_VECTORS = 2**21
+"""Columns of many pairs are narrower, so that their memory does not grow with the record."""
+_SUFFIX = "-columns"
+
+
+def choose_side(n_pairs: int) -> int:
+    """Return the side of a column [cells].
+
+    Examples
+    --------
+    >>> [choose_side(n_pairs) for n_pairs in (1, 20, 400, 4400, 20_000)]
+    [256, 64, 32, 16, 8]
+    """
+    side = _USUAL_SIDE
+    while max(n_pairs, 1) * side**2 < _MIN_VECTORS:
+        side *= 2
+    while side > 1 and n_pairs * side**2 > MAX_VECTORS:
+        side //= 2
+    return side
+
+
+def read_in_columns(velocity: xr.Dataset) -> xr.Dataset:
+    """Return the pairs of an opened store lazily, with one chunk for each column.
+
+    Any other dataset is returned as it is. That includes pairs that were selected or changed after opening: each
+    column would compute whole blocks of them again.
+    """
+    lazy = {name: v for name, v in velocity.data_vars.variables.items() if isinstance(v.data, da.Array)}
+    cubes = [variable for variable in lazy.values() if variable.ndim == 3]
+    if not cubes or not all(cube.dims == ("mid_date", "y", "x") and _is_stored(cube.data) for cube in cubes):
+        return velocity
+    side = choose_side(velocity.sizes["mid_date"])
+    _, rows, columns = cubes[0].data.chunksize
+    sizes = {"mid_date": -1, "y": min(side, rows), "x": min(side, columns)}
+    replaced = {}
+    for name, variable in lazy.items():
+        if _is_stored(variable.data) and set(variable.dims) <= set(sizes):
+            chunks = tuple(sizes[str(dim)] for dim in variable.dims)
+            replaced[name] = variable.copy(deep=False, data=_read_anew(variable.data, chunks))
+    return velocity.assign(replaced)
+
+
+def is_in_columns(variable: xr.Variable) -> bool:
+    """Test whether a variable comes straight from `read_in_columns`."""
+    return isinstance(variable.data, da.Array) and variable.data.name.endswith(_SUFFIX)
+
+
+def _is_stored(array: da.Array) -> bool:
+    """Test whether an array is a whole variable of a store, as it was opened."""
+    return bool(array.name.startswith(STORE_PREFIX) and f"original-{array.name}" in array.dask.layers)
+
+
+def _read_anew(array: da.Array, chunks: tuple[int, ...]) -> da.Array:
+    """Return the variable of a store in other chunks."""
+    key = f"original-{array.name}"
+    source = array.dask.layers[key][key]
+    # The state of the store stays in the name, which identifies results. Only its random head is new.
+    state = array.name.removeprefix(STORE_PREFIX).partition("-")[2].removesuffix(_SUFFIX)
+    name = f"{STORE_PREFIX}{uuid4().hex}-{state}{_SUFFIX}"
+    return da.from_array(source, chunks, name=name, fancy=False, meta=np.empty((0,) * array.ndim, array.dtype))  # type: ignore[no-any-return]
