@@ -277,7 +277,7 @@ def explain(
     """Say what a run costs: scenes, pairs, blocks, gigabytes, memory, precision; reads no pixels unless calibrated."""
     from ..run import load
     from ..run._prepare import prepare_matching
-    from ..store.explain import explain as estimate_cost
+    from ..run._steps.memory import explain_run
 
     config = load(path)
     if config.region.wanted:
@@ -285,7 +285,7 @@ def explain(
         return
     prepared = prepare_matching(config, check=False)
     matches = prepared.matches
-    cost = estimate_cost(matches, workers=config.workers, calibrate=calibrate)
+    cost = explain_run(config, matches, calibrate=calibrate)
     analyses = {name: analysis.explain() for name, analysis in prepared.analyses.items()}
     if as_json:
         typer.echo(json.dumps({**asdict(cost), "worker_gigabytes": cost.worker_gigabytes, **analyses}))

@@ -13,8 +13,10 @@ from threading import Event, Thread
 from typing import Any, Protocol
 
 import dask
+from dask.system import CPU_COUNT
 
 from ..core._advice import advise
+from ..core._runtime.memory import read_memory_limit
 from ..core._runtime.retries import IS_WAITING
 from ..core._runtime.words import format_count, format_size
 from ..errors import ClusterError, ParameterError
@@ -151,13 +153,16 @@ def _skip_main_script_in_workers() -> None:
 
 
 def _start_local(min_workers: int | None, max_workers: int | None, threads: int, options: dict[str, Any]) -> Any:
-    from distributed import Client
+    from distributed import Client, system
 
     # Started by the client itself, so that closing the client stops the workers too; a free port for the dashboard.
     options = {"dashboard_address": "127.0.0.1:0", **options}
     if not options.get("processes", True):
         # Each worker would count the memory of the whole process as its own, and pause for ever.
         options.setdefault("memory_limit", None)
+    elif read_memory_limit() < system.MEMORY_LIMIT:
+        # Dask would share out more than the job has.
+        options.setdefault("memory_limit", read_memory_limit() // (max_workers or min_workers or CPU_COUNT))
     _skip_main_script_in_workers()
     client: Any = Client(n_workers=min_workers, threads_per_worker=threads, **options)  # type: ignore[no-untyped-call]
     if max_workers is not None:

@@ -40,9 +40,8 @@ from ._io.loaders import READERS, Loader, with_overviews
 from ._io.rasters import OwnReader, asset_from_item
 from ._left_out import warn_if_beyond_scenes, warn_if_not_shared
 from ._pixel_sizes import mark_own_pixels
-from ._previews import map_previews
+from ._previews import read_usable_fractions
 from ._stack import Band, Scene, SceneStack, adapt_scenes
-from ._window_reader import is_remote
 
 log = logging.getLogger("ogive")
 
@@ -250,24 +249,26 @@ def usable_share(
     return pd.Series(fractions, name="usable")
 
 
-def preview_scenes(
+def open_previews(
     items: Iterable[pystac.Item], cube: xr.Dataset, band: BandChoice, sign: Sign | str | None
-) -> tuple[dict[str, float], dict[str, ReadError]]:
-    """Return the fractions of `usable_share` and the errors of the permanently unreadable scenes, both by id."""
+) -> xr.Dataset:
+    """Lazily open scenes over the cube's area, at about 1/16 of its resolution."""
     full = grids.geobox_of(cube)
     factor = max(1, min(16, min(full.shape) // 16))
     coarse = full.zoom_out(factor) if factor > 1 else full
     masked = "mask" in cube and cube.attrs.get("cloud_mask") != "off"
-    preview = open_cube(
+    return open_cube(
         items, band, grid=coarse, loader=with_overviews("odc"), resampling="nearest", sign=sign, cloud_mask=masked
     )
 
-    def read_fraction(k: int) -> float:
-        good = quality.usable(preview["mask"][k].values) & quality.finite(preview["image"][k].values)
-        return float(good.mean())
 
+def preview_scenes(
+    items: Iterable[pystac.Item], cube: xr.Dataset, band: BandChoice, sign: Sign | str | None
+) -> tuple[dict[str, float], dict[str, ReadError]]:
+    """Return the fractions of `usable_share` and the errors of the permanently unreadable scenes, both by id."""
+    preview = open_previews(items, cube, band, sign)
     scenes = preview["scene_id"].values
-    outcomes = map_previews(read_fraction, range(len(scenes)), is_remote=is_remote(preview["image"].variable))
+    outcomes = read_usable_fractions(preview.variables["image"], preview.variables["mask"], range(len(scenes)))
     fractions = {}
     errors = {}
     for outcome, scene in zip(count_parts(outcomes, len(scenes)), scenes, strict=True):

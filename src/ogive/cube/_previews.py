@@ -6,14 +6,28 @@ from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
 from typing import TypeVar
 
+import xarray as xr
+
 from ..core._runtime.interrupts import abandon_when
 from ..errors import ReadError
+from . import quality
+from ._window_reader import is_remote
 
 Scene = TypeVar("Scene")
 Preview = TypeVar("Preview")
 
 _THREADS = 16
 """Scenes that are previewed at once; the rate limit of an archive applies in addition."""
+
+
+def read_usable_fractions(image: xr.Variable, mask: xr.Variable, scenes: Sequence[int]) -> Iterator[float | ReadError]:
+    """Yield the fraction of usable pixels in the scenes at these positions; see `map_previews` for errors."""
+
+    def read_fraction(k: int) -> float:
+        is_good = quality.usable(mask[k].values) & quality.finite(image[k].values)
+        return float(is_good.mean())
+
+    return map_previews(read_fraction, scenes, is_remote=is_remote(image))
 
 
 def map_previews(

@@ -20,10 +20,11 @@ from ..core._storage import status
 from ..core._storage.paths import as_path, reading
 from ..errors import CancelledError, ParameterError
 from ..run._display import shorten_path
+from ..run._steps.memory import explain_run
 from ..run.config import FILTERED
 from ..run.result import CHECK, DOUBTS, FAILED_CHECK
 from ..run.runfile import dump
-from ..store.explain import duration, explain
+from ..store.explain import duration
 from ..view.jobs import block_map
 from ._estimate import describe_cost
 from ._session import MATCHING, Session
@@ -153,7 +154,7 @@ class Running:
         """Say what the run costs; with minutes, compute one block."""
         self.notice.news("Computing one block …" if calibrate else "Estimating …")
         config = self._config()
-        cost = explain(prepare_scenes(self.session)[1], self.client, workers=config.workers, calibrate=calibrate)
+        cost = explain_run(config, prepare_scenes(self.session)[1], self.client, calibrate=calibrate)
         parts = describe_cost(cost)
         self.price.value = "<ul>" + "".join(f"<li>{html.escape(part)}</li>" for part in parts) + "</ul>"
         self._priced = self._cost_settings()

@@ -5,6 +5,8 @@ is decided inside a step. So a program that is printed before the run still does
 """
 
 from collections.abc import Callable, Iterable
+from contextlib import ExitStack
+from functools import cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import pystac
@@ -81,12 +83,15 @@ def run_area(
 ) -> RunResult:
     """Run the job of one area; see `run` for the parameters. The options are `progress` and `watch`."""
     check_output(config)
-    # Preparing already matches a few pairs, to learn the speed of the ice. Bad input starts no cluster.
-    with compile_in_background(has_series=config.invert is not None), keep_searches(config.output, renew=overwrite):
-        prepared = prepare_for_output(config, items=items, kernel=kernel, overwrite=overwrite)
-        with client_of(config, client) as active_client:
-            write_options = {"client": active_client, **options}
-            matches = match_pairs(prepared, overwrite=overwrite, **write_options)
-            variables = {"matches": matches, "analyses": prepared.analyses}
-            stores = execute(STEPS_AFTER_MATCHING, prepared.config, variables, write_options)
-            return report_run(as_path(config.output), matches, stores["velocity"], stores["series"])
+    with ExitStack() as stack:
+        # Preparing already matches a few pairs, to learn the speed of the ice.
+        stack.enter_context(compile_in_background(has_series=config.invert is not None))
+        stack.enter_context(keep_searches(config.output, renew=overwrite))
+        # The cluster starts with its first work, which is either many previews or the matching.
+        get_client = cache(lambda: stack.enter_context(client_of(config, client)))
+        prepared = prepare_for_output(config, items=items, kernel=kernel, overwrite=overwrite, get_client=get_client)
+        write_options = {"client": get_client(), **options}
+        matches = match_pairs(prepared, overwrite=overwrite, **write_options)
+        variables = {"matches": matches, "analyses": prepared.analyses}
+        stores = execute(STEPS_AFTER_MATCHING, prepared.config, variables, write_options)
+        return report_run(as_path(config.output), matches, stores["velocity"], stores["series"])

@@ -25,7 +25,7 @@ Receiver = Callable[[Mapping[str, str]], None]
 
 
 def format_cost(cost: Explanation) -> str:
-    """Describe the data volume and memory of the matching, as the end of the line "matching 392 pairs".
+    """Describe the data volume of the matching and the memory of all steps, as the end of the matching's line.
 
     The volume is an upper limit: a resumed run reads less.
 

@@ -13,11 +13,13 @@ import pandas as pd
 import pystac
 import xarray as xr
 
+from ..core._runtime.tasks import get_current_client
 from ..core._runtime.unreadable import record_unreadable
 from ..core._runtime.words import format_count
 from ..cube._open import preview_scenes
 from ..errors import ReadError, join_names
 from ._selection import FoundScenes
+from ._steps.previews import GetClient, preview_on_workers
 from .config import RunConfig
 
 log = logging.getLogger("ogive")
@@ -69,6 +71,7 @@ def preview_run(
     cube: xr.Dataset,
     skip: Collection[str],
     known: Mapping[str, float] = MappingProxyType({}),
+    get_client: GetClient = get_current_client,
 ) -> tuple[pystac.ItemCollection, pd.Series]:
     """Preview the scenes of a run on the grid of its cube, except those with the ids in `skip`.
 
@@ -81,8 +84,10 @@ def preview_run(
     pd.Series
         The fraction of usable pixels by scene id, as from `usable_share`.
     """
+    new_items = [item for item in items if item.id not in skip and item.id not in known]
+    known = {**known, **preview_on_workers(config, new_items, cube, get_client)}
     previews = preview_with_fallbacks(
-        [item for item in items if item.id not in skip and item.id not in known],
+        [item for item in new_items if item.id not in known],
         lambda scene: fallbacks.get(scene, ()),
         lambda scenes: preview_scenes(scenes, cube, config.cube.band, config.cube.sign),
     )

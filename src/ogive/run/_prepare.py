@@ -16,6 +16,7 @@ from numpy.typing import NDArray
 
 from ..core._advice import advise, advise_in
 from ..core._runtime.progress import begin_step
+from ..core._runtime.tasks import get_current_client
 from ..core._runtime.words import format_count
 from ..core._storage import storage_of
 from ..core._storage._ledger import is_store
@@ -59,6 +60,7 @@ from ._steps.ice import (
     restore_ice,
 )
 from ._steps.outlines import assume_ice, may_assume_ice, restore_outlines
+from ._steps.previews import GetClient
 from ._steps.quiet import suppress_log
 from ._steps.scenes import list_matched_scenes, select_items
 from ._steps.series import plan_series
@@ -115,13 +117,14 @@ def prepare_for_output(
     items: pystac.ItemCollection | None = None,
     kernel: UserKernel | None = None,
     overwrite: bool = False,
+    get_client: GetClient = get_current_client,
 ) -> PreparedRun:
     """Check the output folder, and prepare to resume its run or, with `overwrite`, to replace that run."""
     check_output(config)
     with compute_here(config):
         if overwrite:
-            return _prepare_anew(config, items, kernel)
-        return _prepare_to_resume(config, items, kernel)
+            return _prepare_anew(config, items, kernel, get_client)
+        return _prepare_to_resume(config, items, kernel, get_client)
 
 
 def check_output(config: RunConfig) -> None:
@@ -132,7 +135,7 @@ def check_output(config: RunConfig) -> None:
 
 
 def _prepare_to_resume(
-    config: RunConfig, items: pystac.ItemCollection | None, kernel: UserKernel | None
+    config: RunConfig, items: pystac.ItemCollection | None, kernel: UserKernel | None, get_client: GetClient
 ) -> PreparedRun:
     """Prepare a run. If the output holds matches, reuse their saved choices, and refuse changes to the images."""
     output = as_path(config.output)
@@ -141,13 +144,15 @@ def _prepare_to_resume(
         with suppress(ParameterError):  # a damaged run.json is rewritten; `write` still compares the store
             change = find_changed_setting(config, read_saved_config(output), items)
             refuse_change(change, StoreError)
-    return prepare_matching(config, items=items, kernel=kernel)
+    return prepare_matching(config, items=items, kernel=kernel, get_client=get_client)
 
 
-def _prepare_anew(config: RunConfig, items: pystac.ItemCollection | None, kernel: UserKernel | None) -> PreparedRun:
+def _prepare_anew(
+    config: RunConfig, items: pystac.ItemCollection | None, kernel: UserKernel | None, get_client: GetClient
+) -> PreparedRun:
     """Prepare a run as if its output were empty: no choice, shift or default of an earlier run applies."""
     with TemporaryDirectory() as empty_folder:
-        prepared = _prepare_to_resume(config.model_copy(update={"output": empty_folder}), items, kernel)
+        prepared = _prepare_to_resume(config.model_copy(update={"output": empty_folder}), items, kernel, get_client)
     # These two checks look for inputs among the results, so they are repeated with the real output.
     check_areas(config, prepared.matches)
     check_result_names(config)
@@ -161,6 +166,7 @@ def prepare_matching(
     check: bool = True,
     items: pystac.ItemCollection | None = None,
     kernel: UserKernel | None = None,
+    get_client: GetClient = get_current_client,
 ) -> PreparedRun:
     """Search for scenes, open the cube, choose pairs, and build the lazy matches; `prepare` has the parameters."""
     # 1. The scenes.
@@ -174,7 +180,7 @@ def prepare_matching(
         items, alignment = align_run(config, items)
     scenes = _open_scenes(config, items)
     if check:
-        scenes = _preview_scenes(config, scenes, fallbacks, choices)
+        scenes = _preview_scenes(config, scenes, fallbacks, choices, get_client)
     history = read_history(config.output)
     overcast = () if choices is None else choices.overcast
     if check and choices is None and not history:
@@ -252,7 +258,9 @@ def _open_scenes(config: RunConfig, items: pystac.ItemCollection) -> _Scenes:
     return _Scenes(items, drop_scenes(cube, copies), copies, usable_fraction=None)
 
 
-def _preview_scenes(config: RunConfig, scenes: _Scenes, fallbacks: Fallbacks, choices: Choices | None) -> _Scenes:
+def _preview_scenes(
+    config: RunConfig, scenes: _Scenes, fallbacks: Fallbacks, choices: Choices | None, get_client: GetClient
+) -> _Scenes:
     """Read a preview of each scene that was not previewed before; replace unreadable scenes, and drop empty ones.
 
     Raises
@@ -265,7 +273,7 @@ def _preview_scenes(config: RunConfig, scenes: _Scenes, fallbacks: Fallbacks, ch
     if n_new:
         begin_step(f"reading previews of {format_count(n_new, 'scene')}")
     cube = scenes.cube
-    items, usable_fraction = preview_run(config, scenes.items, fallbacks, cube, skip=scenes.copies, known=previewed)
+    items, usable_fraction = preview_run(config, scenes.items, fallbacks, cube, scenes.copies, previewed, get_client)
     if items is not scenes.items:  # some were replaced
         cube = drop_scenes(open_run_cube(config, items), scenes.copies)
     if (usable_fraction > 0).sum() < 2:

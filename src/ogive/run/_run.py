@@ -2,7 +2,7 @@
 
 import logging
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import ExitStack, contextmanager, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -20,7 +20,6 @@ from ..core._storage._ledger import is_store
 from ..core._storage.paths import AnyPath, as_path, delete_file, put_file
 from ..errors import StoreError, command
 from ..scenes._remote.kept import keep_searches
-from ..store.explain import explain
 from ._advice import OUTPUT
 from ._analyses.steps import write_store
 from ._defaults.choices import save_choices
@@ -35,10 +34,11 @@ from ._steps.ice import (
     save_mask,
 )
 from ._steps.mean import write_map
+from ._steps.memory import explain_run, limit_threads
 from ._steps.outlines import withdraw_outlines
 from ._steps.overwrite import clear_results
-from ._steps.series import plan_series
-from ._steps.sharing import copy_settings_files, limit_threads
+from ._steps.series import leave_out_empty_columns, plan_series
+from ._steps.sharing import copy_settings_files
 from ._steps.stable import (
     examine_ground,
     examines_ground,
@@ -63,7 +63,7 @@ def match_pairs(prepared: PreparedRun, *, overwrite: bool = False, **options: An
     path = output / MATCHES
     client = options.get("client")
     is_resumed = not overwrite and is_store(storage_of(path))
-    cost = explain(prepared.matches, client, workers=config.workers)
+    cost = explain_run(config, prepared.matches, client)
     log.info("%s", cost)
     if isinstance(output, Path):
         output.mkdir(exist_ok=True)
@@ -139,7 +139,8 @@ def write_series(
     if series is None:
         return None
     begin_step("computing the time series")
-    write_store(config, series, SERIES, overwrite=True, resume=True, **options)
+    series, where = leave_out_empty_columns(series, velocity)
+    write_store(config, series, SERIES, overwrite=True, resume=True, where=where, **options)
     return store.open_velocity(as_path(config.output) / SERIES)
 
 
@@ -147,11 +148,15 @@ def write_series(
 def client_of(config: RunConfig, client: "Client | None" = None) -> Iterator["Client | None"]:
     """Yield `client` if given; otherwise connect to the cluster of the run file, and close that client on exit.
 
-    Without a client and a cluster, None is yielded.
+    Without a client and a cluster, None is yielded. Within the context, Dask computes on that client.
     """
     use_as_is = client is not None or not config.cluster
     connection = nullcontext(client) if use_as_is else connect(str(config.cluster), workers=config.workers)
-    with connection as active_client, limit_threads(config):
+    with ExitStack() as stack:
+        active_client = stack.enter_context(connection)
+        stack.enter_context(limit_threads(config))
+        if active_client is not None:
+            stack.enter_context(active_client.as_current())
         yield active_client
 
 

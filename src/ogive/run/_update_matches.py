@@ -34,8 +34,9 @@ from ..track.ladder import candidate_pairs
 from ..track.pairs import make_pairs
 from ._analyses.base import Analysis
 from ._analyses.steps import prepare_analyses
-from ._defaults.choices import Choices, began_since_0_2, chooses_pairs, load_choices
+from ._defaults.choices import Choices, began_since_0_2, chooses_pairs, load_choices, save_choices
 from ._defaults.left_out import list_left_out, save_left_out
+from ._display import format_cost
 from ._fallbacks import get_fallbacks, preview_run
 from ._prepare import pairs_of
 from ._run import save_config
@@ -46,6 +47,7 @@ from ._steps.areas import check_areas
 from ._steps.cells import flag_other_cells, restore_cells
 from ._steps.extension import Matcher, StoredMatches
 from ._steps.ice import Ice, load_mask, rasterize_ice, read_history, read_step, restore_ice
+from ._steps.memory import explain_run
 from ._steps.quiet import suppress_log
 from ._steps.scenes import make_image_grid, select_items
 from ._steps.sharing import compute_here, share_rasters
@@ -117,7 +119,13 @@ def update_matches(config: RunConfig, write_options: dict[str, Any]) -> UpdatedM
     new_pairs = [pair for pair in row_of_pair if not is_matched(pair)]
     log.info("%s: %s", MATCHES, format_count(len(new_pairs), "new pair"))
     if new_pairs:
-        begin_step(f"reading and matching {format_count(len(new_pairs), 'new pair')}")
+        with suppress_log():  # the pairs are set up again below
+            new_matches = matcher.track(cube, new_pairs, len(stored.pairs), stored.batch)
+        cost = explain_run(config, new_matches, write_options["client"], n_stored=len(stored.pairs))
+        log.info("%s", cost)
+        n_all = len(stored.pairs) + len(new_pairs)
+        details = f"{format_cost(cost)}; the later steps then repeat for all {n_all}"
+        begin_step(f"reading and matching {format_count(len(new_pairs), 'new pair')}", details)
     paired_ids = {scene for pair in (*stored.pairs, *new_pairs) for scene in pair}
     save_left_out(list_left_out(config, scenes.items, cube, paired_ids, scenes.copies, scenes.overcast), output)
     if new_pairs:
@@ -251,9 +259,13 @@ def _find_current_scenes(config: RunConfig, kernel: Kernel, stored: xr.Dataset, 
     # 4. Preview the new scenes.
     cube = _open_on_grid(config, items, image_grid)
     copies = list_copies(items, cube, keep=stored_ids)
-    overcast = (load_choices(config.output) or Choices()).overcast
+    choices = load_choices(config.output)
+    overcast = () if choices is None else choices.overcast
+    previewed = {} if choices is None else choices.recall_previews()
     unwanted = {*copies, *overcast}
-    readable_items, usable_fraction = preview_run(config, items, fallbacks, cube, skip=stored_ids | unwanted)
+    readable_items, usable_fraction = preview_run(config, items, fallbacks, cube, stored_ids | unwanted, previewed)
+    if choices is not None and not set(usable_fraction.dropna().index) <= previewed.keys():
+        save_choices(choices.keep_previews(usable_fraction), as_path(config.output))
     if readable_items is not items:
         cube = _open_on_grid(config, readable_items, image_grid)
     if config.cube.resolution is None and not find_enforced_pixel(config, cube):

@@ -15,6 +15,7 @@ from dask.system import CPU_COUNT
 from ..cluster import assert_room, least_memory
 from ..core._advice import advise
 from ..core._inputs.arguments import accepts_text
+from ..core._runtime.memory import read_memory_limit
 from ..core._runtime.words import format_count, format_size
 from ..core.blocks import BlockCost, JobContext, find_jobs
 from ..cube._window_reader import is_remote
@@ -44,7 +45,7 @@ TASK = 0.01
 """Memory of a block in addition to its arrays [GB]: its graph and the buffers of the codecs."""
 UNUSED = 1.2
 """Ratio of the memory taken from the system to that in use: an allocator leaves gaps, and keeps freed memory."""
-_THREADS_SHARE = 0.8
+THREADS_SHARE = 0.8
 """Share of the memory that the default threads may fill. The rest is for the pixel cache and other programs."""
 _COMPRESSION = 2
 """Decoded pixels are at least this many times as large as their files."""
@@ -78,7 +79,7 @@ class Explanation:
     days : tuple of float or None
         Time spans of these two pairs.
     allowed_gigabytes : float or None
-        Memory that a process may take: the limit of this machine or its container, or the lowest limit of the workers.
+        Memory that a process may take: the limit of this machine, container or job, or the lowest of the workers.
         None: no limit.
     kept_gigabytes : float
         Pixels that a process caches between blocks, in memory that it has to spare.
@@ -319,7 +320,7 @@ def _assert_client(client: object) -> None:
 
 def _fit_threads(cost: Explanation) -> int:
     """Return the default number of threads: one for each core, or as many as the memory holds blocks; at least one."""
-    room = _THREADS_SHARE * (cost.allowed_gigabytes or math.inf) - BASE
+    room = THREADS_SHARE * (cost.allowed_gigabytes or math.inf) - BASE
     if replace(cost, threads=(CPU_COUNT,)).busy_threads * cost.block_gigabytes <= room:
         return CPU_COUNT
     return max(int(room / cost.block_gigabytes), 1)
@@ -344,9 +345,7 @@ def _warn_of_memory(cost: Explanation) -> None:
 def _memory_limit(client: "Client | None") -> float | None:
     """Return the memory that a process may take [GB]."""
     if client is None:
-        from distributed import system  # takes a second, which `import ogive` need not
-
-        return float(system.MEMORY_LIMIT / 1e9)
+        return read_memory_limit() / 1e9
     return least_memory(client)
 
 

@@ -131,12 +131,12 @@ class Choices:
         return self.begun_since_0_2
 
     def keep_previews(self, shares: pd.Series) -> "Choices":
-        """Return a copy that records each readable scene's share of usable pixels; a tiny share is not rounded to 0."""
+        """Return a copy that also records these scenes' shares of usable pixels; a tiny share is not rounded to 0."""
         shares = shares.dropna()
         rounded = shares.round(2).where(shares > 0.005, shares)
         usable = {str(scene): float(share) for scene, share in rounded.items()}
         empty = tuple(scene for scene, share in usable.items() if share == 0)
-        return replace(self, usable=usable, empty=empty)
+        return replace(self, usable=self.usable | usable, empty=tuple(dict.fromkeys((*self.empty, *empty))))
 
     def recall_previews(self) -> dict[str, float]:
         """Return the recorded share of usable pixels by scene id, so that a resumed run skips these previews."""

@@ -52,6 +52,8 @@ class StoredMatches:
         False if the store lacked blocks when it was opened, after an interruption, a loss or a repair.
     pairs : list of tuple
         The scene ids of the pairs that the store holds now; `extend` adds to them.
+    batch : int
+        The pairs in a block.
     begun : list of tuple
         The scene ids of the pairs that an interrupted append had begun.
     """
@@ -63,11 +65,11 @@ class StoredMatches:
         self.pairs = pair_names(self.dataset)
         self.is_complete = is_intact(storage_of(path))
         # A store that began with less than a batch of pairs keeps that number as its batch size.
-        self._batch = open_ledger(path)[1].chunks[0][0]
+        self.batch = open_ledger(path)[1].chunks[0][0]
 
     def finish(self, matcher: Matcher, cube: xr.Dataset, **options: Any) -> None:
         """Compute the missing blocks, from the cube with which they were begun; `options` go to `write`."""
-        matches = matcher.track(cube, self.pairs, 0, self._batch).assign_attrs(self.dataset.attrs)
+        matches = matcher.track(cube, self.pairs, 0, self.batch).assign_attrs(self.dataset.attrs)
         with matcher.share(matches):
             store.write(matches, self.path, **matcher.write_options, **options)
 
@@ -101,7 +103,7 @@ class StoredMatches:
     def _append(self, matcher: Matcher, cube: xr.Dataset, pairs: PairIds) -> None:
         if not pairs:
             return
-        matches = matcher.track(exclude_matched_cells(cube, self.pairs), pairs, len(self.pairs), self._batch)
+        matches = matcher.track(exclude_matched_cells(cube, self.pairs), pairs, len(self.pairs), self.batch)
         with matcher.share(matches):
             append(matches, self.path, overwrite=True, **matcher.write_options)
         self.pairs = [*self.pairs, *pairs]

@@ -19,8 +19,8 @@ from ...invert._outlines import OUTLINE
 from ...store._lost import is_intact
 from ..config import MAP, RunConfig
 from .ice import find_outlines, rasterize_ice
+from .memory import limit_threads
 from .records import hash_content
-from .sharing import limit_threads
 from .stable import load_ground
 
 _INPUTS = "inputs_checksum"

@@ -2,8 +2,10 @@
 
 from typing import NamedTuple
 
+import numpy as np
 import pandas as pd
 import xarray as xr
+from numpy.typing import NDArray
 
 from ...core._runtime.words import format_count
 from ...core._storage.paths import as_path
@@ -11,7 +13,9 @@ from ...errors import ParameterError
 from ...invert import invert
 from ...invert._end_windows import quiet_windows
 from ...invert._windows import NO_WINDOW_FIX
+from ...store._template import LEFT_OUT_VALUES
 from ..config import SERIES, RunConfig
+from .cells import find_matched_cells
 
 
 class SeriesPlan(NamedTuple):
@@ -54,3 +58,25 @@ def plan_series(config: RunConfig, velocity: xr.Dataset, mean: xr.Dataset | None
         "of the images. Add scenes, or shorten invert.every."
     )
     return SeriesPlan(None, reason)
+
+
+def leave_out_empty_columns(series: xr.Dataset, velocity: xr.Dataset) -> tuple[xr.Dataset, NDArray[np.bool_] | None]:
+    """Return the series and the `where` with which `write` skips the blocks that have no matched cell.
+
+    All cells of these blocks are alike. One of them is computed, and the store takes its values as fill values.
+    """
+    is_matched = find_matched_cells(velocity)
+    if is_matched is None or series["vx"].chunks is None:
+        return series, None
+    row_starts, column_starts = (np.cumsum((0, *series["vx"].chunksizes[axis][:-1])) for axis in ("y", "x"))
+    has_cells = np.logical_or.reduceat(np.logical_or.reduceat(is_matched, row_starts, 0), column_starts, 1)
+    if has_cells.all():
+        return series, None
+    row, column = np.argwhere(~has_cells)[0]
+    cell = series.isel(y=row_starts[row], x=column_starts[column]).compute()
+    values = {name: np.unique(variable.values) for name, variable in cell.data_vars.items()}
+    if any(distinct.size > 1 for distinct in values.values()):
+        return series, None
+    series = series.copy()
+    series.encoding = {**series.encoding, LEFT_OUT_VALUES: {name: distinct[0] for name, distinct in values.items()}}
+    return series, is_matched

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any
 
 import dask.config
 import xarray as xr
-from dask.system import CPU_COUNT
 
 from ...core import options
 from ...core._advice import advise
@@ -120,13 +119,6 @@ def compute_here(config: RunConfig) -> AbstractContextManager[Any]:
     if is_url(config.output) and may_be_local:
         return dask.config.set(scheduler="threads")
     return nullcontext()
-
-
-def limit_threads(config: RunConfig) -> AbstractContextManager[Any]:
-    """Return a context in which Dask, maps and series use no more threads of this machine than the run has workers."""
-    if config.workers is None:
-        return nullcontext()
-    return dask.config.set(num_workers=min(config.workers, CPU_COUNT))
 
 
 def _workers_see(client: "Client", *files: str) -> bool:

@@ -29,6 +29,7 @@ from .._analyses.steps import write_store
 from .._html import reasons
 from ..config import FILTERED, VELOCITY, RunConfig
 from .mean import estimate_run_map, hash_ice
+from .memory import count_threads
 from .records import hash_content
 
 log = logging.getLogger("ogive")
@@ -46,6 +47,7 @@ def write_velocity(config: RunConfig, velocity: xr.Dataset, **options: Any) -> x
     is kept.
     """
     output = as_path(config.output)
+    options["workers"] = options.get("workers") or count_threads(config)
     target = storage_of(output / VELOCITY)
     origin = hash_content([identify_dataset(velocity), hash_ice(config, velocity), version("ogive")])
     if not is_intact(target) or read_origin(Ledger(target)) != origin:
