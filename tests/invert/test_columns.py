@@ -28,7 +28,9 @@ def stored(tmp_path_factory):
     return og.open_velocity(og.write(pairs.chunk(mid_date=32), path, progress=False))
 
 
-@pytest.mark.parametrize(("most_vectors", "n_columns", "threads"), [(2**21, 6, 2), (N_PAIRS * 16**2, 24, 1)])
+@pytest.mark.parametrize(
+    ("most_vectors", "n_columns", "threads"), [(_columns.MAX_VECTORS, 6, 2), (N_PAIRS * 16**2, 24, 1)]
+)
 def test_any_columns_give_the_bits_of_memory(stored, monkeypatch, most_vectors, n_columns, threads):
     loaded = stored.compute()
     mean = og.mean_map(loaded)

@@ -16,8 +16,10 @@ _USUAL_SIDE = 32
 """The side of a column [cells]: that of the chunks in a store's shards."""
 _MIN_VECTORS = 2**16
 """Columns of few pairs are wider. With fewer vectors, most of a task's time would go to its files."""
-MAX_VECTORS = 2**21
-"""Columns of many pairs are narrower, so that their memory does not grow with the record."""
+_LONG_RECORD_PAIRS = 1024
+"""Columns of more pairs have half the side, so that even a small glacier keeps several workers busy."""
+MAX_VECTORS = 2**22
+"""Columns are narrowed further only to bound their memory, since each decodes the whole of the chunks that it cuts."""
 _SUFFIX = "-columns"
 
 
@@ -26,10 +28,10 @@ def choose_side(n_pairs: int) -> int:
 
     Examples
     --------
-    >>> [choose_side(n_pairs) for n_pairs in (1, 20, 400, 4400, 20_000)]
+    >>> [choose_side(n_pairs) for n_pairs in (1, 20, 400, 4400, 50_000)]
     [256, 64, 32, 16, 8]
     """
-    side = _USUAL_SIDE
+    side = _USUAL_SIDE // 2 if n_pairs > _LONG_RECORD_PAIRS else _USUAL_SIDE
     while max(n_pairs, 1) * side**2 < _MIN_VECTORS:
         side *= 2
     while side > 1 and n_pairs * side**2 > MAX_VECTORS:

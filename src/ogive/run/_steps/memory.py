@@ -11,13 +11,14 @@ import dask.config
 import xarray as xr
 from dask.system import CPU_COUNT
 
-from ...core._columns import MAX_VECTORS
 from ...core._runtime.memory import read_memory_limit
 from ...store.explain import BASE, THREADS_SHARE, Explanation, explain
 from ..config import RunConfig
 
 _VECTOR_BYTES = 200
 """The memory of a vector while it is cleaned, fitted or summed up, with all its variables and their copies."""
+_MAX_THREAD_BYTES = 4 * 10**8
+"""The memory of the largest block of pairs. The largest column has twice its vectors, but makes fewer copies."""
 
 
 def explain_run(
@@ -29,7 +30,7 @@ def explain_run(
     """
     cost = explain(matches, client, workers=config.workers, calibrate=calibrate)
     n_pairs, height, width = matches["vx"].shape
-    later_gigabytes = min((n_stored + n_pairs) * height * width, MAX_VECTORS) * _VECTOR_BYTES / 1e9
+    later_gigabytes = min((n_stored + n_pairs) * height * width * _VECTOR_BYTES, _MAX_THREAD_BYTES) / 1e9
     return replace(cost, block_gigabytes=max(cost.block_gigabytes, later_gigabytes))
 
 
@@ -38,7 +39,7 @@ def count_threads(config: RunConfig) -> int:
     if config.workers is not None:
         return config.workers
     room = THREADS_SHARE * read_memory_limit() - BASE * 1e9
-    return max(min(int(room // (MAX_VECTORS * _VECTOR_BYTES)), CPU_COUNT), 1)
+    return max(min(int(room // _MAX_THREAD_BYTES), CPU_COUNT), 1)
 
 
 def limit_threads(config: RunConfig) -> AbstractContextManager[Any]:
