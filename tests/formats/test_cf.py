@@ -127,7 +127,7 @@ def test_writing_the_same_files_again_is_the_same_job(opened, tmp_path):
     assert og.write(og.open_velocity(tmp_path / "cut.nc"), store, progress=False) == store
 
 
-def test_opening_reads_no_map(tmp_path):
+def test_opening_needs_no_map(tmp_path):
     path = tmp_path / "cut.nc"
     promice(1).to_netcdf(path)
     with h5py.File(path, "r+") as file:

@@ -30,8 +30,8 @@ def test_a_patch_gets_a_warning_whose_fix_works(patchy, tmp_path, caplog):
     assert caplog.text.count(WARNING) == 1
     assert "37.5 %" in caplog.text
     assert float(velocity["v"].mean()) == pytest.approx(97, abs=1)
-    fix = caplog.text.partition("use ")[2].partition(", or")[0]
-    assert float(og.mosaic(eval(fix))["v"].mean()) == pytest.approx(155.6, abs=1)
+    assert "mask the vectors whose speed is 0" in caplog.text
+    assert float(og.mosaic(velocity.where(velocity["v"] != 0))["v"].mean()) == pytest.approx(155.6, abs=1)
 
 
 def test_a_cube_gets_it_too(patchy, tmp_path, caplog):

@@ -31,15 +31,19 @@ def warn_of_zeros(velocity: xr.Dataset, name: str) -> None:
     is_itslive = "source" in velocity.coords and bool((velocity["source"] == "ITS_LIVE").all())
     if is_itslive or provenance.pixel_size(velocity) is not None or not velocity["vx"].size:
         return
+    try:
+        sample = _read_sample(velocity)
+    except (OSError, RuntimeError):  # a file with a damaged map still opens, and the error comes with that map
+        return
     n_zeros = 0
     n_vectors = 0
-    for vx, vy in _read_sample(velocity):
+    for vx, vy in sample:
         n_zeros += _count_in_patches((vx == 0) & (vy == 0))
         n_vectors += int(np.isfinite(vx + vy).sum())
     if n_zeros:
         log.warning(
             "%s: %.3g %% of the vectors that were checked lie in patches of exact zeros. These count as ice at rest, "
-            "and lower every mean. Fix: if they stand for gaps, use velocity.where(velocity['v'] != 0), or set the "
+            "and lower every mean. Fix: if they stand for gaps, mask the vectors whose speed is 0, or set the "
             "file's no-data value to 0",
             name,
             100 * n_zeros / n_vectors,
