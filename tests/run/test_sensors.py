@@ -50,9 +50,9 @@ def test_an_update_adds_a_coarser_sensor_on_its_own_pixels(valley):
     measure(valley, items, invert=None)
     publish(valley, items + valley.landsat(0, 64))
     velocity = update(valley.folder / "out", progress=False).open_velocity()
-    assert provenance.list_pair_pixels(velocity).tolist() == [10, 30]
+    assert provenance.list_pair_pixels(velocity).tolist() == [30, 10]
     middle = valley.speed(velocity["x"]) > 50
-    assert abs(np.nanmean((-velocity["vy"][1] - valley.speed(velocity["x"])).values[:, middle])) < 5
+    assert abs(np.nanmean((-velocity["vy"][0] - valley.speed(velocity["x"])).values[:, middle])) < 5
     assert not update(valley.folder / "out", progress=False).tables
 
 

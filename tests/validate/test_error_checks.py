@@ -292,8 +292,10 @@ def test_only_vectors_that_the_filters_left_are_scored():
     check = ground_hold_out(raw, rock, filtered=raw.assign(vx=raw["vx"].where(~wild)))
     assert check.scores["valid"] == pytest.approx(0.95 * 0.9, abs=0.03)
     assert check.scores["rmse_m"] < 1.3
+    reordered = raw.assign(vx=raw["vx"].where(~wild)).isel(mid_date=[1, 0, 2])
+    assert ground_hold_out(raw, rock, filtered=reordered).scores == check.scores
     with pytest.raises(ParameterError) as caught:
-        ground_hold_out(raw, rock, filtered=raw.isel(mid_date=[1, 0, 2]))
+        ground_hold_out(raw, rock, filtered=raw.isel(mid_date=[1, 1, 2]))
     assert caught.value.what == "filtered"
     assert "matches" in caught.value.rule
 

@@ -66,7 +66,7 @@ ALL_VARIABLES = {
     GLACIER: {"long_name": "number of the cell's outline, from 1 for the largest; 0 = no ice"},
     COARSE_STUCK: STUCK_ATTRIBUTES,
 }
-"""The same with those that depend on rock, outlines, or several sizes of pixels."""
+"""The attributes of all variables, also of those that depend on rock, outlines, or several sizes of pixels."""
 
 
 def build_map(maps: Mapping[str, NDArray[Any]], velocity: xr.Dataset, findings: Mapping[str, str]) -> xr.Dataset:
