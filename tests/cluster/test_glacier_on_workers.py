@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import sys
 from collections import defaultdict
 
@@ -16,7 +17,7 @@ from ogive.run._steps.series import plan_series
 from support import programs
 from support.buckets import bucket_server
 from support.gateway import gateway_server
-from support.pods import pods
+from support.pods import HOME, pods
 from support.runs import answer_only
 from support.valley import LEFT, TOP, Valley
 
@@ -84,6 +85,16 @@ def test_workers_with_disks_of_their_own_share_the_steps(folder, tmp_path):
                 workers[kind].add(task["worker"])
     assert {kind: len(names) for kind, names in workers.items()} == {"previews": 2, "map": 2, "series": 2}
     assert_same_bits(folder, output)
+
+
+@pytest.mark.long
+def test_scenes_that_only_the_notebook_sees_are_previewed_there(folder, tmp_path):
+    with pods(tmp_path) as client, client.as_current():
+        shutil.copytree(folder / "images", HOME / "images")
+        config = run.load(folder / "threads" / "run.json")
+        search = config.search.model_copy(update={"source": str(HOME / "images")})
+        cube, _ = run.prepare(config.model_copy(update={"search": search, "output": str(HOME / "out")}))
+    assert cube.sizes["time"] == 34
 
 
 NOTEBOOK = """

@@ -11,6 +11,7 @@ import xarray as xr
 
 import ogive as og
 from ogive import run
+from ogive.invert._mean_fit.blocks import CellFitter
 from ogive.run._steps.mean import estimate_run_map
 from ogive.testing.velocity_cubes import velocity_cube
 
@@ -75,7 +76,7 @@ def test_a_map_has_the_same_bits_on_any_threads(glacier, monkeypatch, is_lazy):
     with dask.config.set(num_workers=1):
         alone = og.mean_map(glacier)
     monkeypatch.setattr(_mean_map, "_MAX_LOADED_VECTORS", 0)
-    threads = watch_threads(monkeypatch, cells, "fit_cells", meet=True)
+    threads = watch_threads(monkeypatch, CellFitter, "_fit_batch", meet=True)
     with dask.config.set(num_workers=2):
         xr.testing.assert_identical(og.mean_map(glacier.chunk(mid_date=32) if is_lazy else glacier), alone)
     assert len(threads) == 2

@@ -186,6 +186,20 @@ def test_only_new_pairs_are_matched(finished: Path, extended: Extended) -> None:
     assert full.items() <= now.items()
 
 
+@pytest.mark.slow
+def test_an_update_previews_only_new_scenes_and_states_its_cost(tmp_path: Path, capsys: pytest.CaptureFixture) -> None:
+    """The scene of 2020 is in no pair, so only the run's record of its previews knows it."""
+    scenes = ["2020-07-01", *FIRST[:3]]
+    done(tmp_path, scenes)
+    READER.reads.clear()
+    og.update(run_file(tmp_path, [*scenes, BETWEEN]))
+    assert not [read for read in READER.reads if "20200701" in str(read)]
+    assert [read for read in READER.reads if "20210716" in str(read)]
+    line = next(line for line in capsys.readouterr().err.splitlines() if "matching 3 new pairs" in line)
+    assert "of memory" in line
+    assert line.endswith("the later steps then repeat for all 6")
+
+
 @pytest.mark.long
 @pytest.mark.slow
 def test_nothing_new_is_nothing_done(job: Path, caplog: pytest.LogCaptureFixture) -> None:

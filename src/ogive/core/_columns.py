@@ -4,6 +4,7 @@ A store has its pairs in blocks of a few pairs and many cells. Rechunking these 
 memory. So the variables of an opened store are read anew instead, each column by itself.
 """
 
+from typing import Any
 from uuid import uuid4
 
 import dask.array as da
@@ -70,11 +71,11 @@ def _is_stored(array: da.Array) -> bool:
     return bool(array.name.startswith(STORE_PREFIX) and f"original-{array.name}" in array.dask.layers)
 
 
-def _read_anew(array: da.Array, chunks: tuple[int, ...]) -> da.Array:
+def _read_anew(array: da.Array, chunks: tuple[int, ...]) -> Any:
     """Return the variable of a store in other chunks."""
     key = f"original-{array.name}"
     source = array.dask.layers[key][key]
     # The state of the store stays in the name, which identifies results. Only its random head is new.
     state = array.name.removeprefix(STORE_PREFIX).partition("-")[2].removesuffix(_SUFFIX)
     name = f"{STORE_PREFIX}{uuid4().hex}-{state}{_SUFFIX}"
-    return da.from_array(source, chunks, name=name, fancy=False, meta=np.empty((0,) * array.ndim, array.dtype))  # type: ignore[no-any-return]
+    return da.from_array(source, chunks, name=name, fancy=False, meta=np.empty((0,) * array.ndim, array.dtype))

@@ -105,7 +105,8 @@ def average_smoothing(
     cells = np.flatnonzero(is_used.any(0))
     has_vectors = is_used.any(1)
     variance = noise[:, cells].astype(np.float64) ** 2
-    terms = [np.float32(1), error[:, cells] > 0, np.nan_to_num(error[:, cells]), np.nan_to_num(estimate[:, cells])]
+    errors = np.nan_to_num(error[:, cells])
+    terms = [np.ones_like(errors), errors > 0, errors, np.nan_to_num(estimate[:, cells])]
     starts, ends = dates
     for k, (first, last) in enumerate(windows):
         overlap = (np.minimum(ends, last) - np.maximum(starts, first)) / (ends - starts)
@@ -114,7 +115,7 @@ def average_smoothing(
             continue
         weight = overlap[pairs, None] / variance[pairs]
         for total, term in zip(sums, terms, strict=True):
-            total[k, cells] = _sum_in_order(weight * np.broadcast_to(term, variance.shape)[pairs])
+            total[k, cells] = _sum_in_order(weight * term[pairs])
         squares[k, cells] = _sum_in_order(overlap[pairs, None] * weight)
     weights = np.where(sums[0] > 0, sums[0], np.inf)
     detected_fraction, mean_error, mean_estimate = sums[1:] / weights
