@@ -18,7 +18,7 @@ from ._steps.mean import write_map
 from ._steps.parallax import correct_parallax
 from ._steps.stable import find_ground, stable_mask
 from ._steps.sunlight import correct_sunlight
-from ._steps.velocity import write_velocity
+from ._velocity import write_velocity
 from .config import (
     MAP,
     MATCHES,

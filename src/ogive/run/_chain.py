@@ -22,8 +22,8 @@ from ._reporting import report_run
 from ._run import client_of, find_and_save_ground, match_pairs, write_series
 from ._steps.cleaning import correct_and_filter
 from ._steps.mean import write_map
-from ._steps.velocity import write_velocity
 from ._steps.warmup import compile_in_background
+from ._velocity import write_velocity
 from .config import RunConfig
 from .result import RunResult
 

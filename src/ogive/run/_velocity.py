@@ -14,23 +14,23 @@ from typing import Any
 import numpy as np
 import xarray as xr
 
-from ... import store
-from ...core import provenance
-from ...core._datasets.axes import sort_pairs
-from ...core._runtime.progress import begin_step
-from ...core._storage import storage_of
-from ...core._storage._ledger import Ledger
-from ...core._storage.paths import as_path
-from ...core._velocity.corrections import CELL_SUMMARY, CORRECTIONS, IS_STUCK
-from ...invert import apply_mean_map
-from ...store._lost import is_intact
-from ...store._resume import identify_dataset, read_origin, write_origin
-from .._analyses.steps import write_store
-from .._html import reasons
-from ..config import FILTERED, VELOCITY, RunConfig
-from .mean import estimate_run_map, hash_ice
-from .memory import count_threads
-from .records import hash_content
+from .. import store
+from ..core import provenance
+from ..core._datasets.axes import sort_pairs
+from ..core._runtime.progress import begin_step
+from ..core._storage import storage_of
+from ..core._storage._ledger import Ledger
+from ..core._storage.paths import as_path
+from ..core._velocity.corrections import CELL_SUMMARY, CORRECTIONS, IS_STUCK
+from ..invert import apply_mean_map
+from ..store._lost import is_intact
+from ..store._resume import identify_dataset, read_origin, write_origin
+from ._analyses.steps import write_store
+from ._html import reasons
+from ._steps.mean import estimate_run_map, hash_ice
+from ._steps.memory import count_threads
+from ._steps.records import hash_content
+from .config import FILTERED, VELOCITY, RunConfig
 
 log = logging.getLogger("ogive")
 
