@@ -1,9 +1,11 @@
 """Maps and series read a store in columns: the same bits as from memory, in tasks that do not grow with the record."""
 
 import dask
+import geopandas as gpd
 import numpy as np
 import pytest
 import xarray as xr
+from dask.callbacks import Callback
 
 import ogive as og
 from ogive.core import _columns
@@ -60,3 +62,14 @@ def test_a_selection_keeps_its_values(stored):
     for part in (stored.isel(mid_date=slice(3, 60), x=slice(20, 50)), stored.assign(vx=2 * stored["vx"])):
         xr.testing.assert_identical(_columns.read_in_columns(part), part)
         xr.testing.assert_equal(og.mean_map(part), og.mean_map(part.compute()))
+
+
+def test_the_mean_of_an_area_takes_no_task_for_each_column_of_a_series(stored, tmp_path):
+    series = og.open_velocity(og.write(og.invert(stored), tmp_path / "series.zarr", progress=False))
+    area = gpd.GeoSeries([og.grid.geobox_of(series).extent.geom], crs=str(og.grid.geobox_of(series).crs))
+    keys = []
+    with Callback(pretask=lambda key, *_: keys.append(key)):
+        table = og.areas.table(series, area, min_cover=0)
+    assert 0 < len(keys) <= 2 * len(series.data_vars)
+    assert table.equals(og.areas.table(series.compute(), area, min_cover=0))
+    assert table["v"].notna().any()

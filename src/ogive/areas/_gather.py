@@ -28,7 +28,7 @@ AT_ONCE = 2**22
 """Values of a layer that are read together, unless one chunk has more: 16 MB."""
 IN_MEMORY = 2**28
 """Bytes of the places that are begun and stay in memory."""
-_TILE = 256
+TILE = 256
 """Small chunks are read together up to this side [cells]: a request to Dask costs as much as some chunks."""
 
 
@@ -84,7 +84,7 @@ def gather(
 def _edges(array: xr.Variable) -> tuple[list[int], ...]:
     """Borders along time, y and x of what is read together: always borders of chunks."""
     chunks = array.chunks or tuple((1,) * size for size in array.shape)
-    side = min(_TILE, int(np.sqrt(AT_ONCE / max(chunks[0]))))
+    side = min(TILE, int(np.sqrt(AT_ONCE / max(chunks[0]))))
     rows = _merge_chunks(chunks[1], side)
     columns = _merge_chunks(chunks[2], side)
     return _merge_chunks(chunks[0], AT_ONCE // int(np.diff(rows).max() * np.diff(columns).max())), rows, columns

@@ -16,6 +16,7 @@ from ..clean._holes import find_filled
 from ..clean._scales import scales_of
 from ..core import grid, ground, provenance
 from ..core._advice import advise
+from ..core._columns import widen_chunks
 from ..core._velocity import not_asked
 from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated
 from ..core._velocity.corrections import MEAN_FLOW
@@ -30,6 +31,7 @@ from ..invert._pace.outputs import SHARE
 from ..invert._pairs import to_epoch_days
 from ..invert._series_fit.results import PERIODS
 from ..invert.adaptive import AdaptiveOptions
+from ._gather import AT_ONCE, TILE
 
 log = logging.getLogger("ogive")
 
@@ -341,4 +343,4 @@ def _errors(dataset: xr.Dataset, kind: str) -> tuple[dict[str, xr.DataArray], st
 def _order_axes(layer: xr.Variable, time: str | None) -> xr.Variable:
     """A layer on (time, y, x), of length 1 along what it does not depend on."""
     dims = (time or "time", "y", "x")
-    return cast("xr.Variable", layer.set_dims(dims))  # type: ignore[no-untyped-call]
+    return cast("xr.Variable", widen_chunks(layer, TILE, AT_ONCE).set_dims(dims))  # type: ignore[no-untyped-call]

@@ -4,6 +4,7 @@ A store has its pairs in blocks of a few pairs and many cells. Rechunking these 
 memory. So the variables of an opened store are read anew instead, each column by itself.
 """
 
+from math import isqrt, prod
 from typing import Any
 from uuid import uuid4
 
@@ -59,6 +60,21 @@ def read_in_columns(velocity: xr.Dataset) -> xr.Dataset:
             chunks = tuple(sizes[str(dim)] for dim in variable.dims)
             replaced[name] = variable.copy(deep=False, data=_read_anew(variable.data, chunks))
     return velocity.assign(replaced)
+
+
+def widen_chunks(variable: xr.Variable, max_side: int, max_values: int) -> xr.Variable:
+    """Return a variable of an opened store with neighbouring chunks joined, up to these sizes; any other as it is.
+
+    The many small chunks of a series would keep a scheduler busier than their reading keeps the workers.
+    """
+    if variable.dims[-2:] != ("y", "x") or variable.chunks is None or not _is_stored(variable.data):
+        return variable
+    *others, rows, columns = variable.data.chunksize
+    side = min(max_side, isqrt(max_values // prod(others)))
+    chunks = (*others, *(size * max(side // size, 1) for size in (rows, columns)))
+    if chunks == variable.data.chunksize:
+        return variable
+    return variable.copy(deep=False, data=_read_anew(variable.data, chunks))
 
 
 def is_in_columns(variable: xr.Variable) -> bool:
