@@ -19,6 +19,7 @@ from ogive import flags, run
 from ogive.core._runtime import unreadable
 from ogive.errors import ClusterError, StoreError
 from ogive.run import summary
+from ogive.run.config import FILTERED
 from ogive.testing.fakes.stores import contents
 from support.chaos import archive
 from support.pods import HOME, pods, worker
@@ -168,7 +169,7 @@ def test_a_run_file_works_from_the_shared_folder(client, shared, monkeypatch) ->
     assert og.explain(run.prepare(config)[1], client, calibrate=True).blocks
     seen: list[str] = []
     run.run(config, client=client, progress=False, watch=lambda path, row: seen.append(Path(path).name))
-    assert set(seen) == {run.MATCHES, run.VELOCITY, run.SERIES}
+    assert set(seen) == {run.MATCHES, FILTERED, run.VELOCITY, run.SERIES}
     assert np.isfinite(og.open_velocity(shared / "result" / run.SERIES)["vx"].values).mean() > 0.5
     in_the_home = config.model_copy(update={"output": str(HOME / "result")})
     with pytest.raises(ClusterError, match=f"^{HOME / 'result' / run.MATCHES}: workers must see"):

@@ -371,14 +371,13 @@ def test_an_old_series_is_not_reported(make: Callable[..., run.RunConfig], finis
 @pytest.mark.usefixtures("no_figures")
 def test_without_stable_ground_nothing_is_corrected(make: Callable[..., run.RunConfig]) -> None:
     result = run.run(make(stable={"find": False}, filters={}, invert=None, pairs={"days": [5, 60]}), progress=False)
-    raw, velocity = (
-        store.open_store(p) for p in (result.matches, result.velocity)
-    )  # before the mean map corrects them
+    raw, velocity = (store.open_store(p) for p in (result.matches, result.velocity))
     assert np.isfinite(raw["vx"]).any()
-    np.testing.assert_array_equal(raw["vx"].values, velocity["vx"].values)
+    # Only the offsets that the mean map has found on the ice are taken out.
+    np.testing.assert_allclose(raw["vx"].values, (velocity["vx"] + velocity["vx_image_offset"]).values, atol=1e-3)
     assert "vx_stable_shift" not in velocity
-    assert set(result.tables) == {"Speed", "Pairs", "Flags"}
-    assert "could not be checked" in result.notes["Errors"]
+    assert set(result.tables) == {"Speed", "Pairs", "Flags", "Check of the errors"}
+    assert "The check is not independent" in result.notes["Errors"]
     assert "estimated from the ice itself" in result.notes["Registration"]
 
 

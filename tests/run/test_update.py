@@ -210,7 +210,7 @@ def test_nothing_new_is_nothing_done(job: Path, caplog: pytest.LogCaptureFixture
         result = update(job / "run.yaml")
     assert "nothing new" in caplog.text
     assert READER.reads == []
-    assert INVERTED == []
+    assert [rows for _, rows, _ in INVERTED] == [1], "the sample of rock shows that the stored series is still right"
     assert files(job / "result") == before
     assert result.tables == {}
     told = CliRunner().invoke(app, ["update", str(job / "run.yaml")])
@@ -242,7 +242,9 @@ def test_offsets_of_images_that_the_map_finds_renew_all_tiles(job: Path) -> None
     result = update(run_file(job, [*FIRST, "2021-08-10 half"]))
     velocity, mean = store.open_store(result.velocity), store.open_store(job / "result" / run.MAP)
     assert (velocity["stable_shift_flag"].values == 0).sum() == 1
-    assert velocity["vx"][-len(FIRST) :, :, 64:].isnull().all()
+    is_new = (velocity["acquisition_date_img2"] > np.datetime64(FIRST[-1])).values
+    assert is_new.sum() == len(FIRST)
+    assert velocity["vx"][is_new, :, 64:].isnull().all()
     assert len([s for s in INVERTED if s[1] > 1]) == 3
     series, whole = store.open_velocity(job / "result" / run.SERIES), og.invert(velocity, every="10D", mean=mean)
     for name, values in whole.compute().data_vars.items():
