@@ -34,7 +34,8 @@ RELEASE := $(call folders,project cluster support golden)
 # Files that `make quick` leaves out: they cannot be imported without PyTorch, Voila, moto or the packages of a hub.
 NOT_QUICK := tests/kernels/test_flow_net.py tests/kernels/test_raft.py tests/learn/test_finetune.py \
 	tests/learn/test_front_training.py tests/project/test_reference.py \
-	tests/cluster/test_gateway.py tests/cluster/test_gateway_s3.py tests/project/test_deploy.py tests/project/test_hub.py \
+	tests/cluster/test_gateway.py tests/cluster/test_gateway_s3.py tests/cluster/test_glacier_on_workers.py \
+	tests/project/test_deploy.py tests/project/test_hub.py \
 	src/ogive/kernels/_networks/layers.py src/ogive/kernels/_networks/torch_net.py src/ogive/explore/_app/voila.py \
 	$(patsubst %,src/ogive/learn/%.py,_optimiser card files finetune fronts judge losses progress raft raft_files train)
 # A test that hangs ends the run, and is named in its last lines.
@@ -183,7 +184,7 @@ reference: $(VENV)/.torch  ## write docs/api.md anew, after a change of docs/api
 	$(BIN)/python docs/api.py
 
 ##@ Benchmarks of speed and memory
-.PHONY: bench bench-series bench-glacier bench-wait bench-first-run bench-large memory scale
+.PHONY: bench bench-series bench-glacier bench-cluster bench-wait bench-first-run bench-large memory scale
 
 bench: EXTRAS := bench
 bench: $(VENV)/.installed  ## compare speed and accuracy of matching with other software; fails if a ratio fell by 20 %
@@ -197,6 +198,9 @@ bench-series: $(VENV)/.installed  ## time the inversion beside TICOI, and try re
 
 bench-glacier: $(VENV)/.installed  ## time default runs of one glacier, and score their series
 	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/one_glacier.py
+
+bench-cluster: $(VENV)/.installed  ## time each step of a large glacier and of a decade on a local cluster; KEEP names a folder
+	OPENBLAS_NUM_THREADS=1 $(BIN)/python benchmarks/cluster_gain.py valley decade update $(if $(KEEP),--keep $(KEEP))
 
 bench-wait: $(VENV)/.installed  ## time the README's call on a local archive; KEEP names a folder
 	OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/wait.py $(if $(KEEP),--keep $(KEEP))

@@ -1,0 +1,20 @@
+"""The short version of `make bench-cluster`. No time is tested."""
+
+import json
+import subprocess
+import sys
+
+import pytest
+
+from support import ROOT
+
+pytestmark = [pytest.mark.slow, pytest.mark.long, pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")]
+
+
+def test_a_run_and_its_update_fill_their_tables(tmp_path):
+    command = [sys.executable, ROOT / "benchmarks/cluster_gain.py", "quick", "update", "--json", tmp_path / "all.json"]
+    subprocess.run(command, check=True)
+    figures = json.loads((tmp_path / "all.json").read_text())
+    on_workers = {"matching", "cleaning", "map", "series", "report", "all"}
+    assert {step for step, row in figures["quick"].items() if row["tasks"]} == {"previews", *on_workers}
+    assert {step for step, row in figures["update"].items() if row["tasks"]} == on_workers
