@@ -101,7 +101,7 @@ def test_each_window_of_a_series_holds_its_rock(options):
     pairs = make_passing_snow()
     series = og.invert(pairs, **options)
     unchecked = og.invert(pairs.drop_vars("still_ground"), **options)
-    windows = range(series.sizes["time"])
+    windows = np.flatnonzero(series["vx"].notnull().any(("y", "x")))
     assert min(measure_inside(unchecked.isel(time=k), ROCK[:, :20]) for k in windows) < 0.9
     assert min(measure_inside(series.isel(time=k), ROCK[:, :20]) for k in windows) > 0.92
     xr.testing.assert_equal(series["vx"], unchecked["vx"])

@@ -135,7 +135,7 @@ def test_errors_that_fail_their_check_lead_the_report(
     og.write(flattering, output / run.VELOCITY, overwrite=True, progress=False)
     with caplog.at_level(logging.WARNING, "ogive"):
         printed = " ".join(invoke("report", output).stdout.split())
-    assert "Take care: the errors are too small" in printed
+    assert "Take care: the errors of single pairs are too small" in printed
     assert "errors are too small" in caplog.text
     assert "<strong>Warning.</strong> Motion across the flow" in (output / "report.html").read_text()
 

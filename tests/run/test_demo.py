@@ -158,7 +158,8 @@ def test_a_second_call_matches_nothing_again(
     demo(tmp_path / "other", spec=SPEC, progress=False)
     stores = list(again.velocity.parent.glob("*.zarr"))
     assert {path.stem for path in stores} == {"matches", "velocity", "map", "corrections", "series"}
-    assert len(computed) == sum(store.status(path)["blocks"] for path in stores)
+    n_filtered = store.status(again.matches)["blocks"]  # these are removed once the pairs are corrected
+    assert len(computed) == n_filtered + sum(store.status(path)["blocks"] for path in stores)
     assert files(tmp_path / "other" / "result") == before
 
 
