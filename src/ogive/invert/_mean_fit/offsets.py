@@ -19,6 +19,9 @@ from .sample import Classed, Group, compute_robust_weights, estimate_covariance,
 CREEP_PX_PER_YEAR = 0.1
 """The prior 1 sigma of a velocity that all stuck matches share. They keep a little of the motion, which would otherwise
 count as image offsets and slow the map."""
+_MIN_STUCK_SHARE = 0.02
+"""Stuck matches serve as stable ground if they are this share of the long pairs' vectors. Fewer may be outliers that
+lie near zero by chance: they would pull the offsets towards them, and so make further outliers look stuck."""
 _UNSEEN_OFFSETS = 2
 """The offsets lose two degrees of freedom: no pair shows a shift of all images, or tells a steady drift from flow."""
 _CELLS_WITH_SAME_LIGHT = 16
@@ -181,6 +184,8 @@ class OffsetSolver:
         # Pairs that stick within a season keep up to a tenth of the ice's motion, far more than the creep allows.
         sticks_early = self.pairs.may_be_short & (self.pairs.years >= sample.fits["short_years"][:, None])
         is_used &= ~sticks_early
+        n_long = np.isfinite(sample.displacement[:, ~self.pairs.may_be_short]).sum()
+        is_used &= is_used.sum() >= _MIN_STUCK_SHARE * n_long
         displacement = np.nan_to_num(sample.displacement)
         residual = displacement - self.pair_offsets
         weight = compute_robust_weights(np.where(is_used, sample.p_stuck, 0), residual, noise_variance)
