@@ -25,6 +25,8 @@ _TRUST_SIGMAS = 3.0
 """A glacier's speed history is used once all pairs show a change by this many sigmas, and fully from one sigma more."""
 _SHORT_TRUST_SIGMAS = 2.0
 """The short pairs alone must show the change by this many sigmas, because long pairs may be slow where they stick."""
+_MIN_SHORT_SPEEDS = 3
+"""Fewer short pairs, or steps of their series, may all be slow by chance."""
 _MAX_SHADING_PX = 0.15
 """A yearly wave of the position in phase with the sun may be shading, and no motion, up to this amplitude."""
 _SHADING_WAVE = np.array([np.sin(OMEGA * JUNE_SOLSTICE_DAY), -np.cos(OMEGA * JUNE_SOLSTICE_DAY)])
@@ -64,7 +66,8 @@ def fit_pace(pooled: Pooled, fields: Mapping[str, Any], *, short_only: bool) -> 
     end = float(fields["t2"].max())
     edges = list_edges(start, end)
     is_short = fields["t2"] - fields["t1"] < MAP_SHORT_YEARS * YEAR_DAYS
-    short = _fit_series(pooled._replace(pace=np.where(is_short, pooled.pace, np.nan)), fields, edges)
+    short_pairs = pooled._replace(pace=np.where(is_short, pooled.pace, np.nan))
+    short = _fit_series(short_pairs, fields, edges)
     series = _fit_series(pooled, fields, edges)
     if series is None:
         return None
@@ -72,10 +75,10 @@ def fit_pace(pooled: Pooled, fields: Mapping[str, Any], *, short_only: bool) -> 
     if short is not None:
         excess = min(_measure_contrast(series) - _TRUST_SIGMAS, _measure_contrast(short) - _SHORT_TRUST_SIGMAS)
         trust = round(float(np.clip(excess, 0, 1)), 2)
-        if _has_unseen_surge(series, short):
-            trust = 1.0
-        elif short_only and trust:
-            series = short
+    if _has_unseen_surge(series, short, short_pairs):
+        trust = 1.0
+    elif short is not None and short_only and trust:
+        series = short
     months = series.means[MONTH_DAYS]
     years = series.means[JULIAN_YEAR]
     level = series.level
@@ -101,15 +104,22 @@ def fit_pace(pooled: Pooled, fields: Mapping[str, Any], *, short_only: bool) -> 
     )
 
 
-def _has_unseen_surge(series: "_Series", short: "_Series") -> bool:
-    """Test whether long pairs show a year that is far faster than any month of the short ones. Stuck pairs cannot."""
-    months = short.means[MONTH_DAYS]
+def _has_unseen_surge(series: "_Series", short: "_Series | None", short_pairs: Pooled) -> bool:
+    """Test whether long pairs show a year that is far faster than any month of the short ones. Stuck pairs cannot.
+
+    Short pairs that are too few for a series of their own count one by one.
+    """
+    if short is None:
+        speeds = short_pairs.speed * (short_pairs.pace.real + _SHORT_TRUST_SIGMAS * short_pairs.error)
+        speeds = speeds[np.isfinite(speeds)]
+    else:
+        months = short.means[MONTH_DAYS]
+        speeds = (months.speed + _SHORT_TRUST_SIGMAS * months.error)[months.is_seen]
     years = series.means[JULIAN_YEAR]
-    if not (months.is_seen.any() and years.is_seen.any()):
+    if not (speeds.size >= _MIN_SHORT_SPEEDS and years.is_seen.any()):
         return False
-    fastest_month = (months.speed + _SHORT_TRUST_SIGMAS * months.error)[months.is_seen].max()
     fastest_year = (years.speed - _TRUST_SIGMAS * years.error)[years.is_seen].max()
-    return bool(fastest_year > fastest_month)
+    return bool(fastest_year > speeds.max())
 
 
 def _round(values: ArrayLike) -> Any:
