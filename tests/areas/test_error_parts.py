@@ -100,7 +100,7 @@ def measure_region(pairs: xr.Dataset) -> float:
     """The error of a cell of a regional mosaic, whose table of pairs has a column for each number of a pair."""
     table = pd.DataFrame({name: values.values for name, values in pairs.data_vars.items() if values.dims == PAIR})
     table = table.assign(t1=pairs["acquisition_date_img1"].values, t2=pairs["acquisition_date_img2"].values)
-    table = table.assign(geometry_img1="", geometry_img2="", stable_shift_flag=1)
+    table = table.assign(geometry_img1="", geometry_img2="", stable_shift_flag=1, pixel=10.0)
     values = {name: maps[:, 0, :1] for name, maps in _collect_maps(pairs).items()}
     ground = Ground(np.ones((1, 1), bool), areas.CELL, 10.0, areas.CORRELATION)
     return estimate_means(table, lambda: [(np.array([0]), values)], ground, (2021,))["vx_error"].item()

@@ -62,7 +62,6 @@ def test_layers_are_chosen_by_type(project, caplog):
     [
         lambda source: og.masks.outlines(source, GRID).sum() / 100,
         lambda source: read_places(source, GRID).area.max() / 1e6,
-        lambda source: Outlines(source).table["area_km2"].max(),
         lambda source: og.aoi.project_area(resolve_aoi(source), GRID.crs).area / 1e6,
     ],
 )
@@ -73,6 +72,11 @@ def test_a_layer_can_be_named_and_merging_is_announced(project, square_km, caplo
     assert "study area, ice are merged" in caplog.text
     with pytest.raises(OgiveError, match=r"no layer 'rock'.*study area"):
         square_km(f"{project}|layername=rock")
+
+
+def test_a_region_takes_the_layer_of_ice_as_a_run_does(project):
+    assert Outlines(project).table["area_km2"].tolist() == pytest.approx([1], rel=0.01)
+    assert Outlines(f"{project}|layername=study area").table["area_km2"].tolist() == pytest.approx([4], rel=0.01)
 
 
 def test_a_run_file_names_layers(project):

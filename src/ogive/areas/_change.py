@@ -13,13 +13,11 @@ from ..core import grid, provenance
 from ..core._attrs import RATE
 from ..core._datasets import standard_input
 from ..core._velocity import not_asked
-from ..cube.masks import as_shapes
-from ..cube.places import read_places
 from ..errors import ParameterError, enough_memory
 from ._average import Columns, Place, extend_to_place, find_seen_cells
 from ._by_cell import reduce_cells
 from ._footprint import Footprint
-from ._means import MIN_COVER, attributes_of, check_cover, describe_marks, over_places, rows_of, within
+from ._means import MIN_COVER, attributes_of, check_cover, describe_marks, over_places, read_areas, rows_of, within
 from ._periods import Period, change_errors, match_months, mean_errors, period, period_text
 from ._source import AreaInput, Times, source_of, with_time
 from ._speed import widening, without_noise
@@ -137,7 +135,7 @@ def change_table(
     [False]
     """
     source, periods, attrs = _prepare(dataset, before, after, min_cover)
-    frame = read_places(as_shapes(outlines, dataset), source.geobox, names=names, crs=crs)
+    frame = read_areas(outlines, dataset, names, crs)
 
     def compare(cells: Footprint, block: NDArray[Any]) -> Columns | None:
         seen = find_seen_cells(source, block, periods[0].members) & find_seen_cells(source, block, periods[1].members)

@@ -19,14 +19,18 @@ from ..core._attrs import IMAGE_DATES, TIME
 from ..core._datasets import standard_input
 from ..core._velocity import not_asked
 from ..core._velocity.median_map import time_dimension
+from ..core.grid import geobox_of
+from ..cube._inventory import select_surveys
 from ..cube.masks import as_shapes
 from ..cube.places import OUTSIDE, read_places
 from ..errors import MaskError, ParameterError, enough_memory, join_names
 from ..invert._mean_fit.passes import Remark
 from ..invert._pairs import to_epoch_days
+from ..scenes._places.labels import ID_COLUMNS, NAME_COLUMNS, find_columns
 from ._average import AT_ONCE, Columns, Place, extend_to_place, find_seen_cells
 from ._footprint import Footprint, footprint
 from ._gather import gather
+from ._ice import select_ice
 from ._periods import MOST_OUTSIDE, Period, members_of, period_text, periods_of
 from ._source import AreaInput, Times, bounds_of, source_of, with_time
 
@@ -49,6 +53,8 @@ VARIABLES = {
 MAYBE_STUCK_NOTE = "may be stuck on standing relief, so the mean may be too slow (add images a few weeks apart)"
 _MIN_STUCK_SHARE = 0.05
 """Smallest share of stuck cells that gets a note. Fewer lower the mean by under a tenth, even on ice twice as fast."""
+_MIN_WATER_SHARE = 0.05
+"""Smallest share of water that gets a note. Less may be the shore of an outline that has no water."""
 _PAIR_LABELS = ("mid_date", "acquisition_date_img1", "acquisition_date_img2", "pair_id")
 
 
@@ -65,17 +71,19 @@ def mean(
 ) -> xr.Dataset:
     """Average the velocity over polygons, lines or gates through time, with its error and the share that has values.
 
-    Each cell is weighted by the area or length of the place inside it. Gaps are filled from the other times of the
-    place, so that a cloud over its fast part does not slow it down. The error accounts for the correlation between
-    cells, and for the gaps. Cells that `filters.fill` or the maker of a product has filled count as gaps. If the run
-    did not match most cells of a place, the place has no value, whatever `min_cover`, and its note names `all_cells`.
+    Each cell is weighted by the area or length of the place inside it; at the edge of the ice, its centre decides. Gaps
+    are filled from the other times of the place, so that a cloud over its fast part does not slow it down. The error
+    accounts for the correlation between cells, and for the gaps. Cells that `filters.fill` or the maker of a product
+    has filled count as gaps. If the run did not match most cells of a place, the place has no value, whatever
+    `min_cover`, and its note names `all_cells`.
 
     Parameters
     ----------
     dataset : xr.Dataset
         Pairs, a series or a mosaic. Of a lazy one only the chunks under the places are read, each once.
     places
-        Polygons and lines, in any form of `read_places`. Every line is a gate as well.
+        Polygons and lines, in any form of `read_places`. Every line is a gate as well. Of an inventory with
+        several surveys, those nearest to the dataset's dates count. Water that the dataset flags is left out.
     every : str, sequence of dates, or (K, 2) array of dates, optional
         Periods to average over: "year", "month", a pandas offset, their edges, or `ogive.season(...)`. Default: each
         pair or window by itself. Years or months that the data are too short for are cut to the data, with a note.
@@ -147,7 +155,7 @@ def table(
 ) -> gpd.GeoDataFrame:
     """Return the result of `mean` as a table with a row for every outline and time, for `write_table`.
 
-    Every outline gets its rows, also one that misses the grid or has no geometry: `note` says why a row is empty.
+    Every place gets its rows, also one that misses the grid or has no geometry: `note` says why a row is empty.
     Outlines may overlap. Time and memory grow with their area.
 
     Parameters
@@ -202,7 +210,7 @@ def _mean(
         edges, remark = _choose_periods(every, require_bounds(dataset, "every"), min_cover)
         dataset = within(dataset, edges, "every")
     source = source_of(dataset)
-    frame = read_places(as_shapes(places, dataset), source.geobox, names=names, crs=crs)
+    frame = read_areas(places, dataset, names, crs)
     times = np.arange(len(source.times.spans))
     periods = []
     if edges is not None:
@@ -235,6 +243,13 @@ def _mean(
             variables[name] = xr.Variable("name", values[:, 0], attrs[name])
     means = xr.Dataset(variables, coords, attributes_of(dataset, source, "area_mean"))
     return provenance.record(means, "areas.mean", min_cover=min_cover), frame
+
+
+def read_areas(places: Any, dataset: xr.Dataset, names: str | None, crs: Any) -> gpd.GeoDataFrame:
+    """Read places for a dataset. An inventory gives one survey of each glacier, unless `names` tells them apart."""
+    if names is None or find_columns([names], (*ID_COLUMNS, *NAME_COLUMNS)):
+        places = select_surveys(places, dataset, crs=crs)
+    return read_places(as_shapes(places, dataset), geobox_of(dataset), names=names, crs=crs)
 
 
 def describe_marks(times: Times, block: NDArray[Any], weights: NDArray[np.float64]) -> str:
@@ -382,6 +397,12 @@ def over_places(
     unmatched = np.zeros(len(frame))
     for k, block in gather(source.arrays, footprints):
         cells = footprints[k]
+        if cells and cells.normals is None:
+            is_used, weights, water_share = select_ice(source, shapes[k], cells, block)
+            cells = cells._replace(weights=weights).select(is_used)
+            block = block if is_used.all() else block[:, :, is_used]
+            if water_share >= _MIN_WATER_SHARE:
+                remarks[k] = f"{100 * water_share:.0f} % is water, and left out"
         if cells:
             unmatched[k] = np.average(source.times.is_not_asked(block), weights=cells.weights)
         if unmatched[k] > not_asked.MAX_SHARE:
@@ -400,7 +421,7 @@ def over_places(
         means = average(cells, block) if cells else None
         if means is None:
             continue
-        remarks[k] = means.pop("note", "")
+        remarks[k] = "; ".join(filter(None, (remarks[k], means.pop("note", ""))))
         for name, values in means.items():
             columns[name][k] = values
     columns["cover"] = np.minimum(columns["cover"].round(5), 1)

@@ -268,6 +268,9 @@ class Period:
         # known only for registration, so noise gets the larger of both.
         noise = weights * vectors.noise
         shifts = weights * vectors.image
+        if not self._pairs:  # the years of a region have common errors, but no images in common
+            noise = np.hypot(noise, shifts)
+            shifts = np.zeros_like(shifts)
         noise_by_image = self._incidence @ noise
         shifts_by_image = self._incidence @ shifts
         by_member = (noise * (noise if self._pairs else self._correlation @ noise)).sum(axis=1)

@@ -19,13 +19,22 @@ from ..core._advice import advise
 from ..core._columns import widen_chunks
 from ..core._velocity import not_asked
 from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated
-from ..core._velocity.corrections import MEAN_FLOW
-from ..core._velocity.error_parts import COMMON_LEVEL, REGISTRATION, Sharing, drift_fraction, find_parts, read_parts
+from ..core._velocity.corrections import GLACIER, MEAN_FLOW
+from ..core._velocity.error_parts import (
+    COMMON,
+    COMMON_LEVEL,
+    REGISTRATION,
+    SMOOTHING,
+    Sharing,
+    drift_fraction,
+    find_parts,
+    read_parts,
+)
 from ..core._velocity.median_map import time_dimension
 from ..core._velocity.vector_errors import registration_error, total_error
 from ..errors import ParameterError
 from ..invert._calendar import MONTH_DAYS
-from ..invert._mean_fit.passes import Remark
+from ..invert._mean_fit.passes import RIM, Remark
 from ..invert._outlines import OUTLINE
 from ..invert._pace.outputs import SHARE
 from ..invert._pairs import to_epoch_days
@@ -134,6 +143,12 @@ class Times:
         flag = block[self.layers.index("flag")]
         parts = np.array_split(flag, -(-flag.size // _FLAGS_AT_ONCE), axis=1)
         return np.concatenate([not_asked.find_in_flags(part.astype(np.uint16)) for part in parts])
+
+    def is_off_ice(self, block: NDArray[Any]) -> NDArray[np.bool_]:
+        """Find the cells (n,) of `block` (layers, T, n) that lie outside the dataset's own outlines, if it has any."""
+        if GLACIER not in self.layers:
+            return np.zeros(block.shape[2], bool)
+        return np.asarray(block[self.layers.index(GLACIER), 0] == 0)
 
     def read_mean_flow(self, block: NDArray[Any]) -> Float:
         """Return vx, vy and noise (3, n) of the mean map that pairs or a series carry in `block`; 0 without one."""
@@ -280,7 +295,9 @@ def source_of(dataset: xr.Dataset, *, by_cell: bool = False, quiet: bool = False
     dataset = add_geometry_error(dataset) if kind == "pairs" else dataset
     errors, note = _errors(dataset, kind)
     layers = {name: dataset[name] for name in _COMPONENTS} | errors
-    optional = ["flag"]
+    if kind == "series" and {"year", "quality"} <= set(dataset.variables) and not by_cell:
+        layers |= _describe_region(dataset)
+    optional = ["flag"] if by_cell else ["flag", GLACIER]
     if kind == "series":
         optional += PERIODS if PERIODS[0] in dataset else ("d_error", "kappa")
     if (kind == "map" and "stuck_count" in dataset) or (kind == "series" and "n_pairs" in dataset):
@@ -318,6 +335,18 @@ def source_of(dataset: xr.Dataset, *, by_cell: bool = False, quiet: bool = False
     return AreaInput(
         [_order_axes(layer.variable, time) for layer in layers.values()], times, geobox, correlation, cell, note
     )
+
+
+def _describe_region(mosaic: xr.Dataset) -> dict[str, xr.DataArray]:
+    """Return for the years of a region what the data of a run carry: the ice, and the mean map."""
+    layers = {GLACIER: mosaic["quality"].fillna(RIM).astype(np.uint8) & RIM == 0}
+    if {"vx_error", "vy_error", *COMMON.variables, *SMOOTHING.variables} <= set(mosaic):
+        variance = sum(mosaic[f"{name}_error"] ** 2 for name in _COMPONENTS)
+        shared = sum(mosaic[name] ** 2 for name in (*COMMON.variables, *SMOOTHING.variables))
+        noise: Any = np.sqrt(np.maximum(variance - shared, 0) / 2)
+        for name, of_years in zip(MEAN_FLOW, (mosaic["vx"], mosaic["vy"], noise), strict=True):
+            layers[name] = of_years.sum("time") / of_years.count("time").clip(1)
+    return layers
 
 
 def _errors(dataset: xr.Dataset, kind: str) -> tuple[dict[str, xr.DataArray], str]:

@@ -19,7 +19,15 @@ from ..core._crs import read_crs
 from ..errors import MaskError
 from ..scenes._places.features import is_name
 from ..scenes._places.files import split_layers, wrap_gdal_errors
-from ..scenes._places.outlines import LAYER, keep_glaciers, list_outline_layers, name_layer, read_years
+from ..scenes._places.labels import ID_COLUMNS, find_columns
+from ..scenes._places.outlines import (
+    LAYER,
+    keep_glaciers,
+    list_inventory_layers,
+    list_outline_layers,
+    name_layer,
+    read_years,
+)
 from ._clip import select_near
 from ._mask_images import is_raster
 from .places import read_frame
@@ -84,24 +92,50 @@ def read_inventory(source: Any, grid: Any, *, crs: Any = None, margin: float = 0
     return Inventory(glaciers.copy(), others.copy())
 
 
+def select_surveys(source: Any, grid: xr.Dataset, *, crs: Any = None) -> Any:
+    """Return all glaciers of an inventory, near the grid or not, as `read_inventory` chooses them.
+
+    Rows without a polygon stay. A source without the ids of an inventory is returned as it is.
+    """
+    geobox = grids.geobox_of(grid)
+    if isinstance(source, gpd.GeoDataFrame) and find_columns(source.columns, ID_COLUMNS):
+        table = read_frame(source, "places", geobox, crs=crs)
+    elif is_name(source) and (layers := list_inventory_layers(source)):
+        table = _join_layers(layers, geobox, crs, None)
+    else:
+        return source
+    numbered = table.reset_index(drop=True)
+    is_polygon = numbered.geom_type.isin(["Polygon", "MultiPolygon"]) & ~numbered.is_empty
+    glaciers = _keep_nearest_surveys(numbered[is_polygon], _find_year(grid))
+    return table[~is_polygon.to_numpy() | numbered.index.isin(glaciers.index)]
+
+
 @lru_cache(maxsize=8)
 def _read_layers(
     layers: tuple[tuple[str, _Stamp], ...], geobox: GeoBox, crs: Any, margin: float, year: float | None
 ) -> Inventory:
     """Read and concatenate layers. Each comes with the state of its files, which only serves as a key of the cache."""
+    names = [layer for layer, _ in layers]
+    is_small = len(names) == 1 and (_measure_file(names[0]) or 0) <= _MAX_WHOLE_BYTES
+    return _select_glaciers(_join_layers(names, geobox, crs, None if is_small else margin), geobox, margin, year)
+
+
+def _join_layers(layers: list[str], geobox: GeoBox, crs: Any, margin: float | None) -> gpd.GeoDataFrame:
     tables = []
-    for layer, _ in layers:
-        is_small = len(layers) == 1 and (_measure_file(layer) or 0) <= _MAX_WHOLE_BYTES
-        table = read_frame(layer, layer, geobox, crs=crs, margin=None if is_small else margin)
+    for layer in layers:
+        table = read_frame(layer, layer, geobox, crs=crs, margin=margin)
         tables.append(table.assign(**{LAYER: name_layer(layer)}))
-    table = pd.concat([table.to_crs(tables[0].crs) for table in tables], ignore_index=True)
-    return _select_glaciers(table, geobox, margin, year)
+    return pd.concat([table.to_crs(tables[0].crs) for table in tables], ignore_index=True)
 
 
 def _select_glaciers(table: gpd.GeoDataFrame, geobox: GeoBox, margin: float, year: float | None) -> Inventory:
     table = table.loc[select_near(table.geometry, geobox, margin).index]
-    glaciers = keep_glaciers(table, year or np.nanmax(read_years(table), initial=0.0))
+    glaciers = _keep_nearest_surveys(table, year)
     return Inventory(glaciers, table.drop(glaciers.index))
+
+
+def _keep_nearest_surveys(table: gpd.GeoDataFrame, year: float | None) -> gpd.GeoDataFrame:
+    return keep_glaciers(table, year or np.nanmax(read_years(table), initial=0.0))
 
 
 def _stamp_files(layer: str) -> _Stamp:

@@ -13,6 +13,7 @@ from ..core._advice import advise
 from ..core._velocity.corrections import (
     FOR_LEVEL,
     GAIN_ERROR,
+    GLACIER,
     MEAN,
     MEAN_FLOW,
     MEAN_QUALITY,
@@ -22,7 +23,7 @@ from ..core._velocity.corrections import (
 from ..core._velocity.error_parts import OFFSETS, STUCK, subtract_parts
 from ..core._velocity.rock_check import read_check
 from ._level import MapLevels, limit_error_ratios, read_levels
-from ._map_dataset import VARIABLES as MAP_VARIABLES
+from ._map_dataset import ALL_VARIABLES as MAP_VARIABLES
 from ._mean_fit.passes import Remark
 from ._observations import Real, Variable
 from ._outlines import MIN_CELLS, OUTLINE
@@ -41,6 +42,7 @@ FLOW_VARIABLES = {
     "v_mean_noise": pixel_variable("meter/year", "part of the mean map's errors that varies between cells, 1 sigma"),
 }
 _QUALITY = Variable("", np.uint8, {**MAP_VARIABLES["quality"], "grid_mapping": "mapping"})
+_GLACIER = Variable("", np.uint16, {**MAP_VARIABLES[GLACIER], "grid_mapping": "mapping"})
 _INPUT_NAMES = {"vx_mean": "flow_x", "vy_mean": "flow_y", "v_mean_noise": "flow_noise", "pace_gain": "gain"}
 """The layers that have another name among the inputs of a block. Pickled tasks of earlier releases hold these names."""
 _MIN_PAIRS_FOR_OFFSETS = 3
@@ -78,7 +80,7 @@ def spans_pairs(paces: tuple[Pace, ...], velocity: xr.Dataset) -> bool:
 
 def read_map_layers(velocity: xr.Dataset, *, is_paced: bool) -> tuple[tuple[Pace, ...], dict[str, xr.DataArray]]:
     """Return the paces that an estimator follows, and the layers (y, x) that its blocks take from the map."""
-    groups: list[tuple[str, ...]] = [STUCK.variables, (MEAN_QUALITY,)]
+    groups: list[tuple[str, ...]] = [STUCK.variables, (MEAN_QUALITY,), (GLACIER,)]
     paces: tuple[Pace, ...] = ()
     if is_paced and set(MEAN_FLOW) <= set(velocity):
         groups += [MEAN_FLOW, tuple(MEAN.format(name) for name in FOR_LEVEL)]
@@ -116,6 +118,8 @@ def list_map_variables(inputs: Mapping[str, Any]) -> dict[str, Variable]:
         variables |= FLOW_VARIABLES | LEVEL_VARIABLES
     if MEAN_QUALITY in inputs:
         variables["quality"] = _QUALITY
+    if GLACIER in inputs:
+        variables[GLACIER] = _GLACIER
     return variables
 
 
@@ -163,6 +167,8 @@ def add_map_outputs(series: Outputs, cells: MappedCells | None, inputs: Outputs,
     if MEAN_QUALITY in inputs:
         own_marks = np.where(series.get(CONTRADICTS_MAP, False), Remark.CONTRADICTED, 0)
         out["quality"] = inputs[MEAN_QUALITY].ravel().astype(np.uint8) | own_marks
+    if GLACIER in inputs:
+        out[GLACIER] = inputs[GLACIER].ravel()
     return out
 
 

@@ -213,7 +213,6 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
         choose_correlation(velocity),
         outline=outline,
         paces=tuple(paces.values()),
-        counts_gaps=True,
     )
     if in_columns:
         layers = _collect_layers(add_error_parts(columns, warn=False))

@@ -12,7 +12,7 @@ from ..clean._ground.drift import measure_removed_drift
 from ..core import grid
 from ..core._runtime.tasks import compute_calls, cut_evenly
 from ..core._velocity import rock_check
-from ..core._velocity.error_parts import COMMON, ROCK
+from ..core._velocity.error_parts import ROCK
 from ..core._velocity.rock_check import STABLE_GROUND, STILL_GROUND, Float, Mask, RockCheck
 from ..cube import masks
 from ._observations import Method, Observations, Screening
@@ -42,8 +42,6 @@ def check_and_widen_map(maps: Outputs, pairs: xr.Dataset, is_ice: Mask) -> RockC
     if check is None:
         return None
     maps |= rock_check.widen_errors(maps, check.added)
-    for name, added in zip(COMMON.variables, check.added, strict=True):
-        maps[name] = np.hypot(maps[name], added).astype(np.float32)
     maps[STILL_GROUND] = is_still.astype(np.uint8)
     return check
 

@@ -41,7 +41,12 @@ def number_outlines(ice: Any, velocity: xr.Dataset) -> NDArray[np.intp]:
     else:
         numbers = masks.number_polygons(ice, velocity) * is_ice
     pieces = ndimage.label(is_ice & (numbers == 0), np.ones((3, 3)))[0]
-    numbers = np.where(pieces > 0, pieces + numbers.max(), numbers)
+    return number_by_size(np.where(pieces > 0, pieces + numbers.max(), numbers))
+
+
+def number_by_size(numbers: NDArray[Any]) -> NDArray[np.intp]:
+    """Number the outlines of a map (y, x) anew from 1 on, the largest first. Cells without a positive number get 0."""
+    is_ice = numbers > 0
     _, first_cells, inverse, sizes = np.unique(
         numbers[is_ice], return_index=True, return_inverse=True, return_counts=True
     )

@@ -18,19 +18,19 @@ from shapely.geometry.base import BaseGeometry
 from .. import areas, flags
 from ..areas._means import MAYBE_STUCK_NOTE, MIN_COVER
 from ..core import grid, ground, provenance
+from ..core._runtime.quiet import suppress_log
 from ..core._runtime.words import format_count, format_percent
 from ..core._velocity.rock_check import STILL_GROUND
 from ..cube import masks
 from ..cube._bands import PREFIX
 from ..invert._mean_fit.passes import Remark
+from ..scenes._places.outlines import keep_polygons
 from ..scenes.gazetteer import whereabouts
 from ..track.ladder import describe_baselines
 from ..view._significance import find_significant
 from ._change import SpeedHistory, describe_change, read_histories
 from ._paper.data import name_sensor
 from ._paper.phrases import join
-from ._steps.extent import keep_polygons
-from ._steps.quiet import suppress_log
 from ._trunk import Trunk
 from .report import format_value
 
@@ -312,12 +312,18 @@ def _describe_average(speed: Speed) -> str:
     Matches that are stuck at zero displacement make the mean too low. If the ice may have such matches, a significant
     mean is a lower bound, and no upper bound is known.
     """
+    if not speed.stuck:
+        return describe_mean(speed.v, speed.v_error)
     if speed.v > _SIGMAS * speed.v_error or not np.isfinite(speed.v_error):
-        text = format_speed(speed.v, speed.v_error)
-        return f"at least {text}" if speed.stuck else text
-    if speed.stuck:
-        return "no certain speed"
-    return f"under {format_value(speed.v + _SIGMAS * speed.v_error, digits=2)} m/yr"
+        return f"at least {format_speed(speed.v, speed.v_error)}"
+    return "no certain speed"
+
+
+def describe_mean(speed: float, error: float) -> str:
+    """Write a mean speed with its error, or as an upper bound if it is not significant."""
+    if speed > _SIGMAS * error or not np.isfinite(error):
+        return format_speed(speed, error)
+    return f"under {format_value(speed + _SIGMAS * error, digits=2)} m/yr"
 
 
 def format_speed(speed: float, error: float) -> str:

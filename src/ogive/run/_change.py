@@ -17,12 +17,12 @@ import xarray as xr
 from .. import areas
 from ..areas._periods import members_of
 from ..core import grid
+from ..core._runtime.quiet import suppress_log
 from ..core._runtime.words import format_count
 from ..invert._calendar import JULIAN_YEAR, OMEGA, QUARTER_DAYS
 from ..invert._pace.curve import read_paces
 from ..invert._pace.outputs import SHARE
 from ..invert._pairs import to_epoch_days
-from ._steps.quiet import suppress_log
 
 Span = tuple[pd.Timestamp, pd.Timestamp]
 """The start and the end of a period."""

@@ -16,6 +16,7 @@ from numpy.typing import NDArray
 
 from ..core._advice import advise, advise_in
 from ..core._runtime.progress import begin_step
+from ..core._runtime.quiet import suppress_log
 from ..core._runtime.tasks import get_current_client
 from ..core._runtime.words import format_count
 from ..core._storage import storage_of
@@ -61,7 +62,6 @@ from ._steps.ice import (
 )
 from ._steps.outlines import assume_ice, may_assume_ice, restore_outlines
 from ._steps.previews import GetClient
-from ._steps.quiet import suppress_log
 from ._steps.scenes import list_matched_scenes, select_items
 from ._steps.series import plan_series
 from ._steps.sharing import compute_here

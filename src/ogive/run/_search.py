@@ -9,6 +9,7 @@ import xarray as xr
 
 from ..core._advice import advise, advise_in
 from ..core._runtime.progress import begin_step
+from ..core._runtime.quiet import suppress_log
 from ..core._runtime.words import format_count
 from ..cube import open_cube
 from ..errors import ParameterError, SearchError, join_names
@@ -20,7 +21,6 @@ from ._defaults.choices import UserKernel
 from ._selection import SceneSource, Selection
 from ._steps.alignment import align_run
 from ._steps.outlines import find_glacier
-from ._steps.quiet import suppress_log
 from ._steps.scenes import list_matched_scenes
 from ._steps.stored_pairs import find_enforced_pixel
 from ._steps.zones import drop_scenes

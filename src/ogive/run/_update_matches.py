@@ -16,6 +16,7 @@ from .. import store
 from ..core import provenance
 from ..core._advice import advise
 from ..core._runtime.progress import begin_step
+from ..core._runtime.quiet import suppress_log
 from ..core._runtime.words import format_count
 from ..core._storage import open_ledger, storage_of
 from ..core._storage._ledger import Ledger
@@ -48,7 +49,6 @@ from ._steps.cells import flag_other_cells, restore_cells
 from ._steps.extension import Matcher, StoredMatches
 from ._steps.ice import Ice, load_mask, rasterize_ice, read_history, read_step, restore_ice
 from ._steps.memory import explain_run
-from ._steps.quiet import suppress_log
 from ._steps.scenes import make_image_grid, select_items
 from ._steps.sharing import compute_here, share_rasters
 from ._steps.stored_pairs import (

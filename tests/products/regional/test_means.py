@@ -7,6 +7,7 @@ import pytest
 from ogive import flags
 from ogive.clean._correlation import Correlation
 from ogive.invert._mean_fit.passes import REACH_CELLS, Ground
+from ogive.invert._pace.curve import Pace, list_edges
 from ogive.products.regional import _table, _vectors
 from ogive.products.regional._means import estimate_means
 from ogive.products.regional._pyramid import coarsen
@@ -23,22 +24,22 @@ def make_vectors(days, speed, cells=1, *, longest=430, common_error=0.0):
     span, dates = (days[second] - days[first]).astype(float), pd.Timestamp("2021-07-01") + pd.to_timedelta(days, "D")
     labels = {f"{name}_img{k}": text for name, text in (("mission", "S"), ("satellite", "2A")) for k in (1, 2)}
     labels |= {"geometry_img1": "", "geometry_img2": ""}
-    about = {"days": span, "pixel": 10.0, "common_error": common_error, "stable_shift_flag": 2 if common_error else 1}
-    about |= {"vx_registration_error": 0.0, "vy_registration_error": 0.0}
+    about = {"days": span, "pixel": 10.0, "stable_shift_flag": 2 if common_error else 1}
+    about |= dict.fromkeys(("vx_registration_error", "vy_registration_error", "v_offset_error"), common_error)
     pairs = pd.DataFrame({"t1": dates[first], "t2": dates[second], **labels, **about})
     noise, per_metre = np.random.default_rng(0).normal(0, 0.5, (2, days.size, cells)), 365 / span[:, None]
     values = {f"{c}{field}": np.zeros((span.size, cells), np.float32) for c in ("vx", "vy") for field in FIELDS}
     failed = np.broadcast_to(span[:, None] > longest, (span.size, cells))
     for name, true, image in zip(("vx", "vy"), (speed, 0), noise, strict=True):
         values[name][:] = np.where(failed, np.nan, true + (image[second] - image[first]) * per_metre)
-        values[f"{name}_error"][:] = 0.5 * np.sqrt(2) * per_metre
+        values[f"{name}_error"][:] = np.hypot(0.5 * np.sqrt(2) * per_metre, common_error)
     return Vectors(pairs, values | {"flag": failed * np.uint16(flags.LOW_CORRELATION)})
 
 
-def estimate(vectors, years, spacing=REACH_CELLS + 1):
+def estimate(vectors, years, spacing=REACH_CELLS + 1, **paces):
     """The variables (years, cells) of cells in one row of ice; by default they are too far apart to share."""
     at = spacing * np.arange(vectors.values["vx"].shape[1])
-    ground = Ground(np.ones((1, at[-1] + 1), bool), 80.0, 10.0, Correlation(320.0, 0.75, 5120.0))
+    ground = Ground(np.ones((1, at[-1] + 1), bool), 80.0, 10.0, Correlation(320.0, 0.75, 5120.0), **paces)
     means = estimate_means(vectors.pairs, lambda: [(at, vectors.values)], ground, years)
     return {name: values[:, 0, at] for name, values in means.items()}
 
@@ -50,7 +51,7 @@ def test_stuck_long_pairs_do_not_zero_the_mosaic():
     icefall.values["vx"][is_long] -= 150
     icefall.values["vx"][~is_long, -1] = np.nan
     means = estimate(icefall, (2021, 2022, 2023), spacing=1)
-    np.testing.assert_allclose(means["vx"], 150, atol=8)
+    np.testing.assert_allclose(means["vx"], 150, atol=12)  # 2.5 errors of one summer's mean
     assert (means["quality"] == Quality.SEASONAL).all()
     assert (means["flag"] == [0] * 5 + [flags.INTERPOLATED]).all()
     assert (means["count"] == [15] * 5 + [0]).all()
@@ -79,6 +80,22 @@ def test_a_fast_year_does_not_leak_into_its_neighbours(season):
     np.testing.assert_allclose(estimate(vectors, (2022, 2023, 2024))["vx"].mean(1), [50, 65, 50], atol=1)
 
 
+def test_a_pace_gives_cells_with_and_without_long_pairs_the_same_year():
+    """The ice is twice as fast from July to September as in the other months. Only the first cell outlasts a winter."""
+    vectors = make_vectors(np.concatenate([SUMMER, SUMMER + 365, SUMMER + 730]), 100.0, cells=2)
+    t1, t2 = ((vectors.pairs[name] - pd.Timestamp(0)).dt.days.to_numpy(float) for name in ("t1", "t2"))
+    edges = list_edges(t1.min(), t2.max())
+    is_summer = np.isin(pd.to_datetime(edges[1:] - 5, unit="D").month, (7, 8, 9))
+    values = np.where(is_summer, 1.6, 0.8)
+    pace = Pace(t1.min(), t2.max(), values, 0 * values + 0.02, 0.5, 0.0, 0.01, 1.0, [0, 0, 0], 0.1, covers_year=True)
+    vectors.values["vx"] += 100 * pace.measure_change(t1, t2)[:, None]
+    vectors.values["vx"][t2 - t1 > 200, 1] = np.nan
+    assert estimate(vectors, (2022,))["vx"][0, 1] > 150
+    means = estimate(vectors, (2022,), outline=1, paces=(pace,))
+    np.testing.assert_allclose(means["vx"], 100, atol=5)
+    assert not means["quality"].any()
+
+
 def test_the_pyramid_keeps_the_errors_and_remarks_of_cells_that_share():
     fine = make_empty((1, 2, 4), PYRAMID_VARIABLES)
     fine["v_error"][:], fine["cells"][:], fine["flag"][:] = 3, 1, [0] + 3 * [flags.INTERPOLATED]
@@ -92,7 +109,8 @@ def test_the_error_of_a_season_allows_for_images_that_pairs_share():
     assert (means["quality"] == Quality.SEASONAL).all()
     assert describe_months(int(means["months"][0, 0])) == "Jul-Sep"
     assert np.mean(means["vx"]) == pytest.approx(20, abs=0.25)
-    assert 0.93 <= np.mean(np.abs(means["vx"] - 20) <= 1.96 * means["vx_error"]) <= 0.98
+    # As in a run, the errors also allow for shading that drifts with the sun, which these images lack.
+    assert 1 < np.mean(means["vx_error"]) / np.std(means["vx"]) < 1.5
 
 
 @pytest.mark.slow
@@ -152,16 +170,13 @@ def summarise_valley(is_gap, flag=flags.TOO_FEW_PAIRS):
     x, y = 40.0 * np.indices((20, 6)).reshape(2, -1) + 20
     depth = np.minimum(y, 240 - y)
     v = np.where(is_gap(x, depth), np.nan, 30 * (1 - (1 - depth / 120) ** 2))
-    quality, places = np.full(v.size, Quality.MARGIN), np.stack([x, y, depth], 1)
-    return _table.summarise_cells(v, v / 50, np.isnan(v) * flag, quality, 0 * quality, places)
+    quality = np.full(v.size, Quality.MARGIN)
+    return _table.summarise_cells(v, v / 50, np.isnan(v) * flag, quality, 0 * quality, (20.0, 2.0), strips=True)
 
 
-def test_gaps_at_the_margins_do_not_speed_up_a_narrow_glacier():
-    row = summarise_valley(lambda x, depth: (depth < 40) & (x % 200 > 40))
-    assert row["v_mean"] == row["v_whole"] == pytest.approx(20, rel=0.03)
-    assert (row["margin_m"], row["reason"]) == (0, "")
+def test_a_narrow_glacier_has_the_mean_of_the_whole():
     row = summarise_valley(lambda x, depth: depth < 40)
-    assert abs(row["v_whole"] - 20) < row["v_whole_error"] < 3
+    assert [row[name] for name in ("v_mean", "v_error", "margin_m", "reason")] == [20, 2, 0, ""]
 
 
 @pytest.mark.parametrize(

@@ -9,6 +9,7 @@ import ogive as og
 from ogive.core._storage import storage_of
 from ogive.core._velocity.rock_check import RockCheck
 from ogive.products.regional._block import compute_block
+from ogive.products.regional._glaciers import Glaciers, write_glaciers
 from ogive.products.regional._on_rock import _choose_squares, check_unit
 from ogive.products.regional._registration.rock import measure_rock
 from ogive.products.regional._registration.table import REGISTRATION, read_table, write_table
@@ -36,6 +37,7 @@ def write_unit(output, flow):
     measure_rock(str(output), "A", "1", np.nonzero(ROCK), None)
     storage = storage_of(output)
     write_table(storage, "A", REGISTRATION, read_table(storage, "A", ROCK_TABLE))
+    write_glaciers(str(output), "A", Glaciers(np.zeros(ROCK.shape, np.int32), (), ROCK))
     grid = raw.odc.geobox
     corners = tuple(grid.pad(20).extent.geom.envelope.exterior.coords)[:-1]
     return UnitState(UnitArea("A", "A", 0, str(grid.crs), corners), "1", "1"), grid
@@ -51,7 +53,7 @@ def test_false_motion_on_the_rock_of_a_unit_widens_the_errors_of_its_year(tmp_pa
         return np.mean(np.abs(block["vx"][0, ICE]) < 1.96 * block["vx_error"][0, ICE])
 
     unchecked = compute(grid)
-    checks = check_unit(str(tmp_path), unit, (2020, 2021), ROCK, is_named=False)
+    checks = check_unit(str(tmp_path), unit, (2020, 2021), is_named=False)
     checked = compute(grid)
     assert list(checks) == ["2020"]
     assert RockCheck(*checks["2020"]).rms == pytest.approx(25 * np.sqrt(2), rel=0.25)

@@ -149,3 +149,29 @@ def test_the_checksum_follows_the_shapes_but_not_their_order_or_ids():
     other = box(7, 46, 7.1, 46.1)
     assert Outlines(frame(SQUARE, other)).checksum == Outlines(frame(other, SQUARE, id=[1, 2])).checksum
     assert Outlines(frame(SQUARE, other)).checksum != Outlines(frame(SQUARE, other.buffer(0.001))).checksum
+
+
+def test_of_several_surveys_the_nearest_counts_and_its_pieces_are_one_glacier():
+    pieces = [box(6.9, 45.9, 6.91, 45.92), box(6.915, 45.9, 6.92, 45.92)]
+    dates = ["1973-09-01", "2015-08-20", "2015-08-20"]
+    surveys = frame(SQUARE.buffer(0.01), *pieces, glac_id=["G1"] * 3, src_date=dates)
+    recent, old = (Outlines(surveys, year=year) for year in (2021.5, 1985.5))
+    assert recent.table["id"].tolist() == old.table["id"].tolist() == ["G1"]
+    assert recent.table["area_km2"].item() == pytest.approx(0.75 * geodesic_km2(SQUARE), rel=1e-3)
+    assert old.table["area_km2"].item() > 2 * geodesic_km2(SQUARE)
+    assert recent.checksum == old.checksum, "other years need no new matches"
+    assert recent.hash_ice() != old.hash_ice()
+
+
+def test_a_downloaded_folder_gives_its_glaciers_without_its_lakes(tmp_path):
+    frame(SQUARE, rgi_id=["A"]).to_file(tmp_path / "glaciers.gpkg")
+    frame(box(7, 46, 7.1, 46.1), rgi_id=["B"]).to_file(tmp_path / "lakes.gpkg")
+    assert Outlines(tmp_path).table["id"].tolist() == ["A"]
+
+
+def test_water_is_cut_out_and_a_glacier_that_is_all_water_is_dropped():
+    outlines = Outlines(frame(box(6.93, 45.9, 6.94, 45.91), SQUARE))
+    outlines.remove_water(frame(box(6.91, 45.8, 7, 46)).to_crs(32632).geometry.item(), "EPSG:32632")
+    assert outlines.table["id"].tolist() == ["b"]
+    assert outlines.table["area_km2"].item() == pytest.approx(geodesic_km2(SQUARE) / 2, rel=0.01)
+    assert outlines.in_degrees(np.arange(1))[0].bounds[2] == pytest.approx(6.91, abs=1e-4)

@@ -6,7 +6,7 @@ import pyproj
 import pytest
 
 from ogive.clean._ground.register import fit_tilt
-from ogive.products.regional._registration.fallback import _borrow, _move_planes
+from ogive.products.regional._registration.neighbours import _borrow, _move_planes
 from ogive.products.regional._registration.rock import measure_rock_drift
 from ogive.products.regional._registration.table import COVARIANCE, GRADIENT, ShiftSource, evaluate_planes
 from ogive.products.regional.ownership import UnitArea

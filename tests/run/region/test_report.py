@@ -83,14 +83,14 @@ def test_years_are_weighted_by_the_covered_area():
         "area_km2": [10.0, 2, 8],
         "covered": [0.6, 1, 0],
         "seasonal": [0, 1, np.nan],
-        "v_mean": [100, 20, np.nan],
+        "v_whole": [100, 20, np.nan],
         "v_median": [90, 10, np.nan],
-        "v_error": [3, 1, np.nan],
+        "v_whole_error": [3, 1, np.nan],
         "incomplete": [False, False, True],
     }
     facts = summarise_years(pd.DataFrame(columns).assign(year=2021), (2021,)).loc[2021].to_dict()
     counts = {"glaciers": 2, "empty": 1, "incomplete": 1}
-    assert facts == counts | {"covered": 0.4, "seasonal": 0.25, "v_mean": 80, "v_median": 50, "v_error": 2}
+    assert facts == counts | {"covered": 0.4, "seasonal": 0.25, "v_mean": 80, "v_median": 60, "v_error": 2}
 
 
 @pytest.mark.slow

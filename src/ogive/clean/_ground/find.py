@@ -69,7 +69,7 @@ class Sample(NamedTuple):
         pixel = masks.image_pixel(velocity)
         shape = (velocity.sizes["y"], velocity.sizes["x"])
         stride = int(np.ceil(np.sqrt(shape[0] * shape[1] / MAX_CELLS)))
-        part = velocity.isel(mid_date=_choose_pairs(velocity), y=slice(None, None, stride), x=slice(None, None, stride))
+        part = velocity.isel(mid_date=choose_pairs(velocity), y=slice(None, None, stride), x=slice(None, None, stride))
         days = grid.pair_days(part).values
         (first, second) = (part[f"acquisition_date_img{k}"].values for k in (1, 2))
         cell_px = stride * ground.pixel_size(grid.geobox_of(velocity)) / pixel
@@ -138,7 +138,7 @@ def find_stable_ground(velocity: xr.Dataset) -> xr.DataArray:
     return xr.DataArray(sample.expand(stable), grid.georeference(grid.geobox_of(velocity)), ("y", "x"), "stable", attrs)
 
 
-def _choose_pairs(velocity: xr.Dataset) -> NDArray[np.intp]:
+def choose_pairs(velocity: xr.Dataset) -> NDArray[np.intp]:
     """Return the indices of pairs that are spread over baselines and dates, whatever their order."""
     order = np.lexsort((velocity["acquisition_date_img1"].values, np.round(grid.pair_days(velocity).values)))
     return np.sort(order[np.unique(np.linspace(0, order.size - 1, MAX_PAIRS).round().astype(int))])

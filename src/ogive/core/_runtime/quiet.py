@@ -1,10 +1,10 @@
-"""Silence the log while a run tries out its settings."""
+"""Silence the log during a computation that the user has not asked for."""
 
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from ...core._runtime.retries import IS_WAITING
+from .retries import IS_WAITING
 
 log = logging.getLogger("ogive")
 

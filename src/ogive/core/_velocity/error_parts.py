@@ -166,7 +166,7 @@ COMMON = ErrorPart(
     "Common",
     "Offsets of images, shading, seasons and standing relief in a [mean map](mean-map.md#errors)",
     Sharing.IMAGE,
-    {"map": MAP},
+    {"map": MAP, "series": _MAPS["series"]},
     "{}_common_error",
     "part of {}_error that cells share: offsets of images, shading, seasons, standing relief",
 )

@@ -128,7 +128,7 @@ def summarize_check(values: Float, errors: Float, n_cells: int, added: Float) ->
 def widen_errors(
     arrays: Mapping[str, NDArray[Any]], added: Float, names: tuple[str, str, str] = ("vx", "vy", "v")
 ) -> dict[str, NDArray[Any]]:
-    """Return the errors of both components and of the speed, with `added` (2, ...) in quadrature.
+    """Return the errors of both components and of the speed, and any common parts, with `added` (2, ...) in quadrature.
 
     Examples
     --------
@@ -140,6 +140,7 @@ def widen_errors(
     _, along_flow = speed(arrays[x_name], arrays[y_name], *added)
     widened = {}
     for name, part in zip(names, (*added, along_flow), strict=True):
-        error = np.asarray(arrays[f"{name}_error"])
-        widened[f"{name}_error"] = np.hypot(error, part).astype(error.dtype)
+        for key in filter(arrays.__contains__, (f"{name}_error", f"{name}_common_error")):
+            error = np.asarray(arrays[key])
+            widened[key] = np.hypot(error, part).astype(error.dtype)
     return widened

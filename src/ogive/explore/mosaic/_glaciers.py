@@ -20,7 +20,7 @@ _SMALLEST_PIXELS = 40
 _MAX_VERTICES = 20_000
 """The most vertices of outlines that are drawn at a time."""
 _BATCH_ROWS = 10_000
-_SPEEDS = {"median": "v_median", "mean": "v_mean", "90 %": "v_p90", "error": "v_error"}
+_SPEEDS = {"mean": "v_whole", "error": "v_whole_error", "median": "v_median", "90 %": "v_p90"}
 _NO_REMARKS = {"covered": 0.0, "seasonal": 0.0, "incomplete": False, "months": "", "reason": ""}
 
 
@@ -97,6 +97,8 @@ class Glaciers:
     def tabulate(self, glacier: str) -> str:
         """Return the rows of a glacier as HTML."""
         rows = self._rows[self._rows["id"] == glacier].sort_values("year")
+        if "v_whole" not in rows:  # the tables of the first releases
+            rows = rows.assign(v_whole=rows["v_mean"], v_whole_error=rows["v_error"])
         lines = ["".join(f"<th>{head}</th>" for head in ("year", "covered", *_SPEEDS))]
         for row in rows.fillna(_NO_REMARKS).itertuples():
             speeds = ("" if pd.isna(v := getattr(row, name)) else f"{v:.1f}" for name in _SPEEDS.values())

@@ -219,7 +219,7 @@ def _iterate(cell: Cell, n: int, pairs: Pairs, prior: np.void, pixel: float, scr
     stuck_ratio = 1.0
     for _ in range(_ITERATIONS):
         unsteady_fraction = measure_unsteadiness(cell, n, known)
-        model = _build_model(noise, known.flow, unsteady_fraction, gain.variance, pixel)
+        model = _build_model(noise, known.flow, unsteady_fraction, gain.variance, prior["outside_fraction"], pixel)
         stuck_ratio = classify(cell, n, pairs, model, known, stuck_ratio, pixel)
         gain = fit_gain(cell, n, pairs, known.flow, prior_gain)
         set_travel_times(cell, n, pairs, gain.mean)
@@ -249,7 +249,7 @@ def _measure_typical_noise(cell: Cell, n: int, pairs: Pairs) -> _TypicalNoise:
 
 @njit(**JIT)
 def _build_model(
-    noise: _TypicalNoise, flow: complex, unsteady_fraction: float, gain_variance: float, pixel: float
+    noise: _TypicalNoise, flow: complex, unsteady_fraction: float, gain_variance: float, outside: float, pixel: float
 ) -> Model:
     """Return the sizes of the errors that the pairs of a cell share, given its noise and its flow so far."""
     squared_speed = square(flow)
@@ -260,7 +260,7 @@ def _build_model(
         season_variance=SEASON_YEARS**2 * squared_speed,
         unsteady_fraction=unsteady_fraction,
         walk_variance=unsteady_fraction**2 * squared_speed * MEMORY_YEARS,
-        outside_variance=squared_speed,
+        outside_variance=max(outside, unsteady_fraction) ** 2 * squared_speed,
         paced_variance=(gain_variance + MIN_GAIN_SIGMA**2) * squared_speed,
     )
 

@@ -72,6 +72,8 @@ PRIOR = np.dtype(
         # The prior mean and variance of the gain.
         ("gain", np.float64),
         ("gain_variance", np.float64),
+        # 1 sigma of the speed before and after the period, as a fraction of the mean.
+        ("outside_fraction", np.float64),
     ],
     align=True,
 )
@@ -233,7 +235,7 @@ class Model(NamedTuple):
     walk_variance: float
     """The variance that changes of speed add to the position in a year, as a random walk [m2/year]."""
     outside_variance: float
-    """The prior variance of the velocity before and after the period: the square of the speed [(meter/year)^2]."""
+    """The prior variance of the velocity before and after the period [(meter/year)^2]."""
     paced_variance: float
     """The variance of the cell's response to its glacier's changes: that of the gain times speed^2 [(meter/year)^2]."""
 
@@ -248,6 +250,7 @@ def make_priors(pace_rows: Indices) -> Priors:
     priors["stuck_factor"] = 1.0
     priors["pace_row"] = pace_rows
     priors["gain"] = 1.0
+    priors["outside_fraction"] = 1.0  # large, so that other years do not leak in
     priors["gain_variance"] = GAIN_SPREAD**2
     return priors
 

@@ -11,8 +11,6 @@ from .._calendar import JULIAN_YEAR, JUNE_SOLSTICE_DAY
 from .._priors import MAP_SHORT_YEARS, MAP_STUCK_PRIOR
 from .model import Complex, Float, Indices, Mask
 
-OTHER_PERIOD_FRACTION = 1.0
-"""1 sigma of the speed outside the period, as a fraction of the mean. It is large, so other years do not leak in."""
 _INTERVAL_FIELDS = ("interval_years", "interval_shares")
 """The fields of `Pairs` that do not run over the pairs."""
 
@@ -39,10 +37,9 @@ class Pairs(NamedTuple):
     unsteady_share: Float
     """The share of the pair's speed variance that is independent of the period's mean; 0 if the pair is the period."""
     before: Float
-    """1 sigma of the displacement that a different speed before the period adds to the pair, divided by the mean speed
-    [years]. All pairs that begin before the period share this error."""
+    """The time that the pair spends before the period, when the speed may have been different [years]."""
     after: Float
-    """1 sigma of the displacement that a different speed after the period adds, divided by the mean speed [years]."""
+    """The time that it spends after the period [years]."""
     stuck_prior: Float
     """The prior probability of a stuck match. On Alpine icefalls the surface outlasts two months, but not a winter."""
     months: NDArray[np.int64]
@@ -123,8 +120,8 @@ def describe_pairs(
         season_cosine=season.real.copy(),
         season_sine=season.imag.copy(),
         unsteady_share=np.maximum(1 - days_in_period**2 / (days * period_days), 0),
-        before=OTHER_PERIOD_FRACTION * np.clip(start - t1, 0, days) / YEAR_DAYS,
-        after=OTHER_PERIOD_FRACTION * np.clip(t2 - end, 0, days) / YEAR_DAYS,
+        before=np.clip(start - t1, 0, days) / YEAR_DAYS,
+        after=np.clip(t2 - end, 0, days) / YEAR_DAYS,
         stuck_prior=MAP_STUCK_PRIOR * np.minimum(years, 1.0) ** 2,
         months=_list_months(t1, t2),
         gained=np.zeros((1, len(t1))),

@@ -42,6 +42,8 @@ REACH_CELLS = 2 * RADIUS_CELLS
 """A value depends on the pairs within this distance: each of the two passes pools one window."""
 MIN_ANNUAL_MONTHS = 10
 """Good pairs that cover fewer months of the year give the mean of a season."""
+RIM = 16
+"""The bit of `quality` by which the mosaic of a region marks cells outside the outlines."""
 _OFF_ICE_FACTOR = 0.01
 """The factor on the prior of stuck matches outside the outlines, where a pair without motion is nearly always right."""
 _POOLED_ERRORS = [
@@ -95,8 +97,6 @@ class Ground(NamedTuple):
     """(y, x): each cell's glacier number k, which selects `paces[k - 1]` and row k of `Pairs.gained`; 0 for none."""
     paces: tuple[Pace, ...] = ()
     """The relative speed through time of each glacier for which it was estimated."""
-    counts_gaps: bool = False
-    """True if unseen months get a mark and an error. The years of a region allow for them by themselves."""
 
 
 class FitMap(Protocol):
@@ -245,7 +245,7 @@ def _is_seasonal(fits: Fits) -> Mask:
 def _lacks_months(fits: Fits, ground: Ground) -> Mask:
     """Test where a mean of all seasons has months that neither the cell nor the rest of its glacier has seen."""
     has_gaps = np.array([True, *(pace.has_gaps for pace in ground.paces)])[ground.outline]
-    return np.asarray(ground.counts_gaps & has_gaps & (fits["gap_share"] > 0) & ~_is_seasonal(fits))
+    return np.asarray(has_gaps & (fits["gap_share"] > 0) & ~_is_seasonal(fits))
 
 
 def _measure_pull(short: Estimates, pooled: Pooled) -> Float:

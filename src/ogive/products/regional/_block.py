@@ -14,20 +14,35 @@ import pandas as pd
 import shapely
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
+from scipy import ndimage
 
 from ... import flags
 from ...clean._correlation import assume_correlation
 from ...clean._scales import scales_of
 from ...core import grid as grids
 from ...core import ground
+from ...core._affine import apply_affine
+from ...core._crs import get_transformer
 from ...core._storage import storage_of
 from ...core._velocity.rock_check import RockCheck, widen_errors
+from ...invert._map_dataset import pool_correlation
 from ...invert._mean_fit.blocks import Layers
 from ...invert._mean_fit.passes import REACH_CELLS, Ground
+from ...invert._mean_fit.shared import renumber
+from ...invert._pace.curve import Pace
 from ..fuse import jacobian
 from ._matches import UNITS, open_matches
 from ._means import estimate_means
-from ._vectors import Points, UnitState, Vectors, correct_across_orbits, list_pairs, read_vectors, turn_pairs
+from ._vectors import (
+    Points,
+    UnitState,
+    Vectors,
+    correct_across_orbits,
+    list_pairs,
+    open_cleaner,
+    read_vectors,
+    turn_pairs,
+)
 from .layout import MARGIN_M, RIM_M, Quality, Values, make_empty
 from .ownership import find_owners
 
@@ -106,7 +121,10 @@ def compute_block(
         group_units = [units[k] for k in unit_numbers]
         pairs = pd.concat([turn_pairs(output, unit, crs) for unit in group_units], ignore_index=True)
         read = partial(reader.read, np.arange(start, start + group.size), unit_numbers)
-        means = estimate_means(pairs, read, _describe_ground(output, group_units, grid, ice_map), years)
+        outline, paces = _find_paces(output, group_units, x, y, crs)
+        setting = _describe_ground(output, group_units, grid, ice_map)
+        setting = setting._replace(outline=outline.reshape(shape) * ice_map, paces=paces)
+        means = estimate_means(pairs, read, setting, years)
         means |= widen_errors(means, _read_added_errors(output, group_units, years, crs)[..., None, None])
         for name, values in means.items():
             block[name][:, cells[group]] = values.reshape(len(years), -1)[:, cells[group]]
@@ -131,6 +149,28 @@ def map_ground(output: str, unit: UnitState, grid: GeoBox, is_rock: Mask, years:
     read = partial(reader.read, np.arange(cells.size), [0])
     without_ice = _describe_ground(output, [unit], grid, np.zeros_like(is_rock))
     return estimate_means(list_pairs(output, unit), read, without_ice, years)
+
+
+def _find_paces(
+    output: str, units: Sequence[UnitState], x: Float, y: Float, crs: str
+) -> tuple[Indices, tuple[Pace, ...]]:
+    """Return the number of the pace at each point, and these paces. The unit with the most pairs is asked first."""
+    outline = np.zeros(x.size, np.intp)
+    paces: list[Pace] = []
+    for unit in sorted(units, key=lambda unit: -len(list_pairs(output, unit))):
+        glaciers = open_cleaner(output, unit).glaciers
+        if glaciers is None:
+            continue
+        to_cells = ~open_matches(output, unit.area.name, unit.matches).grid.affine
+        columns, rows = apply_affine(to_cells, *get_transformer(crs, unit.area.crs).transform(x, y))
+        # The nearest cell of the unit may lie just outside the outline, so the others around the point count too.
+        for down, right in ((0, 0), (-0.5, -0.5), (-0.5, 0.5), (0.5, -0.5), (0.5, 0.5)):
+            at = np.floor([rows + down, columns + right])
+            numbers = ndimage.map_coordinates(glaciers.outline, at, order=0)
+            outline = np.where((outline == 0) & (numbers > 0), len(paces) + numbers, outline)
+        paces += glaciers.paces
+    used = np.unique(outline[outline > 0]).tolist()
+    return renumber(outline, used), tuple(paces[number - 1] for number in used)
 
 
 def _read_added_errors(output: str, units: Sequence[UnitState], years: tuple[int, ...], crs: str) -> Float:
@@ -270,6 +310,12 @@ def _split(cells: Indices, n_pairs: int) -> list[Indices]:
     """Split cells into pieces that are estimated at once."""
     n_pieces = math.ceil(cells.size * n_pairs / _MAX_FIT_VECTORS)
     return np.array_split(cells, min(cells.size, n_pieces))
+
+
+def describe_correlation(output: str, units: Sequence[UnitState], grid: GeoBox) -> dict[str, float]:
+    """Return the global attributes that state how the errors of a mosaic of these units are correlated."""
+    setting = _describe_ground(output, [unit for unit in units if unit.matches], grid, np.empty(0, np.bool_))
+    return pool_correlation(setting.correlation, setting.cell).attributes()
 
 
 def _describe_ground(output: str, units: Sequence[UnitState], grid: GeoBox, is_ice: Mask) -> Ground:

@@ -83,6 +83,11 @@ class Matches:
                     out[name][:, cells] = values[:, rows[cells] - y[0], columns[cells] - x[0]]
         return out
 
+    def read_all_cells(self, rows: NDArray[Any], columns: NDArray[Any]) -> dict[str, NDArray[Any]]:
+        """Read scattered cells of all batches."""
+        batches = [self.read_cells(number, rows, columns) for number, _ in self.batches()]
+        return {name: np.concatenate([batch[name] for batch in batches]) for name in NAMES}
+
     def _make_empty(self, names: Sequence[str], *shape: int) -> dict[str, NDArray[Any]]:
         return {name: np.full(shape, _FILL.get(name, np.nan), self._attrs[name][0]) for name in names}
 

@@ -1,11 +1,12 @@
 """The mean map of each year, from the pairs that overlap it; `invert._mean_fit` is the estimator.
 
-A cell whose good pairs do not cover the year gets the mean of its season instead, from the short pairs alone.
+As in a run, a year is cut to the time that has pairs, and each glacier's pace tells how the time of a cell's good pairs
+differs from it. So all cells of a map are means of the same period.
 """
 
 from collections.abc import Callable, Iterable
 from dataclasses import replace
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 import pandas as pd
@@ -15,11 +16,25 @@ from scipy import sparse
 from ... import flags
 from ...clean._geometry import list_jumps
 from ...core._attrs import GEOMETRIES
+from ...core._velocity.rock_check import widen_errors
+from ...invert._calendar import MONTH_DAYS
 from ...invert._mean_fit.blocks import CellFitter, Layers
-from ...invert._mean_fit.model import Fits, Float, Indices, Mask, Priors, make_empty_fits, read_months, sum_variances
+from ...invert._mean_fit.gains import has_paced_seasons
+from ...invert._mean_fit.model import (
+    MIN_PACE,
+    Fits,
+    Float,
+    Indices,
+    Mask,
+    Priors,
+    make_empty_fits,
+    read_months,
+)
 from ...invert._mean_fit.pairs import count_months, describe_pairs
 from ...invert._mean_fit.passes import MIN_ANNUAL_MONTHS, REACH_CELLS, Ground, estimate_map
+from ...invert._pace.curve import Pace
 from ...invert._pairs import split_pair_errors
+from ...invert._series_fit.timing import measure_timing_errors
 from ._registration.table import ShiftSource
 from ._vectors import REGISTRATION_ERRORS
 from .layout import VARIABLES, Quality, Values
@@ -31,14 +46,6 @@ _MAX_SEASON_DAYS = 200
 """Longer pairs belong to no season."""
 _MIN_OWN_MONTHS = 6
 """Pairs that touch fewer months of the year itself give the mean of another year."""
-_MAX_ERROR_FRACTION = 0.1
-"""An annual mean is vague if its error exceeds this fraction of the speed, by which a summer usually differs from its
-year. The pairs then span the winter, but do not tell which year its motion belongs to."""
-_MAX_ERROR_RATIO = 2.0
-"""A vague annual mean gives way to the season's mean if its error is more than this many times as large."""
-_SEASON_UNSTEADY_SHARE = 0.4
-"""`Pairs.unsteady_share` in the mean of a season. That mean is of the times that were seen, so changes of speed only
-keep a long pair from deciding alone."""
 _OWN_MONTHS_SHIFT = 12
 """`Pairs.months` carries the months of the year itself in the bits above those of any year."""
 
@@ -61,17 +68,25 @@ def estimate_means(pairs: pd.DataFrame, read: Pieces, ground: Ground, years: tup
     """
     # The years lie below each other on one map, with empty rows between them, so that they share no neighbours.
     is_ice = np.pad(ground.is_ice, ((0, REACH_CELLS), (0, 0)))
-    fitter = _StackedYears(pairs, read, years, is_ice.size, ground.pixel)
-    maps = estimate_map(fitter, ground._replace(is_ice=np.tile(is_ice, (len(years), 1))))
+    fitter = _StackedYears(pairs, read, years, is_ice.size, ground.paces)
+    outline = np.pad(np.broadcast_to(ground.outline, ground.is_ice.shape), ((0, REACH_CELLS), (0, 0)))
+    outline = np.vstack([np.where(outline > 0, outline + k * len(ground.paces), 0) for k in range(len(years))])
+    stacked = ground._replace(is_ice=np.tile(is_ice, (len(years), 1)), outline=outline, paces=fitter.paces)
+    maps = estimate_map(fitter, stacked)
+    # Offsets that follow the pace may have been motion.
+    timing_errors = np.array([0.0, *(pace.offset_speed for pace in fitter.paces)])[outline]
+    maps |= widen_errors(maps, np.stack([timing_errors] * 2))
 
     values = {name: maps[name].reshape(len(years), is_ice.size) for name in VARIABLES}
     has_value = np.isfinite(values["vx"])
     months = read_months(fitter.fits)
     examined = fitter.examined
     values["months"] = np.where(has_value, months >> _OWN_MONTHS_SHIFT, 0)
-    values["flag"] = np.where(has_value, values["flag"], examined.gap_flag)
+    is_random = (values["flag"] == flags.RANDOM_MATCHES) & (examined.gap_flag == flags.TOO_FEW_PAIRS)
+    values["flag"] = np.where(has_value | is_random, values["flag"], examined.gap_flag)
     quality = values["quality"] & np.uint8(Quality.MAYBE_STUCK | Quality.CONTRADICTED)  # gaps have neither
-    quality[has_value & ~_covers_year(months)] |= np.uint8(Quality.SEASONAL)
+    is_paced = has_paced_seasons(outline, fitter.paces).reshape(has_value.shape)
+    quality[has_value & ~_covers_year(months) & ~is_paced] |= np.uint8(Quality.SEASONAL)
     quality[has_value & examined.is_off_rock] |= np.uint8(Quality.NO_STABLE_GROUND)
     quality[~has_value & examined.is_unreadable] |= np.uint8(Quality.INCOMPLETE)
     values["quality"] = quality
@@ -90,15 +105,21 @@ class _StackedYears:
         The fits of the latest call.
     examined : _Examined
         Its arrays are (years, cells), and are filled by the call for all pairs.
+    paces : tuple of Pace
+        All paces for the first year, then for the second, and so on; see `_describe_in_period`.
     """
 
-    def __init__(self, pairs: pd.DataFrame, read: Pieces, years: tuple[int, ...], n_cells: int, pixel: float) -> None:
+    def __init__(
+        self, pairs: pd.DataFrame, read: Pieces, years: tuple[int, ...], n_cells: int, paces: tuple[Pace, ...]
+    ) -> None:
         self._read = read
         self._years = {}  # by their position; a year without pairs is left out
+        self.paces: tuple[Pace, ...] = ()
         for position, year in enumerate(years):
             rows = _find_overlapping(pairs, year)
             if rows.size:
-                self._years[position] = _Year(pairs, rows, year, pixel)
+                self._years[position] = _Year(pairs, rows, year, paces, len(self.paces))
+            self.paces += self._years[position].paces if rows.size else paces
         shape = (len(years), n_cells)
         self.fits = make_empty_fits(shape)
         self.examined = _Examined(
@@ -134,17 +155,33 @@ def _find_overlapping(pairs: pd.DataFrame, year: int) -> Indices:
 
 
 class _Year:
-    """Fits cells to the pairs that overlap a year. These are the `rows` of the table of all pairs, and of `Layers`."""
+    """Fits cells to the pairs that overlap a year. These are the `rows` of the table of all pairs, and of `Layers`.
 
-    def __init__(self, pairs: pd.DataFrame, rows: Indices, year: int, pixel: float) -> None:
+    The numbers of its paces follow the `n_earlier` of other years.
+    """
+
+    def __init__(self, pairs: pd.DataFrame, rows: Indices, year: int, paces: tuple[Pace, ...], n_earlier: int) -> None:
         self._rows = rows
+        image_times = np.unique(_count_days(pairs[["t1", "t2"]]))
         pairs = pairs.iloc[rows]
-        month_edges = _count_days(np.datetime64(f"{year}-01") + np.arange(13))
         self._is_off_rock = (pairs["stable_shift_flag"] != ShiftSource.ROCK).to_numpy()
-        self._fitter = _make_fitter(pairs, month_edges, pixel)
-        self._short_pairs = np.flatnonzero(self._fitter.pairs.may_be_short)
+        month_edges = _count_days(np.datetime64(f"{year}-01") + np.arange(13))
         t1 = _count_days(pairs["t1"])
         t2 = _count_days(pairs["t2"])
+        period = np.clip(month_edges[[0, -1]], t1.min(), t2.max())
+        self.paces = tuple(_describe_in_period(pace, period, image_times) for pace in paces)
+        fitter = make_fitter(pairs, (period[0], period[1]))
+
+        overlaps_month = (t1[:, None] < month_edges[1:]) & (t2[:, None] > month_edges[:-1])
+        months = fitter.pairs.months | (overlaps_month @ (1 << np.arange(12)) << _OWN_MONTHS_SHIFT)
+        gained = np.zeros((1 + n_earlier + len(paces), len(rows)))
+        self._outside_fractions = np.ones(len(gained))
+        for row, pace in enumerate(paces, 1 + n_earlier):
+            self._outside_fractions[row] = _measure_other_years(pace, period, t1.min(), t2.max())
+            relative_speed = (1 + pace.measure_change(t1, t2)) / _measure_level(pace, period)
+            gained[row] = (relative_speed - 1) * fitter.pairs.years
+        self._fitter = replace(fitter, pairs=fitter.pairs._replace(months=months, gained=gained))
+        self._short_pairs = np.flatnonzero(fitter.pairs.may_be_short)
         middle = (t1 + t2) / 2
         is_in_year = (middle >= month_edges[0]) & (middle < month_edges[-1])
         self._season_pairs = np.flatnonzero(is_in_year & (t2 - t1 <= _MAX_SEASON_DAYS))
@@ -155,38 +192,21 @@ class _Year:
         return fitter(_select(layers, self._rows[self._short_pairs]), priors)
 
     def fit(self, layers: Layers, priors: Priors) -> Fits:
-        """Fit all pairs; where the good ones do not tell the mean of the year, fit those of the season."""
+        """Fit all pairs. A cell whose good pairs do not cover the year needs a vector of its season."""
+        priors["outside_fraction"] = self._outside_fractions[priors["pace_row"]]
         fits = self._fitter(_select(layers, self._rows), priors)
-        months = read_months(fits)
-        is_covered = _covers_year(months)
-        error = _measure_error(fits)
-        is_vague = error > _MAX_ERROR_FRACTION * np.hypot(fits["vx"], fits["vy"])
-        cells = np.flatnonzero((months > 0) & (is_vague | ~is_covered))
-        season_layers = _select(layers, *np.ix_(self._rows[self._season_pairs], cells))
-        season_fits = self._fit_season(season_layers, priors[cells])
-        is_better = ~is_covered[cells] | (_MAX_ERROR_RATIO * _measure_error(season_fits) < error[cells])
-        fits[cells[is_better]] = season_fits[is_better]
-        return fits
-
-    def _fit_season(self, layers: Layers, priors: Priors) -> Fits:
-        """Fit the mean of the times that the pairs of the season have seen.
-
-        Its error does not allow for other times. Of the drift of shading, it includes only what a correction leaves.
-        """
-        fitter = self._fitter.select(self._season_pairs)
-        of_other_times = ("season_cosine", "season_sine", "before", "after", "interval_years", "interval_shares")
-        zeros = {name: np.zeros_like(getattr(fitter.pairs, name)) for name in (*of_other_times, "sun")}
-        unsteady_share = np.full(self._season_pairs.size, _SEASON_UNSTEADY_SHARE)
-        fitter = replace(fitter, pairs=fitter.pairs._replace(**zeros, unsteady_share=unsteady_share))
-        fits = fitter(layers, priors)
+        season_rows = self._rows[self._season_pairs]
+        has_season = np.isfinite(layers["vx"][season_rows]).any(0)
         # Where matches fail, a single good one may be chance.
-        may_be_chance = (fits["n_good"] < 2) & flags.failed(layers["flag"]).any(0)
-        fits[may_be_chance] = make_empty_fits(1)
+        may_be_chance = (fits["n_good"] < 2) & flags.failed(layers["flag"][season_rows]).any(0)
+        months = read_months(fits)
+        fits[(months > 0) & ~_covers_year(months) & (may_be_chance | ~has_season)] = make_empty_fits(1)
         return fits
 
     def examine(self, layers: Layers) -> _Examined:
         """Return for each cell the flag that a gap would have, and whether its pairs lack rock or a readable scene."""
-        is_too_narrow = flags.has(layers["flag"], flags.TOO_NARROW).any(0)
+        reasons = [flags.BEYOND_FRONT, flags.TOO_NARROW]
+        has_reason = [flags.has(layers["flag"], reason).any(0) for reason in reasons]
         of_year = _select({name: layers[name] for name in ("vx", "vx_error", "flag")}, self._rows)
         # Precise pairs count more. The order of a sparse product does not depend on the number of cells.
         is_valid = np.isfinite(of_year["vx"]) & (of_year["vx_error"] > 0)
@@ -194,38 +214,61 @@ class _Year:
         votes = np.where(self._is_off_rock, 1.0, -1.0)
         (balance,) = sparse.csr_array(votes[None]) @ weights
         return _Examined(
-            gap_flag=np.where(is_too_narrow, flags.TOO_NARROW, flags.TOO_FEW_PAIRS).astype(np.uint16),
+            gap_flag=np.select(has_reason, reasons, flags.TOO_FEW_PAIRS).astype(np.uint16),
             is_off_rock=balance > 0,
             is_unreadable=flags.has(of_year["flag"], flags.UNREADABLE).any(0),
         )
 
 
-def _make_fitter(pairs: pd.DataFrame, month_edges: Float, pixel: float) -> CellFitter:
-    """Describe pairs for the year whose months have these edges, with the errors that their registration leaves."""
+def read_fields(pairs: pd.DataFrame) -> dict[str, Any]:
+    """Return the times, the numbers of the images and the pixel of a table of pairs, as fields of `Observations`."""
     t1 = _count_days(pairs["t1"])
     t2 = _count_days(pairs["t2"])
     _, image_numbers = np.unique([t1, t2], return_inverse=True)
     image1, image2 = image_numbers.reshape(2, -1)
-    fields = {"t1": t1, "t2": t2, "image1": image1, "image2": image2}
+    return {"t1": t1, "t2": t2, "image1": image1, "image2": image2, "pixel": float(pairs["pixel"].min())}
 
+
+def make_fitter(pairs: pd.DataFrame, period: tuple[float, float] | None = None) -> CellFitter:
+    """Describe pairs for the mean of a period, by default their own, with the errors that their registration leaves."""
+    fields = read_fields(pairs)
     registration, lasting_errors = split_pair_errors(pairs, len(pairs))
-    jumps = list_jumps(pairs[list(GEOMETRIES)].to_numpy().T, t2 - t1)
-    common_error = np.nan_to_num(pairs.filter(["common_error"]).to_numpy(np.float64).T)  # one row or none
-    shared = np.vstack([jumps, common_error, lasting_errors])
-    described = describe_pairs(fields, registration, shared[shared.any(1)], period=(month_edges[0], month_edges[-1]))
-
-    overlaps_month = (t1[:, None] < month_edges[1:]) & (t2[:, None] > month_edges[:-1])
-    own_months = overlaps_month @ (1 << np.arange(12))
-    described = described._replace(months=described.months | (own_months << _OWN_MONTHS_SHIFT))
-
+    jumps = list_jumps(pairs[list(GEOMETRIES)].to_numpy().T, fields["t2"] - fields["t1"])
+    shared = np.vstack([jumps, lasting_errors])
+    described = describe_pairs(fields, registration, shared[shared.any(1)], period=period)
     stated_registration = np.nan_to_num(pairs[REGISTRATION_ERRORS].to_numpy(np.float64).T)
     stated_common = np.sqrt(stated_registration**2 + (jumps**2).sum(0))
-    return CellFitter(described, stated_common, np.zeros(len(pairs), np.complex64), pixel)
+    return CellFitter(described, stated_common, np.zeros(len(pairs), np.complex64), fields["pixel"])
 
 
-def _measure_error(fits: Fits) -> Float:
-    """Return the length of the error of each cell's vector, without the chip's smoothing [meter/year]."""
-    return np.sqrt(sum_variances(fits))
+def _measure_level(pace: Pace, period: Float) -> float:
+    """Return the mean of a pace in a period."""
+    return max(1 + float(pace.measure_change(*period)), MIN_PACE)
+
+
+def _measure_other_years(pace: Pace, period: Float, first: float, last: float) -> float:
+    """Return how far the speeds from `first` to a period, and from there to `last`, may differ from a pace.
+
+    The result is 1 sigma, as a fraction of the period's mean. A change that is not trusted counts as error.
+    """
+    starts = np.array([first, period[1]])
+    ends = np.array([period[0], last])
+    untrusted = (1 - pace.trust) * (pace.measure_excess(starts, ends) - pace.measure_excess(*period))
+    errors = np.hypot(pace.measure_error(starts, ends), untrusted)
+    return float(errors.max(where=ends > starts, initial=0.0)) / _measure_level(pace, period)
+
+
+def _describe_in_period(pace: Pace, period: Float, image_times: Float) -> Pace:
+    """Return a pace whose `level_error`, `offset_speed` and `covers_year` are those of the mean of a period."""
+    path = (image_times - image_times[0]) * (1 + pace.measure_change(image_times[:1], image_times))
+    timing_error = np.zeros((1, 1), np.float32)
+    measure_timing_errors(image_times, path[None], period[None], timing_error)
+    return replace(
+        pace,
+        level_error=float(np.hypot(pace.measure_error(*period), timing_error.item())) / _measure_level(pace, period),
+        offset_speed=pace.offset_speed * abs(float(pace.measure_excess(*period))),
+        covers_year=pace.covers_year and period[1] - period[0] > _MIN_OWN_MONTHS * MONTH_DAYS,
+    )
 
 
 def _covers_year(months: NDArray[np.int64]) -> Mask:

@@ -18,7 +18,7 @@ from ._matches import UNITS, open_matches
 from ._registration.rock import measure_rock_drift
 from ._registration.table import ShiftSource
 from ._tasks import put_if_changed
-from ._vectors import UnitState, list_pairs
+from ._vectors import UnitState, list_pairs, open_cleaner
 from .layout import BLOCK_CELLS
 
 Mask = NDArray[np.bool_]
@@ -29,9 +29,7 @@ _MAX_SQUARES = 8
 """The most squares that are read for the sample. Each costs as much reading as a block of the mosaic."""
 
 
-def check_unit(
-    output: str, unit: UnitState, years: tuple[int, ...], is_rock: Mask, is_named: bool
-) -> dict[str, list[Any]]:
+def check_unit(output: str, unit: UnitState, years: tuple[int, ...], is_named: bool) -> dict[str, list[Any]]:
     """Check each year of a unit on its rock, and write `ON_ROCK`: the body of a task.
 
     `is_named` is True if the user has named this ground as rock, so that its drift is no slow ice. The result has
@@ -39,10 +37,11 @@ def check_unit(
     """
     pairs = list_pairs(output, unit)
     checks: dict[str, list[Any]] = {}
-    if (pairs["stable_shift_flag"] == ShiftSource.ROCK).any():
+    glaciers = open_cleaner(output, unit).glaciers
+    if glaciers is not None and (pairs["stable_shift_flag"] == ShiftSource.ROCK).any():
         pixel = float(pairs["pixel"].iloc[0])
         drift = 0j if is_named else measure_rock_drift(pairs, pixel).to_velocity(pixel)
-        for year, check in zip(years, _check_years(output, unit, years, is_rock, drift), strict=True):
+        for year, check in zip(years, _check_years(output, unit, years, glaciers.rock, drift), strict=True):
             if check is not None:
                 checks[str(year)] = list(check)
     put_if_changed(storage_of(output), f"{UNITS}/{unit.area.name}/{ON_ROCK}", json.dumps(checks).encode())

@@ -11,9 +11,9 @@ from ...core._storage import storage_of
 from ...core._storage.objects import Storage, put_all
 from ._store import MosaicStore
 from ._tasks import Executor, hash_values, read_state, renew, write_state
-from .layout import BLOCK_CELLS, PYRAMID_VARIABLES, Level, Quality, Tile, Values, make_empty
+from .layout import BLOCK_CELLS, ERRORS, PYRAMID_VARIABLES, Level, Quality, Tile, Values, make_empty
 
-_AVERAGED = ("vx", "vy", "vx_error", "vy_error", "v_error", "count")
+_AVERAGED = ("vx", "vy", *ERRORS, "count")
 """Errors are averaged like values: those of neighbouring cells are far from independent."""
 _INHERITED = np.uint8(
     Quality.SEASONAL | Quality.INCOMPLETE | Quality.NO_STABLE_GROUND | Quality.MAYBE_STUCK | Quality.CONTRADICTED

@@ -10,15 +10,14 @@ import geopandas as gpd
 import numpy as np
 import pandas as pd
 import shapely
+import xarray as xr
 from numpy.typing import NDArray
-from scipy.spatial import KDTree
 
-from ... import flags
-from ...clean._correlation import CAUTIOUS_SHARE
-from ...core import grid as grids
-from ...core import ground
+from ... import areas, flags
+from ...core._affine import apply_affine
 from ...core._inputs.untrusted import parse_error_classes
 from ...core._runtime.progress import count_parts
+from ...core._runtime.quiet import suppress_log
 from ...core._storage._ledger import digest
 from ...core._storage.objects import Storage
 from ...core._tables.table import escape_formula
@@ -47,18 +46,7 @@ _WHOLE = ["v_whole", "v_whole_error", "margin_m"]
 _SUMMARY = ["covered", *_STATISTICS, "seasonal", "months", "incomplete", "reason"]
 _MEASURED = ["id", "year", *_SUMMARY, *_WHOLE]
 _COLUMNS = ["id", "year", "area_km2", *_SUMMARY, "lon", "lat", *_WHOLE]
-_READ = ("v", "v_error", "flag", "quality", "months")
 _STAGE = "table"
-
-Float = NDArray[np.float64]
-
-_VERTEX_M = 10.0
-_DEPTH_WEIGHT = 5.0
-"""The speed changes so many times as fast across a margin as along it."""
-_SHARED_M = 120.0
-"""Side of the squares whose cells share their local errors: the width of a strip in Sentinel-2."""
-_GUESS_FRACTION = 0.5
-"""Error of a filled speed, per that of the cell from which it comes."""
 
 
 def renew_table(
@@ -90,8 +78,9 @@ def renew_table(
     ids = outlines.table["id"].to_numpy()
     level = store.levels[0]
     blocks = {name: sorted({tile for k in group for tile in tiles_of[k]}) for name, group in groups.items()}
+    outlines_checksum = outlines.hash_ice()
     inputs = {
-        name: hash_values(outlines.checksum, ids[group].tolist(), [store.versions[tile] for tile in blocks[name]])
+        name: hash_values(outlines_checksum, ids[group].tolist(), [store.versions[tile] for tile in blocks[name]])
         for name, group in groups.items()
     }
     # 2. Rows with unchanged inputs come from the last table.
@@ -152,45 +141,52 @@ def tabulate_glaciers(
     level: Level, tiles: Sequence[Tile], ids: Sequence[str], shapes: NDArray[Any], strips: bool = False
 ) -> pd.DataFrame:
     """Return the rows of some glaciers, which lie on these blocks: the body of a task."""
-    cells: list[list[dict[str, NDArray[Any]]]] = [[] for _ in ids]
-    bounds = shapely.bounds(shapes)
-    size = abs(level.grid.resolution.x)
-    for tile in tiles:
-        values = level.read(tile, _READ)
-        axes = grids.coordinates(level.grid_of(tile))
-        x = axes["x"].values
-        y = axes["y"].values
-        for k, (west, south, east, north) in enumerate(bounds):
-            rows = np.flatnonzero((y >= south - size / 2) & (y <= north + size / 2))
-            columns = np.flatnonzero((x >= west - size / 2) & (x <= east + size / 2))
-            if rows.size and columns.size:
-                inside = shapely.contains_xy(shapes[k], x[columns], y[rows, None])
-                # A glacier between the centres of cells is too narrow, unless the cells around know a better reason.
-                at = np.nonzero(inside if inside.any() or max(east - west, north - south) > 2 * size else ~inside)
-                cells[k].append({name: array[:, rows[at[0]], columns[at[1]]] for name, array in values.items()})
-                cells[k][-1]["points"] = np.stack([x[columns[at[1]]], y[rows[at[0]]]])
-                if not inside.any():  # they may be a neighbour's
-                    cells[k][-1]["quality"] |= np.uint8(Quality.RIM * strips)
+    west, south, east, north = shapely.total_bounds(shapes)
+    columns, rows = apply_affine(~level.grid.affine, np.array([west, east]), np.array([north, south]))
+    top, bottom = np.clip(np.floor(rows).astype(int) + np.array([-1, 2]), 0, level.grid.shape[0])
+    left, right = np.clip(np.floor(columns).astype(int) + np.array([-1, 2]), 0, level.grid.shape[1])
+    mosaic = level.read_window(tiles, slice(top, bottom), slice(left, right))
+    whole = np.full((2, len(ids), len(level.years)), np.nan)
+    if mosaic["v"].notnull().any():
+        with suppress_log():  # the rows give the reasons
+            means = areas.mean(mosaic, gpd.GeoSeries(shapes, crs=str(level.grid.crs)), min_cover=MIN_COVER)
+        whole[:] = means["v"], means["v_error"]
     table = []
-    unit = ground.map_unit(str(level.grid.crs))
-    for name, shape, parts in zip(ids, shapes, cells, strict=True):
-        merged = {key: np.concatenate([part[key] for part in parts], 1) for key in parts[0]} if parts else None
-        places = locate_cells(merged["points"].T, shape, unit) if strips and merged else None
+    for number, (name, shape) in enumerate(zip(ids, shapes, strict=True)):
+        cells = _select_cells(mosaic, shape, abs(level.grid.resolution.x), strips=strips)
         for k, year in enumerate(level.years):
-            of_year = {key: np.empty(0, int) if merged is None else merged[key][k] for key in _READ}
-            table.append({"id": name, "year": year, **summarise_cells(**of_year, places=places)})
+            of_year = {key: values[k] for key, values in cells.items()}
+            row = summarise_cells(**of_year, whole=tuple(whole[:, number, k]), strips=strips)
+            table.append({"id": name, "year": year, **row})
     digits = {"covered": 3, "seasonal": 3} | dict.fromkeys([*_STATISTICS, *_WHOLE], 2)
     return pd.DataFrame(table, columns=_MEASURED).round(digits)
 
 
-def summarise_cells(v: Any, v_error: Any, flag: Any, quality: Any, months: Any, places: Any = None) -> dict[str, Any]:
-    """Return the row of a glacier from its cells of one year.
+def _select_cells(mosaic: xr.Dataset, shape: Any, size: float, *, strips: bool) -> dict[str, NDArray[Any]]:
+    """Return the variables (years, cells) of `summarise_cells` inside an outline; `size` is that of a cell."""
+    west, south, east, north = shape.bounds
+    x = mosaic["x"].values
+    y = mosaic["y"].values
+    rows = np.flatnonzero((y >= south - size / 2) & (y <= north + size / 2))
+    columns = np.flatnonzero((x >= west - size / 2) & (x <= east + size / 2))
+    inside = shapely.contains_xy(shape, x[columns], y[rows, None])
+    # A glacier between the centres of cells is too narrow, unless the cells around know a better reason.
+    at_y, at_x = np.nonzero(inside if inside.any() or max(east - west, north - south) > 2 * size else ~inside)
+    names = ("v", "v_error", "flag", "quality", "months")
+    cells = {name: mosaic.variables[name].values[:, rows[at_y], columns[at_x]] for name in names}
+    if not inside.any():  # they may be a neighbour's
+        cells["quality"] |= np.uint8(Quality.RIM * strips)
+    return cells
 
-    With their `places`, from `locate_cells`, the margins count: in the mean of the whole glacier, and in all statistics
-    of one that has too few inner cells.
 
-    The error is the median of the cells' errors: registration, shadows and snow are alike over a glacier, so averaging
-    is not trusted to reduce it.
+def summarise_cells(
+    v: Any, v_error: Any, flag: Any, quality: Any, months: Any, whole: Any = (np.nan, np.nan), strips: bool = False
+) -> dict[str, Any]:
+    """Return the row of a glacier from its cells of one year, and the mean of the `whole` glacier with its error.
+
+    With `strips`, the margins count in all statistics of a glacier that has too few inner cells.
+
+    `v_error` is the median of the cells' errors: registration, shadows and snow are alike over a glacier.
 
     Examples
     --------
@@ -203,28 +199,16 @@ def summarise_cells(v: Any, v_error: Any, flag: Any, quality: Any, months: Any, 
     is_ice = (quality & Quality.RIM == 0) & (flag != flags.NOT_COMPUTED)
     is_inner = is_ice & (quality & Quality.MARGIN == 0)
     has_failed = quality & Quality.INCOMPLETE != 0
-    is_narrow = places is not None and is_inner.sum() < MIN_CELLS
+    is_narrow = strips and is_inner.sum() < MIN_CELLS
     counted = is_ice if is_narrow else is_inner
     row = {"covered": float(has_value.mean()) if v.size else 0.0, "incomplete": bool(has_failed.any())}
     row |= dict.fromkeys(_WHOLE, np.nan)
-
-    def is_covered(cells: Any) -> bool:
-        return bool((has_value & cells).sum() >= max(MIN_CELLS, MIN_COVER * cells.sum()))
-
-    if is_covered(counted):
-        used = has_value & counted
+    used = has_value & counted
+    if used.sum() >= max(MIN_CELLS, MIN_COVER * counted.sum()) and (np.isfinite(whole[0]) or not is_narrow):
         speeds = v[used].astype(np.float64)
-        error = float(np.median(v_error[used]))
-        if places is not None and is_covered(is_ice):
-            filled, errors = fill_gaps(v[is_ice], v_error[is_ice], places[is_ice])
-            is_filled = ~has_value | (flag == flags.INTERPOLATED)
-            whole_error = estimate_mean_error(filled, errors, places[is_ice], is_filled[is_ice])
-            row |= {"v_whole": float(filled.mean()), "v_whole_error": whole_error}
-            if is_narrow:
-                speeds = filled
-                error = whole_error
-        row["margin_m"] = 0.0 if is_narrow else MARGIN_M
-        statistics = speeds.mean(), np.median(speeds), np.percentile(speeds, 90), error
+        mean, error = whole if is_narrow else (speeds.mean(), np.median(v_error[used]))
+        row |= {"v_whole": whole[0], "v_whole_error": whole[1], "margin_m": 0.0 if is_narrow else MARGIN_M}
+        statistics = mean, np.median(speeds), np.percentile(speeds, 90), error
         # The months that most cells have seen.
         seen = sum(1 << k for k in range(12) if np.mean(months[used] >> k & 1) >= 0.5)
         row |= dict(zip(_STATISTICS, map(float, statistics), strict=True))
@@ -238,47 +222,3 @@ def summarise_cells(v: Any, v_error: Any, flag: Any, quality: Any, months: Any, 
     elif is_narrow and reason == TOO_FEW:
         reason = UNRESOLVED if 2 * (gaps & (flag == flags.TOO_NARROW)).sum() >= gaps.sum() else TOO_FEW_OF_ALL
     return row | dict.fromkeys([*_STATISTICS, "seasonal"], np.nan) | {"months": "", "reason": reason}
-
-
-# --- whole glaciers ---------------------------------------------------------------------------------------------------
-# The mean of a whole glacier. Gaps gather at its slow margins, so a mean without them would be too fast.
-
-
-def locate_cells(points: Float, shape: Any, unit: float) -> Float:
-    """Return x, y and the depth inside an outline, up to `MARGIN_M`, of points (n, 2) on a map of this unit [m]."""
-    edge = KDTree(unit * shapely.get_coordinates(shapely.segmentize(shape, _VERTEX_M / unit)))
-    depth = edge.query(unit * points, distance_upper_bound=MARGIN_M)[0]
-    return np.column_stack([unit * points, np.clip(depth, _VERTEX_M, MARGIN_M)])
-
-
-def fill_gaps(v: Float, v_error: Float, places: Float) -> tuple[Float, Float]:
-    """Give each gap the speed of a cell nearby at a similar depth; `places` is from `locate_cells`.
-
-    It is scaled by the root of their depths, which lies between a plug and a speed that rises in a straight line.
-
-    Examples
-    --------
-    >>> fill_gaps(np.array([np.nan, 8.0]), np.ones(2), np.array([[0, 20, 20.0], [0, 80, 80]]))[0].tolist()
-    [4.0, 8.0]
-    """
-    v, v_error, gaps, points = v.astype(np.float64), v_error.copy(), np.isnan(v), places * [1, 1, _DEPTH_WEIGHT]
-    if gaps.any():
-        donors = np.flatnonzero(~gaps)[KDTree(points[~gaps]).query(points[gaps])[1]]
-        v[gaps] = v[donors] * np.sqrt(places[gaps, 2] / places[donors, 2])
-        v_error[gaps] = np.hypot(v_error[donors], _GUESS_FRACTION * v[donors])
-    return v, v_error
-
-
-def estimate_mean_error(v: Float, v_error: Float, places: Float, is_filled: NDArray[np.bool_]) -> float:
-    """Return 1 sigma of the mean of a glacier's cells, after `fill_gaps`.
-
-    What all cells have in common is at most the error of the best ones; that of the filling is common too. The rest
-    comes from the margins, has either sign, and is shared only nearby. A few cells are just a sample of their glacier.
-
-    Drawing on neighbours lowers a cell's local variance to about `CAUTIOUS_SHARE` at most, but not that of the mean.
-    """
-    common = np.percentile(v_error, 5)
-    squares = np.unique(places[:, 0] // _SHARED_M + 1j * (places[:, 1] // _SHARED_M), return_inverse=True)[1]
-    local = np.bincount(squares, np.sqrt(np.maximum(v_error**2 - common**2, 0))) / v.size
-    filling = _GUESS_FRACTION * (v * is_filled).mean()
-    return float(np.sqrt(common**2 + (local**2).sum() / CAUTIOUS_SHARE + filling**2 + v.var(ddof=1) / v.size))

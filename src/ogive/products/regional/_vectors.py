@@ -24,7 +24,7 @@ from ...core._velocity.baselines import Baselines, find_decorrelated
 from ...core._velocity.vector_errors import total_error
 from ...cube import masks
 from ...track._geometries import describe_mixed
-from ._matches import open_matches
+from ._matches import Matches, open_matches
 from ._registration.cleaning import DEFAULT_CLEANING, Cleaner, Cleaning
 from ._registration.table import COMPONENTS, REGISTRATION, read_table
 from .ownership import UnitArea
@@ -52,11 +52,6 @@ _MIN_NEIGHBOURS = 2
 """The least number of cells in a chip that must show that the ice there has gone or moved."""
 _MIN_FRACTION_WITH_STRIPS = 0.25
 """Single strips also fail on ice that lasts, so it takes this part of the cells: half of the ice, on the outline."""
-_NOISE_SIGMAS = 3.0
-"""The largest of a chip's differences that noise alone gives, in sigmas of one vector."""
-_SQUARE = (np.indices((8, 8)) - 3.5) / 8
-_DISC = _SQUARE[:, np.hypot(*_SQUARE) < 0.5]
-"""Points (2, n) in a disc of diameter 1."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -67,7 +62,7 @@ class UnitState:
     ----------
     area : UnitArea
     matches, registration : str
-        Checksums of its store and of its table; "" if it has none.
+        Checksums of its store and of its registration; "" if it has none.
     has_failed : bool
         It lacks some or all of its pairs.
     cleaning : Cleaning
@@ -98,15 +93,20 @@ class Vectors(NamedTuple):
 
 
 @lru_cache(8)
-def _open_cleaner(output: str, unit: UnitState) -> Cleaner:
+def open_cleaner(output: str, unit: UnitState) -> Cleaner:
+    """Read the files of a unit once for all tasks of a process."""
     return Cleaner(output, unit.area.name, read_table(storage_of(output), unit.area.name, REGISTRATION), unit.cleaning)
 
 
 @lru_cache(8)
 def list_pairs(output: str, unit: UnitState) -> pd.DataFrame:
     """Return the table of a unit's pairs, in the order of its store, with each error that is one number for a pair."""
-    cleaner = _open_cleaner(output, unit)
-    pairs = cleaner.describe_pairs(open_matches(output, unit.area.name, unit.matches))
+    return tabulate_pairs(open_matches(output, unit.area.name, unit.matches), open_cleaner(output, unit))
+
+
+def tabulate_pairs(matches: Matches, cleaner: Cleaner) -> pd.DataFrame:
+    """Return `list_pairs` for the registration of a cleaner."""
+    pairs = cleaner.describe_pairs(matches)
     labels = {name: pairs[name].values for name in (*_LABELS, "image_id1", "image_id2")}
     dates = {f"t{k}": pairs[f"acquisition_date_img{k}"].values for k in (1, 2)}
     parts = [part for part in error_parts.find_parts(pairs, "pairs") if part.is_uniform]
@@ -163,7 +163,7 @@ def read_vectors(output: str, unit: UnitState, points: Points, is_ice: Callable[
     y = points.y
     if points.crs != unit.area.crs:
         x, y = get_transformer(points.crs, unit.area.crs).transform(x, y)
-    cleaner = _open_cleaner(output, unit)
+    cleaner = open_cleaner(output, unit)
     affine, halo = matches.grid.affine, cleaner.measure_halo(matches) + measure_radius(matches.pairs)
     positions = (y - affine.f) / affine.e - 0.5, (x - affine.c) / affine.a - 0.5
     positions = tuple(np.clip(k, 0, n - 1) for k, n in zip(positions, matches.grid.shape, strict=True))  # type: ignore[assignment]
@@ -179,10 +179,8 @@ def read_vectors(output: str, unit: UnitState, points: Points, is_ice: Callable[
         centres = affine.c + affine.a * (column + 0.5), affine.f + affine.e * (row + 0.5)
         return is_ice(*get_transformer(unit.area.crs, points.crs).transform(*centres)) == points.is_ice[edge]
 
-    row, column, exposure = positions[0][edge], positions[1][edge], np.ones(edge.size, np.float32)
     if matches.has_strips:
-        is_own = is_on_own_side(*list_neighbours(row, column))
-        exposure = measure_exposure(matches.pairs, row, column, is_on_own_side)
+        is_own = is_on_own_side(*list_neighbours(positions[0][edge], positions[1][edge]))
     for number, pairs in matches.batches():
         velocity = cleaner.read_window(matches, number, rows, columns)
         in_window = positions[0] - rows.start, positions[1] - columns.start
@@ -192,15 +190,11 @@ def read_vectors(output: str, unit: UnitState, points: Points, is_ice: Callable[
         if matches.has_strips:
             for name, array in sample_own_side(maps, *at_edge, is_own).items():
                 sampled[name][:, edge] = array
-        follows_rock, errors = judge_margins(
-            velocity, (_round(at_edge[0]), _round(at_edge[1])), strips=matches.has_strips
-        )
+        follows_rock = find_rock_matches(velocity, (_round(at_edge[0]), _round(at_edge[1])), strips=matches.has_strips)
         follows_rock &= points.is_ice[edge]
         sampled["flag"][:, edge] |= follows_rock * np.uint16(flags.AMBIGUOUS)
-        for name, error in errors.items():
+        for name in COMPONENTS:
             sampled[name][:, edge] = np.where(follows_rock, np.nan, sampled[name][:, edge])
-            for total in (sampled[f"{name}_error"], sampled[f"{name}_smoothing_error"]):
-                total[:, edge] = np.hypot(total[:, edge], exposure * error)
         flag[pairs] = sampled["flag"]
         for field in FIELDS:
             u, v = (sampled[f"{name}{field}"] for name in COMPONENTS)
@@ -323,10 +317,8 @@ def sample_own_side(
 # --- margins ----------------------------------------------------------------------------------------------------------
 # Vectors near the edge of the ice, whose chips hold rock too, and may follow either.
 # Such a chip finds the rock whenever the ice has moved far or changed, so long pairs would call the margin of a fast
-# glacier stagnant, with tiny errors. Those vectors are dropped. The errors of the others grow by the range of the
-# velocity across the chip: that part is alike in all pairs, like the chip's smoothing, and is counted with it.
-# A strip holds no rock, but the edge of the ice stands still in the images too, and no outline is exact. So the same
-# holds for strips on the outline, and fades away from it.
+# glacier stagnant, with tiny errors. Those vectors are dropped. A strip holds no rock, but the edge of the ice stands
+# still in the images too, and no outline is exact.
 
 
 def measure_radius(velocity: xr.Dataset) -> int:
@@ -334,45 +326,16 @@ def measure_radius(velocity: xr.Dataset) -> int:
     return math.ceil(scales_of(velocity).min_chip / 2)
 
 
-def measure_exposure(velocity: xr.Dataset, rows: Any, columns: Any, is_own: Callable[[Any, Any], Any]) -> Real:
-    """Return the part of a chip's error that strips have at points: 1 on a straight outline, 0 half a chip from it.
-
-    `is_own` tests whether rows and columns (any, points) lie on the side of their point.
-    """
-    down, right = scales_of(velocity).min_chip * _DISC[..., None]
-    return np.asarray(np.minimum(2 - 2 * is_own(rows + down, columns + right).mean(0), 1), np.float32)
-
-
-def judge_margins(velocity: xr.Dataset, cells: Cells, *, strips: bool) -> tuple[NDArray[np.bool_], dict[str, Real]]:
-    """Examine the vectors at some cells of a filtered velocity.
-
-    Returns
-    -------
-    follows_rock : (pairs, cells) bool
-        The vector stands still, while ice in its chip moves or is lost.
-    errors : dict of (pairs, cells)
-        For each component, 1 sigma of a value that may be that of any place in the chip [meter/year].
-    """
+def find_rock_matches(velocity: xr.Dataset, cells: Cells, *, strips: bool) -> NDArray[np.bool_]:
+    """Find the vectors (pairs, cells) that stand still while ice in their chip moves or is lost."""
     per_pixel = (scales_of(velocity).pixel * grids.YEAR_DAYS / grids.pair_days(velocity).values)[:, None]
     maps: dict[str, Any] = {name: velocity[name].values for name in (*COMPONENTS, "flag")}
-    own = {name: maps[name][:, *cells] for name in COMPONENTS}
+    has_moved = flags.failed(maps["flag"]) | (np.hypot(maps["vx"], maps["vy"]) > _APART_PX * per_pixel[..., None])
+    is_still = np.hypot(maps["vx"][:, *cells], maps["vy"][:, *cells]) < _STILL_PX * per_pixel
     radius = measure_radius(velocity)
-    witnesses = np.zeros(own["vx"].shape, np.int64)
-    spread = {name: np.zeros_like(own[name]) for name in COMPONENTS}
+    n_moved = np.zeros(is_still.shape, np.int64)
     for steps in product(range(-radius, radius + 1), repeat=2):
-        at = tuple(np.clip(k + step, 0, n - 1) for k, step, n in zip(cells, steps, maps["vx"].shape[1:], strict=True))
-        other = {name: maps[name][:, *at] for name in maps}
-        witnesses += flags.failed(other["flag"]) | (np.hypot(other["vx"], other["vy"]) > _APART_PX * per_pixel)
-        spread = {name: np.fmax(spread[name], np.abs(other[name] - own[name])) for name in COMPONENTS}
-    parts = [part for part in error_parts.find_parts(velocity, "pairs") if part.in_totals]
-    errors = {}
-    names = ["vx_error_px", "vy_error_px", *(name for part in parts for name in part.variables)]
-    arrays = {name: velocity.variables[name].values for name in names}
-    layers = {name: array[:, *cells] if array.ndim == 3 else array[:, None] for name, array in arrays.items()}
-    for name in COMPONENTS:
-        noise_variance = error_parts.read_parts(layers, parts, name, np.nan_to_num(layers[f"{name}_error_px"])).noise
-        # A uniform distribution over the range.
-        errors[name] = np.sqrt(np.maximum(spread[name] ** 2 - _NOISE_SIGMAS**2 * noise_variance, 0) / 3)
-    is_still = np.hypot(own["vx"], own["vy"]) < _STILL_PX * per_pixel
+        at = tuple(np.clip(k + step, 0, n - 1) for k, step, n in zip(cells, steps, has_moved.shape[1:], strict=True))
+        n_moved += has_moved[:, *at]
     needed = _MIN_FRACTION_WITH_STRIPS * (2 * radius + 1) ** 2 if strips else _MIN_NEIGHBOURS
-    return is_still & (witnesses >= needed), errors
+    return np.asarray(is_still & (n_moved >= needed))

@@ -1,6 +1,7 @@
 """All products of a region from the stores of its units; only what has changed is computed."""
 
 import json
+import zlib
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -12,9 +13,9 @@ import numpy as np
 import shapely
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
+from scipy import ndimage
 from shapely.geometry.base import BaseGeometry
 
-from ...clean._registration import MAX_FIT_CELLS
 from ...core import ground
 from ...core._crs import get_transformer
 from ...core._runtime.progress import begin_step
@@ -22,14 +23,14 @@ from ...core._runtime.words import format_count
 from ...core._storage.objects import Storage
 from ...core._velocity.rock_check import RockCheck
 from ...invert._mean_fit.passes import REACH_CELLS
-from ._block import ON_ROCK, compute_block, measure_context
+from ._block import ON_ROCK, compute_block, describe_correlation, measure_context
 from ._matches import UNITS
 from ._on_rock import check_unit
 from ._pyramid import renew_pyramid
 from ._registration.cleaning import SUNLIGHT, measure_sunlight
-from ._registration.fallback import register_unit
-from ._registration.rock import Cells, measure_rock
+from ._registration.rock import measure_rock
 from ._registration.table import REGISTRATION, ROCK
+from ._shared import register_unit
 from ._store import MosaicStore
 from ._table import renew_table
 from ._tasks import Executor, Failure, hash_values, renew, try_to_renew
@@ -40,7 +41,7 @@ from .ownership import UnitArea, find_owners
 
 Mask = NDArray[np.bool_]
 
-_METHOD = 6
+_METHOD = 7
 """The version of the estimates. It is raised with every change of them, so that an update computes all blocks again."""
 _LARGE_RADIUS_M = 20_000.0
 """An outline with a larger radius, such as an ice sheet, is projected once, and not for each of its blocks."""
@@ -63,6 +64,8 @@ class MatchedUnit:
         Returns its masks (y, x) of stable ground and of ice.
     epochs : callable
         Returns the processing baseline of each scene.
+    outline : callable, optional
+        Returns the numbers of its glaciers, as `register_unit` takes them. Default: each piece of its ice is one.
     """
 
     area: UnitArea
@@ -70,6 +73,11 @@ class MatchedUnit:
     problem: str
     cells: Callable[[], tuple[Mask, Mask]]
     epochs: Callable[[], Mapping[str, str]]
+    outline: Callable[[], NDArray[np.int32]] | None = None
+
+    def number_glaciers(self) -> NDArray[np.int32]:
+        """Return the number of each cell's glacier."""
+        return self.outline() if self.outline else np.asarray(ndimage.label(self.cells()[1])[0])
 
 
 class Registered(NamedTuple):
@@ -83,12 +91,22 @@ class Registered(NamedTuple):
     """The number of the unit's pairs for each `ShiftSource`."""
     drift: float
     """The speed of the supposed stable ground if it moves steadily [meter/year], else 0."""
+    doubt: str = ""
+    """A sentence on supposed stable ground that moves, or ""."""
 
 
 def register_units(
-    output: Storage, units: Sequence[MatchedUnit], max_offset: float | None, executor: Executor
+    output: Storage,
+    units: Sequence[MatchedUnit],
+    max_offset: float | None,
+    executor: Executor,
+    *,
+    is_named: bool = False,
 ) -> dict[str, Registered]:
-    """Register the pairs of all units whose matches, or whose neighbours' rock, have changed."""
+    """Register the pairs of all units whose matches, or whose neighbours' rock, have changed.
+
+    `is_named` says that the user has named the stable ground as rock.
+    """
     begin_step("registering the pairs on stable ground")
     by_name = {unit.area.name: unit for unit in units if unit.matches}
     method = _METHOD, version("ogive")
@@ -96,7 +114,7 @@ def register_units(
     # 1. Each unit measures its pairs on its own rock.
     def rock_arguments(name: str) -> tuple[Any, ...]:
         is_stable, _ = by_name[name].cells()
-        return output.name, name, by_name[name].matches, np.nonzero(is_stable), max_offset
+        return output.name, name, by_name[name].matches, np.nonzero(is_stable), max_offset, is_named
 
     rock_inputs = {name: hash_values(method, unit.matches, max_offset) for name, unit in by_name.items()}
     rock = try_to_renew(
@@ -109,13 +127,16 @@ def register_units(
 
     def arguments(name: str) -> tuple[Any, ...]:
         unit = by_name[name]
-        _, is_ice = unit.cells()
-        return output.name, unit.area, unit.matches, _sample(is_ice), neighbours[name], unit.epochs()
+        is_rock, is_ice = unit.cells()
+        is_still = is_rock.copy()
+        is_still.flat[np.flatnonzero(is_rock)[measured[name]["moving"]]] = False
+        outline = unit.number_glaciers()
+        return output.name, unit.area, unit.matches, (is_still, is_ice), outline, neighbours[name], unit.epochs()
 
     inputs = {}
     for name in measured:
         checksums = [measured[area.name]["checksum"] for area in neighbours[name]]
-        inputs[name] = hash_values(rock_inputs[name], checksums)
+        inputs[name] = hash_values(rock_inputs[name], checksums, zlib.crc32(by_name[name].number_glaciers().tobytes()))
     registered = try_to_renew(
         output, "registration", inputs, register_unit, arguments, executor, files=f"{UNITS}/{{}}/{REGISTRATION}"
     )
@@ -129,7 +150,8 @@ def register_units(
             outcomes[name] = Registered(UnitState(unit.area, has_failed=bool(problem)), problem, [], 0.0)
         else:
             state = UnitState(unit.area, unit.matches, result["checksum"], bool(unit.problem))
-            outcomes[name] = Registered(state, unit.problem, result["sources"], measured[name]["drift"])
+            ground_notes = measured[name]["drift"], measured[name]["doubt"]
+            outcomes[name] = Registered(state, unit.problem, result["sources"], *ground_notes)
     return outcomes
 
 
@@ -185,14 +207,13 @@ def renew_rock_checks(
     output: Storage,
     units: Sequence[UnitState],
     years: tuple[int, ...],
-    find_rock: Callable[[str], Mask],
     executor: Executor,
     *,
     is_named: bool,
 ) -> list[RockCheck]:
     """Check the annual maps of the units whose pairs have changed on their rock; return the checks of all units.
 
-    `find_rock` returns the mask of a unit's stable ground, and `is_named` says that the user has named it as rock.
+    `is_named` says that the user has named the stable ground as rock.
 
     Raises
     ------
@@ -203,19 +224,11 @@ def renew_rock_checks(
     by_name = {unit.area.name: unit for unit in units if unit.matches}
 
     def arguments(name: str) -> tuple[Any, ...]:
-        return output.name, by_name[name], years, find_rock(name), is_named
+        return output.name, by_name[name], years, is_named
 
     inputs = {name: hash_values(hash_pairs(unit), years) for name, unit in by_name.items()}
     results = renew(output, "checks", inputs, check_unit, arguments, executor, f"{UNITS}/{{}}/{ON_ROCK}")
     return [RockCheck(*fields) for checks in results.values() for fields in checks.values()]
-
-
-def _sample(mask: Mask) -> Cells:
-    """Return the rows and columns of a seeded sample of the cells of a mask."""
-    cells = np.flatnonzero(mask)
-    cells = np.random.default_rng(0).choice(cells, min(cells.size, MAX_FIT_CELLS), replace=False)
-    rows, columns = np.divmod(cells, mask.shape[1])
-    return rows, columns
 
 
 def locate_outlines(outlines: Outlines, grid: GeoBox, distance: float) -> dict[Tile, list[int]]:
@@ -272,6 +285,7 @@ def build_mosaic(
     tiles = locate_outlines(outlines, grid, RIM_M)
     context = locate_outlines(outlines, grid, distance)
     attrs = {
+        **describe_correlation(output.name, units, grid),
         "incomplete_units": " ".join(unit.area.name for unit in units if unit.has_failed),
         "provenance": json.dumps(
             {"units": [unit.area.name for unit in units], "versions": {"ogive": version("ogive")}}
@@ -281,6 +295,7 @@ def build_mosaic(
     level = store.levels[0]
     index = shapely.STRtree([_project_area(unit.area, crs) for unit in units])
     boxes = {tile: level.grid_of(tile).extent.geom for tile in store.tiles}
+    outlines_checksum = outlines.hash_ice()
     covering = {}
     inputs = {}
     for tile, box in boxes.items():
@@ -289,7 +304,7 @@ def build_mosaic(
         # Of a unit that owns only cells of the halo, just its area matters.
         areas = [unit.area for unit in _select_owners(covering[tile], halo, crs)]
         owners = _select_owners(covering[tile], box, crs)
-        inputs[tile] = hash_values(_METHOD, version("ogive"), outlines.checksum, owners, areas)
+        inputs[tile] = hash_values(_METHOD, version("ogive"), outlines_checksum, owners, areas)
 
     is_large = outlines.table["radius"].to_numpy() > _LARGE_RADIUS_M
     large_positions = np.flatnonzero(is_large)

@@ -29,8 +29,9 @@ from ...core._affine import compose_affine
 from ...core._attrs import TIME
 from ...core._storage import storage_of
 from ...core._storage._ledger import ROOT
+from ...core._velocity.error_parts import COMMON, SMOOTHING
 from ...invert import _map_dataset
-from ...invert._mean_fit.passes import Remark
+from ...invert._mean_fit.passes import RIM, Remark
 from ...store._template import build_template, decode_block, encode_block, to_buffers
 
 MOSAIC = "mosaic.zarr"
@@ -52,14 +53,14 @@ class Quality(IntEnum):
     """The bits of the variable `quality`, which qualify a value or a gap."""
 
     SEASONAL = Remark.SEASONAL
-    """The mean of the `months` that were seen, not of the year."""
+    """The good pairs cover only the `months` of a season."""
     INCOMPLETE = 2
     """A unit that covers the cell has failed."""
     NO_STABLE_GROUND = 4
     """Most pairs had no stable ground in their own unit; the errors are larger."""
     MARGIN = 8
     """The cell lies within `MARGIN_M` of the edge of the ice."""
-    RIM = 16
+    RIM = RIM
     """Outside the outlines."""
     MAYBE_STUCK = Remark.MAYBE_STUCK
     """Long pairs show no motion, but may have matched relief that stays in place."""
@@ -68,8 +69,10 @@ class Quality(IntEnum):
 
 
 _OF_MEAN_MAP = _map_dataset.VARIABLES
+ERRORS = ("vx_error", "vy_error", "v_error", *COMMON.variables, *SMOOTHING.variables)
+"""The errors of a cell, and those of their parts that a mean over an area must know."""
 VARIABLES: dict[str, tuple[Any, dict[str, Any]]] = {
-    **{name: (np.float32, _OF_MEAN_MAP[name]) for name in ("vx", "vy", "v", "vx_error", "vy_error", "v_error")},
+    **{name: (np.float32, _OF_MEAN_MAP[name]) for name in ("vx", "vy", "v", *ERRORS)},
     "count": (np.uint16, {"units": "1", "long_name": "pairs of acquisitions with a good vector in this year"}),
     "flag": (np.uint16, flags.attributes()),
     "quality": (
@@ -201,6 +204,19 @@ class Level:
         if objects:
             values |= decode_block(self.metadata, objects, spans)
         return values
+
+    def read_window(self, tiles: Iterable[Tile], rows: slice, columns: slice) -> xr.Dataset:
+        """Read a window of the grid into memory. Outside these blocks it reads as never computed."""
+        window = _describe(self.grid[rows, columns], self.years, {}, self.metadata["attributes"])
+        values = make_empty((len(self.years), window.sizes["y"], window.sizes["x"]), self.variables)
+        for tile in tiles:
+            block = self.read(tile)
+            y = np.arange(*self.spans(tile)["y"]) - rows.start
+            x = np.arange(*self.spans(tile)["x"]) - columns.start
+            at_y, at_x = np.ix_((y >= 0) & (y < window.sizes["y"]), (x >= 0) & (x < window.sizes["x"]))
+            for name, array in values.items():
+                array[:, y[at_y], x[at_x]] = block[name][:, at_y, at_x]
+        return window.assign({name: (("time", "y", "x"), values[name], self.variables[name][1]) for name in values})
 
     @property
     def _prefix(self) -> str:

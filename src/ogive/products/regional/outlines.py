@@ -15,14 +15,17 @@ import numpy as np
 import pandas as pd
 import shapely
 from numpy.typing import NDArray
+from shapely.geometry.base import BaseGeometry
 
 from ...core._advice import advise
 from ...core._crs import get_transformer
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._runtime.words import format_count
 from ...errors import ParameterError, join_names
-from ...scenes._places.files import read_batches, split_layers
+from ...scenes._places.files import read_batches, split_layers, wrap_gdal_errors
 from ...scenes._places.glims import cut_rock_islands
+from ...scenes._places.labels import ID_COLUMNS, find_columns, list_ids
+from ...scenes._places.outlines import LAYER, SURVEY_COLUMNS, keep_glaciers, list_outline_layers, subtract_water
 
 log = logging.getLogger("ogive")
 
@@ -31,8 +34,6 @@ Indices = NDArray[np.intp]
 
 _WHAT = "region.outlines"
 _BATCH_OUTLINES = 10_000
-_ID_COLUMNS = ("rgi_id", "rgiid", "glims_id", "glac_id", "id")
-"""Columns that are taken for the ids, in this order and in any case of letters."""
 _TOLERANCE_DEG = 5e-5
 """Outlines are simplified by 5 m, a sixteenth of a cell."""
 _MAX_EDGE_M, _MAX_EDGE_DEG = 5000.0, 0.05
@@ -76,16 +77,18 @@ class Outlines:
     Parameters
     ----------
     source : path or GeoDataFrame
-        A vector file (GeoPackage, Shapefile, also zipped, GeoJSON, FlatGeobuf, GeoParquet) or a table of polygons.
+        A vector file, a folder of them, or a table of polygons. Layers and surveys are chosen as for a run.
     id_column : str, optional
-        Default: `rgi_id`, `RGIId`, `glims_id`, `glac_id` or `id`; without any, the outlines are numbered from 1.
+        Default: that of the inventory, or `id`; without any, the outlines are numbered from 1.
+    year : float, optional
+        Of several surveys, the one nearest to this year is kept. By default all are.
 
     Attributes
     ----------
     table : pd.DataFrame
         `id`, `area_km2`, and `lon`, `lat`, `radius` [m] of a sphere around each outline.
     checksum : str
-        Of the shapes, in any order.
+        Of all shapes of the source, in any order.
 
     Raises
     ------
@@ -93,9 +96,8 @@ class Outlines:
         The source cannot be read, has no coordinate system or no polygon, or its ids are missing or repeated.
     """
 
-    def __init__(self, source: Any, id_column: str | None = None) -> None:
+    def __init__(self, source: Any, id_column: str | None = None, year: float | None = None) -> None:
         tables = []
-        shapes = []
         digests = []
         n_skipped = 0
         with wrap_parse_errors(_WHAT, ParameterError):
@@ -104,11 +106,12 @@ class Outlines:
                 is_polygon = ~shapely.is_empty(geometries) & ~shapely.is_missing(geometries)
                 n_skipped += int((~is_polygon).sum())
                 if is_polygon.any():
-                    table = _measure(geometries[is_polygon])
-                    tables.append(table.assign(id=_read_ids(batch, id_column)[is_polygon]))
-                    shapes.append(shapely.to_wkb(_simplify(geometries[is_polygon])))
+                    polygons = batch[is_polygon].reset_index(drop=True)
+                    table = _measure(geometries[is_polygon]).assign(id=_read_ids(polygons, id_column))
+                    table["geometry"] = _simplify(geometries[is_polygon])
+                    tables.append(table.join(polygons[find_columns(polygons.columns, SURVEY_COLUMNS)]))
                     # As the source has them: projecting and simplifying may change with the libraries.
-                    stored = shapely.to_wkb(batch.geometry.to_numpy()[is_polygon], output_dimension=2, byte_order=1)
+                    stored = shapely.to_wkb(polygons.geometry.to_numpy(), output_dimension=2, byte_order=1)
                     digests += [hashlib.sha256(shape).digest() for shape in stored]
         if not tables:
             rule = "must hold polygons of glaciers"
@@ -117,14 +120,29 @@ class Outlines:
             )
         if n_skipped:
             log.warning("%s: %d features are no polygons or have no area, and are left out", _WHAT, n_skipped)
-        self.table = pd.concat(tables, ignore_index=True)
-        self.table["id"] = _check_ids(self.table["id"])
-        self._shapes = np.concatenate(shapes)
-        self._centres, self._radii = (
-            to_geocentric(self.table["lon"], self.table["lat"]),
-            self.table["radius"].to_numpy(),
-        )
+        glaciers = _choose_glaciers(pd.concat(tables, ignore_index=True), year)
+        self.table = glaciers[["area_km2", "lon", "lat", "radius"]].assign(id=_check_ids(glaciers["id"]))
+        self._shapes = shapely.to_wkb(glaciers["geometry"].to_numpy())
+        self._centres = to_geocentric(self.table["lon"], self.table["lat"])
         self.checksum = hashlib.sha256(b"".join(sorted(digests))).hexdigest()
+
+    def hash_ice(self) -> str:
+        """Return a checksum of the ice that counts: the chosen surveys, without their water."""
+        return hashlib.sha256(b"".join(sorted(self._shapes))).hexdigest()
+
+    def remove_water(self, water: BaseGeometry, crs: str) -> None:
+        """Cut water on a map out of the outlines, and drop those that are all water. Positions may change."""
+        positions = self.find_near(water.envelope, crs)
+        before = self.project(positions, crs)
+        is_wet = shapely.intersects(water, before)
+        positions = positions[is_wet]
+        after = subtract_water(before[is_wet], water)
+        self.table.loc[positions, "area_km2"] *= shapely.area(after) / shapely.area(before[is_wet])
+        self._shapes[positions] = gpd.GeoSeries(after, crs=crs).to_crs(4326).to_wkb().to_numpy()
+        is_ice = self.table["area_km2"].to_numpy() > 0
+        self.table = self.table[is_ice].reset_index(drop=True)
+        self._shapes = self._shapes[is_ice]
+        self._centres = self._centres[is_ice]
 
     def __len__(self) -> int:
         return len(self.table)
@@ -132,7 +150,8 @@ class Outlines:
     def find_near(self, shape: Any, crs: str, distance: float = 0.0) -> Indices:
         """Return the positions of all outlines that may lie within a distance [m] of a convex polygon."""
         centre, radius = enclose(shape, crs)
-        return np.flatnonzero(np.linalg.norm(self._centres - centre, axis=1) <= self._radii + radius + distance)
+        reach = self.table["radius"].to_numpy() + radius + distance
+        return np.flatnonzero(np.linalg.norm(self._centres - centre, axis=1) <= reach)
 
     def in_degrees(self, positions: Indices) -> NDArray[Any]:
         """Return outlines in longitude and latitude, as they were read."""
@@ -157,13 +176,35 @@ def _read_batches(source: Any) -> Iterator[gpd.GeoDataFrame]:
             cut_rock_islands(source) if isinstance(source, gpd.GeoDataFrame) else gpd.GeoDataFrame(geometry=source)
         ]
     elif isinstance(source, str | PathLike) and Path(split_layers(source)[0]).exists():
-        frames = read_batches(source, _WHAT, ParameterError, size=_BATCH_OUTLINES)
+        frames = _read_layers(source)
     else:
         fix = "give the path of a GeoPackage or a Shapefile, or in Python a GeoDataFrame"
         raise ParameterError(_WHAT, rule="must be an existing vector file", value=f"{source!s:.200}", fix=fix)
     for frame in frames:
         rows = frame.reset_index(drop=frame.index.name is None or frame.index.name in frame)
         yield from (rows.iloc[first : first + _BATCH_OUTLINES] for first in range(0, len(rows), _BATCH_OUTLINES))
+
+
+def _read_layers(path: Any) -> Iterator[gpd.GeoDataFrame]:
+    with wrap_gdal_errors(_WHAT, ParameterError):
+        layers = list_outline_layers(path)
+    for layer in layers:
+        for frame in read_batches(layer, _WHAT, ParameterError, size=_BATCH_OUTLINES):
+            yield frame.assign(**{LAYER: layer}) if len(layers) > 1 else frame
+
+
+def _choose_glaciers(table: pd.DataFrame, year: float | None) -> pd.DataFrame:
+    """Keep the outlines that a run would keep, and join the pieces to which an inventory gives one id."""
+    shapes = table["geometry"].to_numpy(copy=True)
+    crosses_180 = ~_is_plain(shapes)
+    shapes[crosses_180] = shapely.transform(shapes[crosses_180], lambda xy: np.c_[xy[:, 0] % 360, xy[:, 1]])
+    table = table.loc[keep_glaciers(gpd.GeoDataFrame(table.assign(geometry=shapes)), year).index]
+    is_piece = table["id"].duplicated(keep=False) & (table["id"] != "") & (table["id"] == list_ids(table))
+    for _, pieces in table[is_piece].groupby("id"):
+        whole = np.array([shapely.union_all(_repair(pieces["geometry"].to_numpy()))])
+        for column, values in _measure(whole).assign(geometry=whole).items():
+            table.loc[pieces.index[:1], str(column)] = values.to_numpy()
+    return table[~(is_piece & table["id"].duplicated())].reset_index(drop=True)
 
 
 def _to_polygons_in_degrees(batch: gpd.GeoDataFrame) -> NDArray[Any]:
@@ -249,7 +290,9 @@ def _read_ids(batch: gpd.GeoDataFrame, column: str | None) -> NDArray[Any]:
     if column is not None and column.lower() not in names:
         fix = f"choose one of {join_names(map(str, names.values())) or 'its columns, after adding one'}"
         raise ParameterError("region.ids", rule="must be a column of the outlines", value=repr(column), fix=fix)
-    name = next((names[key] for key in ((column.lower(),) if column else _ID_COLUMNS) if key in names), None)
+    if column is None and find_columns(batch.columns, ID_COLUMNS):
+        return list_ids(batch).to_numpy(object)
+    name = names.get((column or "id").lower())
     if name is None:
         return np.full(len(batch), None)
     values = batch[name].convert_dtypes()  # a column of whole numbers with a blank is read as floats

@@ -11,10 +11,10 @@ import rasterio
 import xarray as xr
 
 from ... import areas
+from ...core._runtime.quiet import suppress_log
 from ...core._storage.paths import AnyPath, delete_file, reading, writing
 from ...products.export import to_geotiff
 from .glaciers import COLUMNS, OPTIONAL_COLUMNS
-from .quiet import suppress_log
 
 log = logging.getLogger("ogive")
 

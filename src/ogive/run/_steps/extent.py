@@ -15,30 +15,24 @@ import xarray as xr
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from rasterio import features
-from scipy import ndimage
 from shapely.geometry import shape
 from shapely.geometry.base import BaseGeometry
 
 from ... import flags
+from ...areas._ice import find_open_water
 from ...core import grid as grids
 from ...core import provenance
+from ...core._advice import advise
 from ...core._velocity.beyond_front import drop_vectors_beyond
 from ...cube import masks
 from ...cube._inventory import read_inventory
 from ...cube._mask_images import is_raster
 from ...cube.places import read_polygons
+from ...errors import MaskError
+from ...scenes._places.outlines import keep_polygons, subtract_water
 from ..config import RunConfig
 
 Mask = NDArray[np.bool_]
-
-_MIN_WATER_CELLS = 16
-"""Fewest cells of random matches that count as water. A smaller patch may be one bad chip, which cells share."""
-_SHORE_CELLS = 3
-"""Width of the rim around a patch of random matches in which the ice is tested for flowing into it [cells]."""
-_MIN_INFLOW = 0.5
-"""Least net share of the surrounding flow that must point into a patch of random matches for it to count as water.
-
-Featureless snow gives random matches too, but ice flows out of it."""
 
 
 class SeenWater(NamedTuple):
@@ -78,11 +72,15 @@ def ice_outlines(config: RunConfig, grid: xr.Dataset) -> gpd.GeoDataFrame | None
     water = trace_water(config, grid)
     if water.is_empty:
         return outlines
-    shapes = outlines.geometry.to_numpy(copy=True)
-    is_wet = shapely.intersects(water, shapes)
-    shapes[is_wet] = [keep_polygons(shapely.make_valid(outline).difference(water)) for outline in shapes[is_wet]]
+    shapes = subtract_water(outlines.geometry.to_numpy(), water)
     outlines = outlines.assign(**{outlines.geometry.name: gpd.GeoSeries(shapes, outlines.index, outlines.crs)})
     return outlines[~outlines.is_empty]
+
+
+def make_water_error() -> MaskError:
+    """Return the error for named water that leaves no ice."""
+    fix = advise("draw {stable.water} from the front outwards")
+    return MaskError("stable.water", rule="must leave some ice", value="water on every outline", fix=fix)
 
 
 def read_outlines(config: RunConfig, grid: xr.Dataset) -> gpd.GeoDataFrame | None:
@@ -109,7 +107,7 @@ def drop_outlined_water(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
     geobox = grids.geobox_of(velocity)
     shapes = [] if outlines is None else outlines.geometry
     is_outlined = rasterize_shapes(shapes, geobox, all_touched=True)
-    is_water = is_outlined & _mask_named_water(config, velocity) & ~ice.values
+    is_water = is_outlined & mask_named_water(config, velocity) & ~ice.values
     if not is_water.any():
         return velocity
     flag = velocity["flag"].variable
@@ -127,7 +125,7 @@ def trace_water(config: RunConfig, grid: xr.Dataset) -> BaseGeometry:
     return _unite([trace_named_water(config, grid), *seen_polygons])
 
 
-def trace_named_water(config: RunConfig, grid: xr.Dataset) -> BaseGeometry:
+def trace_named_water(config: RunConfig, grid: xr.Dataset | GeoBox) -> BaseGeometry:
     """Return the polygons of `stable.water` near a grid, as one geometry in the grid's coordinate system."""
     source = config.stable.water
     if source is None:
@@ -147,35 +145,12 @@ def find_seen_water(config: RunConfig, grid: xr.Dataset) -> SeenWater:
     is_beyond = flag == flags.BEYOND_FRONT
     is_random = flag == flags.RANDOM_MATCHES
     # Cells of `stable.water` are flagged BEYOND_FRONT too, but its polygons give a more exact shore than cells do.
-    is_beyond &= ~_mask_named_water(config, grid)
+    is_beyond &= ~mask_named_water(config, grid)
     outlined = _mask_ice_and_water(config, grid) if is_random.any() else None
     if outlined is None:
         return SeenWater(is_beyond, is_water)
-    # On water, the filters leave some cells with too few pairs to be recognised as random matches.
-    may_be_water = outlined.values & (is_random | (flag == flags.TOO_FEW_PAIRS))
-    patches, _ = ndimage.label(may_be_water)
-    is_measured_ice = outlined.values & (flag == 0)
-    flow = np.where(is_measured_ice, grid["vx"].values + 1j * grid["vy"].values, 0)
-    for number, (rows, columns) in enumerate(ndimage.find_objects(patches), 1):
-        window = (_widen_by_shore(rows), _widen_by_shore(columns))
-        patch = patches[window] == number
-        n_random = is_random[window][patch].sum()
-        is_mostly_random = n_random >= max(_MIN_WATER_CELLS, patch.sum() / 2)
-        if is_mostly_random and _flows_into(patch, flow[window], geobox):
-            is_water[window] |= patch
-    return SeenWater(is_beyond, is_water)
-
-
-def _widen_by_shore(cells: slice) -> slice:
-    return slice(max(cells.start - _SHORE_CELLS, 0), cells.stop + _SHORE_CELLS)
-
-
-def keep_polygons(geometry: BaseGeometry) -> BaseGeometry:
-    """Drop the points and lines of a geometry, such as those in which two polygons merely touch."""
-    if geometry.geom_type in ("Polygon", "MultiPolygon"):
-        return geometry
-    parts = shapely.get_parts(shapely.get_parts(geometry))  # a collection may hold multipolygons
-    return shapely.MultiPolygon([part for part in parts if part.area > 0])
+    flag = np.where(outlined.values, flag, flags.OUTSIDE)
+    return SeenWater(is_beyond, find_open_water(flag, grid["vx"].values + 1j * grid["vy"].values, geobox))
 
 
 def rasterize_shapes(shapes: Iterable[BaseGeometry], grid: GeoBox, all_touched: bool = False) -> Mask:
@@ -187,7 +162,7 @@ def rasterize_shapes(shapes: Iterable[BaseGeometry], grid: GeoBox, all_touched: 
     return out.view(np.bool_)
 
 
-def _mask_named_water(config: RunConfig, grid: xr.Dataset) -> Mask:
+def mask_named_water(config: RunConfig, grid: xr.Dataset | GeoBox) -> Mask:
     """Return the cells that named water touches."""
     return rasterize_shapes([trace_named_water(config, grid)], grids.geobox_of(grid), all_touched=True)
 
@@ -200,17 +175,6 @@ def _mask_ice_and_water(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | N
     if section.rock is not None:
         return ~masks.outlines(section.rock, grid, crs=section.crs)
     return None
-
-
-def _flows_into(patch: Mask, flow: NDArray[np.complexfloating], geobox: GeoBox) -> bool:
-    """Test whether the ice around a patch flows into it; `flow` is vx + i vy, and 0 where no ice was measured."""
-    distance, nearest = ndimage.distance_transform_edt(~patch, return_indices=True)
-    down, right = nearest - np.indices(patch.shape)
-    is_shore = (distance > 0) & (distance <= _SHORE_CELLS)
-    # The vector from each cell to the nearest cell of the patch, as x + i y [cells].
-    to_patch = right * np.sign(geobox.resolution.x) + 1j * down * np.sign(geobox.resolution.y)
-    inflow = (flow[is_shore] * to_patch[is_shore].conj()).real / distance[is_shore]
-    return bool(inflow.sum() > _MIN_INFLOW * np.abs(flow[is_shore]).sum())
 
 
 def _trace_cells(cells: Mask, geobox: GeoBox) -> list[BaseGeometry]:

@@ -13,10 +13,10 @@ from pydantic import BaseModel
 from ... import structure
 from ...core import provenance
 from ...core._advice import advise_in
+from ...core._runtime.quiet import suppress_log
 from ...core._storage.paths import as_path, delete_file, put_file
 from .._advice import name_keys
 from ..config import RunConfig
-from .quiet import suppress_log
 
 SAVED_FRONTS = "fronts.json"
 """Name of the file with a run's fronts. A GeoPackage would round the times, and so change the velocity on resuming."""

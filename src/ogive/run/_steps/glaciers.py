@@ -9,16 +9,15 @@ from shapely.geometry.base import BaseGeometry
 
 from ... import areas
 from ...core import grid
-from ...core._advice import advise
+from ...core._runtime.quiet import suppress_log
 from ...cube.places import name_rows
-from ...errors import MaskError, SearchError
+from ...errors import SearchError
 from ...scenes._places.labels import list_ids
 from ...scenes._places.names import list_names
-from ...scenes._places.outlines import read_termini, read_years
+from ...scenes._places.outlines import keep_polygons, read_termini, read_years
 from ...scenes.aoi import project_area, resolve_aoi
 from ..config import RunConfig
-from .extent import ice_outlines, keep_polygons, trace_water
-from .quiet import suppress_log
+from .extent import ice_outlines, make_water_error, trace_water
 
 COLUMNS = ("id", "name", "start", "end", "v", "v_error", "cover", "area", "vx", "vy", "vx_error", "vy_error", "note")
 """The columns of `glaciers.csv`."""
@@ -89,8 +88,7 @@ def check_glaciers(config: RunConfig, cells: xr.Dataset) -> None:
         list_glaciers(config, cells, find_area(config, cells))
         outlines = None if config.stable.water is None else ice_outlines(config, cells)
     if outlines is not None and outlines.empty:
-        fix = advise("draw {stable.water} from the front outwards")
-        raise MaskError("stable.water", rule="must leave some ice", value="water on every outline", fix=fix)
+        raise make_water_error()
 
 
 def tabulate_glaciers(mean: xr.Dataset, glaciers: gpd.GeoDataFrame) -> gpd.GeoDataFrame:

@@ -16,12 +16,12 @@ from ...clean._ground.find import HALF_CHIP_PX
 from ...clean._ground.outlined import check_outlined_ground
 from ...core import grid as grids
 from ...core._inputs.untrusted import wrap_parse_errors
+from ...core._runtime.quiet import suppress_log
 from ...core._storage.paths import AnyPath, as_path, put_file, read_file
 from ...cube import masks
 from ...errors import MaskError, ParameterError
 from ...track._ice import IceMask
 from ..config import STABLE, RunConfig
-from .quiet import suppress_log
 
 _SAVED_ATTRIBUTES = ("reason", "doubt", "outlines")
 

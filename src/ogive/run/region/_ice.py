@@ -1,15 +1,19 @@
 """Prepare the ice of a region's unit for matching: a pixel mask, and a cell size that suits the glaciers' width."""
 
+import itertools
+from collections.abc import Iterable
 from dataclasses import replace
 
-import geopandas as gpd
 import numpy as np
 from numpy.typing import NDArray
+from rasterio import features
 from scipy import ndimage
 
 from ...cube import masks
+from ...invert._outlines import number_by_size
+from ...products.regional._glaciers import WATER
 from ...products.regional.outlines import Outlines
-from .._steps.extent import rasterize_shapes
+from .._steps.extent import make_water_error, mask_named_water, rasterize_shapes, trace_named_water
 from ..config import RunConfig
 from ._units import Unit, pack_mask
 
@@ -52,9 +56,31 @@ def rasterize_outlines(unit: Unit, outlines: Outlines) -> NDArray[np.bool_]:
     return rasterize_shapes(_project_outlines(unit, outlines), unit.cells)
 
 
-def number_outlines(unit: Unit, outlines: Outlines) -> NDArray[np.int32]:
-    """Return the number of the outline that holds each of the unit's cells; 0 outside all."""
-    return masks.number_polygons(gpd.GeoSeries(_project_outlines(unit, outlines), crs=unit.area.crs), unit.cells)
+def remove_water(units: Iterable[Unit], outlines: Outlines, config: RunConfig) -> None:
+    """Cut `stable.water` out of the outlines on and around these units.
+
+    Raises
+    ------
+    MaskError
+        No ice is left.
+    """
+    for unit in units:
+        water = trace_named_water(config, unit.cells)
+        water = water.intersection(unit.cells.pad(2).extent.geom)
+        if water.area:
+            outlines.remove_water(water, unit.area.crs)
+    if not len(outlines):
+        raise make_water_error()
+
+
+def number_outlines(unit: Unit, outlines: Outlines, config: RunConfig) -> NDArray[np.int32]:
+    """Return the number of the glacier in each of the unit's cells; `WATER` on named water, and else 0."""
+    numbers = np.zeros(tuple(unit.cells.shape), np.int32)
+    shapes = _project_outlines(unit, outlines)
+    if len(shapes):
+        features.rasterize(zip(shapes, itertools.count(1)), out=numbers, transform=unit.cells.affine)
+    is_water = mask_named_water(config, unit.cells) & (numbers == 0)
+    return np.where(is_water, WATER, number_by_size(numbers)).astype(np.int32)
 
 
 def _project_outlines(unit: Unit, outlines: Outlines) -> NDArray[np.object_]:
@@ -71,6 +97,7 @@ def add_ice_pixels(unit: Unit, shapes: NDArray[np.object_] | None, config: RunCo
     ice = rasterize_shapes(shapes, unit.grid)
     if config.stable.ice is not None:
         others = masks.select_glaciers(config.stable.ice, unit.grid, crs=config.stable.crs)
-        ice |= masks.rasterize(others, unit.grid, crs=config.stable.crs)
+        is_water = rasterize_shapes([trace_named_water(config, unit.grid)], unit.grid)
+        ice |= masks.rasterize(others, unit.grid, crs=config.stable.crs) & ~is_water
     without_slivers = ndimage.grey_closing(ice, (_SLIVER_PX + 1, _SLIVER_PX + 1))
     return replace(unit, ice_pixels=pack_mask(without_slivers))

@@ -59,16 +59,17 @@ def _describe_registration(registered: Mapping[str, Registered]) -> str:
     words = {
         ShiftSource.ROCK: "on their own stable ground",
         ShiftSource.NEIGHBOUR: "on that of a neighbouring unit",
-        ShiftSource.SLOW_ICE: "on the slowest ice",
+        ShiftSource.SLOW_ICE: "on the ice",
         ShiftSource.NONE: "not at all",
     }
     counts = ", ".join(f"{n_pairs[source]} {text}" for source, text in words.items() if n_pairs[source])
     note = f"{format_count(n_pairs.sum(), 'pair was', 'pairs were')} aligned: {counts}."
-    moving = [f"{name} at {outcome.drift:g} m/yr" for name, outcome in registered.items() if outcome.drift]
+    moving = sorted(name for name, outcome in registered.items() if outcome.doubt)
     if moving:
         note += (
-            f" The ground outside the outlines moves in {join_names(moving)}, and was not used: name other ice in "
-            "stable.ice, or the rock in stable.rock."
+            f" Ground outside the outlines moves in {join_names(moving)}, and was not used: name other ice in "
+            "stable.ice, the sea in stable.water, or the rock in stable.rock. "
+            f"{moving[0]}: {registered[moving[0]].doubt}"
         )
     return note
 

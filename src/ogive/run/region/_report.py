@@ -17,7 +17,7 @@ from ...products.regional._tasks import put_if_changed
 from ...products.regional.layout import MARGIN_M, MOSAIC
 from ...view import style
 from .. import _guide as guide
-from .._answer import format_speed, locate, name_sensors
+from .._answer import describe_mean, locate, name_sensors
 from .._guide import Doubt
 from .._paper import FILES, Methods
 from ..report import Exhibit, _render_page, format_value
@@ -150,7 +150,7 @@ def _explain_speed_map(shown: RangeMap, mosaic_grid: GeoBox, *, is_year_chosen: 
 
 def _explain_states_map(shown: RangeMap) -> str:
     """Return the note below the map of the coverage."""
-    note = "The mean of a season may differ from that of the year; the variable months names the season."
+    note = "Where pairs cover only a season, the errors allow for the rest; the variable months names the season."
     if shown.level:
         note += (
             " A cell of this map has a remark if any of its ice has, and no value only if none of its ice has one."
@@ -173,14 +173,15 @@ def summarize_region(glaciers: gpd.GeoDataFrame, units: pd.DataFrame) -> dict[st
     year = choose_year(by_year)
     rows = glaciers[glaciers["year"] == year]
     done = units[units["status"] == "done"]
-    measured = rows.dropna(subset="v_median")
+    measured = rows.dropna(subset="v_whole")
     speed = f"no glacier has a value in {year}"
     if len(measured):
-        fastest = measured.nlargest(1, "v_median").iloc[0]
-        speed = (
-            f"in {year}, {format_value(measured['v_median'].median(), digits=2)} m/yr on the median glacier, "
-            f"{format_speed(fastest['v_median'], fastest['v_error'])} on the fastest ({fastest['id']})"
-        )
+        fastest = measured.nlargest(1, "v_whole").iloc[0]
+        of_fastest = describe_mean(fastest["v_whole"], fastest["v_whole_error"])
+        speed = f"in {year}, {of_fastest} on {fastest['id']}"
+        if len(measured) > 1:
+            typical = describe_mean(measured["v_whole"].median(), measured["v_whole_error"].median())
+            speed = f"in {year}, {typical} on the median glacier, {of_fastest} on the fastest ({fastest['id']})"
     pairs = format_count(_format_sum(done["pairs"]), "pair")
     scenes = format_count(_format_sum(done["scenes"]), "scene")
     centres = gpd.GeoSeries.from_xy(rows["lon"], rows["lat"], crs=4326)
@@ -198,22 +199,23 @@ def summarise_years(table: pd.DataFrame, years: tuple[int, ...]) -> pd.DataFrame
     """Return one row of totals for each year, from the table of glaciers and years.
 
     `glaciers`, `empty` and `incomplete` count glaciers. `covered` is a share of all ice, and `seasonal` a share of the
-    covered ice. `v_mean` is weighted by covered area; `v_median` and `v_error` are medians over the glaciers.
+    covered ice. The speeds are the means of whole glaciers: `v_mean` is weighted by their covered area, and
+    `v_median` and `v_error` are medians over the glaciers.
     """
 
     def summarise(rows: pd.DataFrame) -> dict[str, Any]:
         measured = rows[rows["v_median"].notna()]
         covered_area = rows["area_km2"] * rows["covered"].fillna(0)
-        errors = measured["v_error"].dropna()
+        whole = rows.dropna(subset="v_whole")
         return {
             "glaciers": len(measured),
             "empty": len(rows) - len(measured),
             "incomplete": int(rows["incomplete"].sum()),
             "covered": _average(rows["covered"].fillna(0), rows["area_km2"]),
             "seasonal": _average(rows["seasonal"], covered_area),
-            "v_mean": _average(rows["v_mean"], covered_area),
-            "v_median": measured["v_median"].median() if len(measured) else np.nan,
-            "v_error": errors.median() if len(errors) else np.nan,
+            "v_mean": _average(rows["v_whole"], covered_area),
+            "v_median": whole["v_whole"].median() if len(whole) else np.nan,
+            "v_error": whole["v_whole_error"].median() if len(whole) else np.nan,
         }
 
     return pd.DataFrame([summarise(table[table["year"] == year]) for year in years], index=list(years))
@@ -307,17 +309,18 @@ def _tabulate_glaciers(rows: pd.DataFrame, year: int) -> list[str | Exhibit]:
             "Lat, lon (°)": [f"{lat:.3f}, {lon:.3f}" for lat, lon in zip(top["lat"], top["lon"], strict=True)],
             "Area (km²)": top["area_km2"],
             "Covered (%)": 100 * top["covered"],
+            "Mean (m/yr)": top["v_whole"],
+            "Error (m/yr)": top["v_whole_error"],
             "Median (m/yr)": top["v_median"],
             "90th percentile (m/yr)": top["v_p90"],
-            "Error (m/yr)": top["v_error"],
         }
         if any(remarks):
             columns["Remarks"] = remarks
         return _to_table(columns)
 
-    inside = f"Speeds are those of the cells at least {MARGIN_M:g} m inside the outline, or of all on a narrow glacier."
+    inside = f"Median and percentile leave out a margin of {MARGIN_M:g} m, except on narrow glaciers."
     tables = {
-        f"The fastest glaciers in {year}": (tabulate("v_median"), f"By their median. {inside}"),
+        f"The fastest glaciers in {year}": (tabulate("v_whole"), f"By the mean of the whole glacier. {inside}"),
         f"The largest glaciers in {year}": (tabulate("area_km2"), ""),
     }
     return [Exhibit(title, frame, note) for title, (frame, note) in tables.items() if len(frame)]

@@ -3,6 +3,7 @@
 import logging
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from importlib.metadata import version
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -25,6 +26,7 @@ from ...core._storage.objects import Folder, Storage
 from ...errors import StoreError, command
 from ...products.regional._block import ON_ROCK
 from ...products.regional._cogs import renew_cogs
+from ...products.regional._glaciers import GLACIERS
 from ...products.regional._matches import MATCHES, UNITS
 from ...products.regional._registration.cleaning import DEFAULT_CLEANING, SUNLIGHT
 from ...products.regional._registration.table import REGISTRATION, ROCK, ShiftSource
@@ -132,7 +134,8 @@ def _run_plan(plan: RegionPlan, client: "Client | None", watch: Watch | None, *,
             outcomes = match_units(plan, output, executor, watch, overwrite=overwrite)
             _record_problems(output, {name: outcome.problem for name, outcome in outcomes.items()})
             matched = [_collect_matches(outcome, plan, output) for outcome in outcomes.values()]
-            registered = register_units(output, matched, config.stable.max_offset, executor)
+            is_named = config.stable.rock is not None
+            registered = register_units(output, matched, config.stable.max_offset, executor, is_named=is_named)
             _record_problems(output, {name: outcome.problem for name, outcome in registered.items()})
             _assert_any_matches(output, registered)
             result = _write_products(plan, plan.grid, output, outcomes, registered, executor)
@@ -156,12 +159,12 @@ def _write_products(
     years = config.region.list_years()
     states = [replace(outcome.state, cleaning=cleaning) for outcome in registered.values()]
     sunlight_note = _fit_sunlight(plan, output, states, executor) if cleaning.sunlight else None
-    rock_note = _check_on_rock(plan, output, states, executor)
+    checks = renew_rock_checks(output, states, years, executor, is_named=config.stable.rock is not None)
     mosaic, glaciers = build_mosaic(output, grid, years, plan.outlines, states, executor, strips=plan.strips)
     units = _tabulate_units(plan, output, registered)
 
     notes = list_notes(plan, outcomes, registered, glaciers)
-    notes["Errors"] = rock_note
+    notes["Errors"] = describe_rock_of_units(checks)
     if sunlight_note is not None:
         notes["Sunlight"] = sunlight_note
     if cleaning.filters != DEFAULT_CLEANING.filters:
@@ -191,23 +194,13 @@ def _fit_sunlight(plan: RegionPlan, output: Storage, states: Sequence[UnitState]
     return describe_step("Corrected", reasons)
 
 
-def _check_on_rock(plan: RegionPlan, output: Storage, states: Sequence[UnitState], executor: Executor) -> str:
-    """Check the errors of each unit on its stable ground, and return the note on that."""
-
-    def find_rock(name: str) -> NDArray[np.bool_]:
-        return plan.members[name].unpack_rock_cells()
-
-    years = plan.config.region.list_years()
-    checks = renew_rock_checks(output, states, years, find_rock, executor, is_named=plan.config.stable.rock is not None)
-    return describe_rock_of_units(checks)
-
-
 def _write_series(plan: RegionPlan, result: RegionResult, states: Sequence[UnitState], executor: Executor) -> str:
     """Renew the series of the units, and return the note on them; "" if the run file asks for none."""
 
     def open_unit(name: str) -> tuple[xr.Dataset, NDArray[np.bool_], NDArray[np.int32]]:
         unit = plan.members[name]
-        return result.open_unit(name), unit.unpack_ice_cells(), number_outlines(unit, plan.outlines)
+        outline = np.maximum(number_outlines(unit, plan.outlines, plan.config), 0)
+        return result.open_unit(name), unit.unpack_ice_cells(), outline
 
     with only_new_warnings():
         reasons = renew_series(plan.config, states, open_unit, executor)
@@ -259,7 +252,8 @@ def _collect_matches(outcome: Outcome, plan: RegionPlan, output: Storage) -> Mat
         items = plan.scenes[unit.scenes].unpack() if unit.scenes in plan.scenes else []
         return {item.id: sensors.processing_baseline(item) for item in items}
 
-    return MatchedUnit(unit.area, checksum, problem, unit.unpack_masks, list_epochs)
+    outline = partial(number_outlines, unit, plan.outlines, plan.config)
+    return MatchedUnit(unit.area, checksum, problem, unit.unpack_masks, list_epochs, outline)
 
 
 def _assert_any_matches(output: Storage, registered: Mapping[str, Registered]) -> None:
@@ -343,7 +337,7 @@ def clear_region(plan: RegionPlan, output: Storage) -> None:
     for name in names:
         if has_other_settings or not _has_same_cells(output, plan.members.get(name)):
             store.remove(storage_of(f"{output.name}/{UNITS}/{name}/{MATCHES}"))
-        for file in (ROCK, REGISTRATION, SUNLIGHT, ON_ROCK, RECORD):
+        for file in (ROCK, REGISTRATION, GLACIERS, SUNLIGHT, ON_ROCK, RECORD):
             output.delete(f"{UNITS}/{name}/{file}")
 
 

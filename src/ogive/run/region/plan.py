@@ -33,7 +33,7 @@ from .._advice import RUN_FILE
 from .._selection import SceneSource
 from ..config import RunConfig
 from ._cells import choose_cells
-from ._ice import add_ice_pixels, fit_cells, select_shapes
+from ._ice import add_ice_pixels, fit_cells, remove_water, select_shapes
 from ._logs import only_new_warnings
 from ._mosaic_grid import lay_grid
 from ._pairs import choose_pairs, list_candidates, select_scenes_on_ice
@@ -191,13 +191,15 @@ def make_plan(
     config = resolve_windows(config)
     output = open_output(config)
     begin_step("reading the outlines")
-    glaciers = Outlines(config.region.outlines if outlines is None else outlines, config.region.ids)
+    middle_year = float(np.mean(config.region.list_years())) + 0.5
+    glaciers = Outlines(config.region.outlines if outlines is None else outlines, config.region.ids, middle_year)
     old_units = [] if overwrite else _load_units(output, list_fixed_settings(config, glaciers))
     with only_new_warnings():
         previewed_ids = {scene for unit in old_units for scene in unit.usable}
         scenes = find_scenes(config, glaciers, source, previewed_ids)
         begin_step(f"planning {format_count(len(scenes.units), 'tile or path', 'tiles and paths')}")
         new_units, rows = _outline_new_units(scenes, old_units, config)
+        remove_water([*old_units, *new_units], glaciers, config)
         members, cover = _share_out_ice(old_units, new_units, glaciers, config)
         for unit in count_parts(members.values(), len(members)):
             rows.append(describe_unit(unit, scenes.units.get(unit.scenes), config))

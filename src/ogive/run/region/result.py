@@ -102,11 +102,11 @@ class RegionResult:
             )
         raw = store.open_store(f"{self.output}/{UNITS}/{name}/{MATCHES}")
         table = read_table(storage_of(self.output), name, REGISTRATION)
-        pairs = Cleaner(self.output, name, table, self.cleaning).clean(raw)
-        if not (table["stable_shift_flag"] == ShiftSource.ROCK).any():
+        cleaner = Cleaner(self.output, name, table, self.cleaning)
+        pairs = cleaner.clean(raw)
+        if cleaner.glaciers is None or not (table["stable_shift_flag"] == ShiftSource.ROCK).any():
             return pairs
-        (unit,) = load_units(storage_of(self.output), [name])
-        return pairs.assign({STABLE_GROUND: label_ground(unit.unpack_rock_cells())})
+        return pairs.assign({STABLE_GROUND: label_ground(cleaner.glaciers.rock)})
 
     def find_owners(self, x: ArrayLike, y: ArrayLike, crs: Any) -> dict[str, NDArray[np.bool_]]:
         """Return for each unit, by name, a mask of the points that take their velocity from it.

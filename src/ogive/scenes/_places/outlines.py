@@ -1,6 +1,7 @@
 """The glaciers of an inventory as it is downloaded: among its files, layers and surveys, one outline for each."""
 
 import re
+from contextlib import suppress
 from os import PathLike
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -11,14 +12,18 @@ import pandas as pd
 import pyogrio
 import shapely
 from numpy.typing import NDArray
+from shapely.geometry.base import BaseGeometry
 
-from .files import LAYER_MARK, layers_of, list_vector_files, split_layers
-from .labels import COMPLEX, ID_COLUMNS, find_columns, list_ids, list_own_names
+from ...errors import MaskError, OgiveError
+from .files import LAYER_MARK, layers_of, list_vector_files, split_layers, wrap_gdal_errors
+from .labels import COMPLEX, ID_COLUMNS, NAME_COLUMNS, find_columns, list_ids, list_own_names
 
 LAYER = "ogive_layer"
 """The column that tells from which file or layer a row of joined outlines comes."""
 _DATE_COLUMNS = ("src_date", "bgndate", "year_acq", "fuente_fec", "fuente_fecha", "acq_date", "date", "year")
 """Columns with the date of the survey, in any case: of GLIMS and the RGI, Switzerland, Chile, and own files."""
+SURVEY_COLUMNS = (*ID_COLUMNS, *NAME_COLUMNS, *_DATE_COLUMNS, LAYER)
+"""All columns that `keep_glaciers` reads."""
 _DATE = re.compile(r"(1[6-9]\d\d|20\d\d)(?:[-/]?(0[1-9]|1[0-2]))?")
 _WORDS = re.compile(
     r"\b(?:(?P<never>debris\w*|lakes?|sea ice|ice ?free|off ice|cent(?:er|re) ?lines?|flow ?lines?)"
@@ -68,6 +73,15 @@ def list_outline_layers(path: str | PathLike[str]) -> list[str]:
     return [layer.source for layer in list(filter(holds_glaciers, layers)) or layers]
 
 
+def list_inventory_layers(path: str | PathLike[str]) -> list[str]:
+    """Return `list_outline_layers` if any of them has polygons with the ids of an inventory; else none."""
+    with suppress(OgiveError), wrap_gdal_errors("", MaskError):  # reported when the file is read
+        sources = list_outline_layers(path) if Path(split_layers(path)[0]).exists() else []
+        if any(layer.has_ids and layer.may_have_polygons for layer in map(_describe_layer, sources)):
+            return sources
+    return []
+
+
 def name_layer(source: str) -> str:
     """Return the name of a file without its folder, and with its layer.
 
@@ -103,9 +117,14 @@ def keep_glaciers(table: gpd.GeoDataFrame, year: float | None = None) -> gpd.Geo
     lapse = np.zeros(len(table)) if year is None else np.nan_to_num(np.abs(years - year), nan=np.inf)
     order = np.lexsort([-shapely.area(shapes), lapse, [text.startswith(COMPLEX) for text in ids]])
     tree = shapely.STRtree(shapes)
-    is_kept = np.zeros(len(table), np.bool_)
+    # Most outlines of an inventory have no rival, and need no test.
+    one, other = tree.query(shapes)
+    has_same_name = (names[one] != "") & (names[one] == names[other])
+    may_compete = (one != other) & (has_same_name | (layers[one] != layers[other]) | (surveys[one] != surveys[other]))
+    is_kept = (ids == "") | ~pd.Series(ids).duplicated(keep=False).to_numpy()
+    is_kept[one[may_compete]] = False
     survey_of_id: dict[str, float] = {}
-    for k in order:
+    for k in order[~is_kept[order]]:
         if year is not None and ids[k] and survey_of_id.setdefault(ids[k], surveys[k]) != surveys[k]:
             continue
         near = tree.query(shapes[k])
@@ -117,6 +136,22 @@ def keep_glaciers(table: gpd.GeoDataFrame, year: float | None = None) -> gpd.Geo
         is_replaced = year is not None and _measure_cover(shapes[k], shapes[near[~is_same_survey]]) > _MAX_SURVEY_COVER
         is_kept[k] = not (is_repeat or is_replaced)
     return table[is_kept]
+
+
+def subtract_water(shapes: NDArray[Any], water: BaseGeometry) -> NDArray[Any]:
+    """Return outlines without their water; one that is all water becomes empty."""
+    shapes = shapes.copy()
+    is_wet = shapely.intersects(water, shapes)
+    shapes[is_wet] = [keep_polygons(shapely.make_valid(outline).difference(water)) for outline in shapes[is_wet]]
+    return shapes
+
+
+def keep_polygons(geometry: BaseGeometry) -> BaseGeometry:
+    """Drop the points and lines of a geometry, such as those in which two polygons merely touch."""
+    if geometry.geom_type in ("Polygon", "MultiPolygon"):
+        return geometry
+    parts = shapely.get_parts(shapely.get_parts(geometry))  # a collection may hold multipolygons
+    return shapely.MultiPolygon([part for part in parts if part.area > 0])
 
 
 def read_years(table: pd.DataFrame) -> NDArray[np.float64]:

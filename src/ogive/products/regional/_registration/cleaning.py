@@ -17,6 +17,8 @@ from ....clean._error_parts import measure_error_halo
 from ....clean._sequence import clean_pairs, measure_filter_halo
 from ....clean._sunlight import SunShifts, fit_sun_shifts, subtract_sun_shifts
 from ....core._storage import storage_of
+from ....core._velocity.beyond_front import drop_vectors_beyond
+from .._glaciers import WATER, read_glaciers
 from .._matches import NAMES, UNITS, Matches, open_matches
 from .._tasks import put_if_changed
 from .table import COMPONENTS, REGISTRATION, apply_table, read_table
@@ -50,6 +52,7 @@ class Cleaner:
         self.table = table
         self._filters = json.loads(cleaning.filters)
         self._names = (*NAMES, "corr") if "correlation" in self._filters else NAMES
+        self.glaciers = read_glaciers(output, unit)
         self._sunlight = _read_sunlight(output, unit) if cleaning.sunlight else None
 
     def clean(self, raw: xr.Dataset, pairs: slice = _ALL, rows: slice = _ALL, columns: slice = _ALL) -> xr.Dataset:
@@ -60,7 +63,10 @@ class Cleaner:
             shifts = SunShifts(shift[:, pairs], drift_error[pairs], sensors)
             sunlight = partial(subtract_sun_shifts, shifts=shifts, ice=ice[rows, columns])
         register = partial(apply_table, table=self.table.iloc[pairs])
-        return clean_pairs(raw, self._filters, register=register, sunlight=sunlight)
+        cleaned = clean_pairs(raw, self._filters, register=register, sunlight=sunlight)
+        if self.glaciers is None or not (is_water := self.glaciers.outline[rows, columns] == WATER).any():
+            return cleaned
+        return drop_vectors_beyond(cleaned, xr.Variable(("y", "x"), is_water))
 
     def read_window(self, matches: Matches, batch: int, rows: slice, columns: slice) -> xr.Dataset:
         """Read and clean a window of one batch; cells within `measure_halo` of its edge lack neighbours."""

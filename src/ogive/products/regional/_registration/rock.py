@@ -6,8 +6,11 @@ import numpy as np
 import pandas as pd
 import xarray as xr
 from numpy.typing import NDArray
+from odc.geo.geobox import GeoBox
 
 from ....clean._ground.drift import Drift, measure_drift
+from ....clean._ground.find import choose_pairs
+from ....clean._ground.outlined import check_outlined_ground
 from ....clean._ground.register import COLUMNS, MIN_COUNT, PLANE, VARIABLES, GroundCells, register_pairs
 from ....clean._ground.rigid import largest_offsets
 from ....clean.correct import FLOOR_M
@@ -24,32 +27,63 @@ Cells = tuple[NDArray[np.int64], NDArray[np.int64]]
 """Rows and columns of some cells of a unit."""
 
 
-def measure_rock(output: str, unit: str, version: str, rock: Cells, max_offset: float | None) -> dict[str, Any]:
+def measure_rock(
+    output: str, unit: str, version: str, rock: Cells, max_offset: float | None, is_named: bool = False
+) -> dict[str, Any]:
     """Fit all pairs of a unit on its stable cells, and write `ROCK`: the body of a task.
+
+    Unless the user has named it as rock, this ground is first tested as in a run.
 
     Returns
     -------
     dict
-        `checksum` of the table, `pairs`, `on_rock` (those with a shift), and `drift`: the speed of the supposed stable
-        ground if it moves steadily, so that no pair gets a shift from it [meter/year]; else 0.
+        `checksum` of the table, `pairs`, `on_rock` (those with a shift), `moving` (the positions in `rock` of the cells
+        that failed the test), and `drift` and `doubt` as in `Registered`.
     """
     matches = open_matches(output, unit, version)
     pairs = matches.pairs
     pixel = masks.image_pixel(matches.pairs)
     table = _list_pairs(pairs)
+    is_stable = np.ones(rock[0].size, np.bool_)
+    doubt = ""
     speed = 0.0
-    if rock[0].size >= MIN_COUNT:
+    if rock[0].size >= MIN_COUNT and not is_named:
+        is_stable, doubt = _test_ground(matches, rock)
+    if is_stable.sum() >= MIN_COUNT:
+        rock = rock[0][is_stable], rock[1][is_stable]
         limits = largest_offsets(pairs, pixel, max_offset)
         fits = [_fit_batch(matches, number, rows, rock, limits[rows]) for number, rows in matches.batches()]
         fitted = pd.concat(fits, ignore_index=True)
         drift = measure_rock_drift(fitted.join(table[["t1", "t2"]]), pixel)
         if drift.is_motion:
             speed = round(abs(drift.to_velocity(pixel)), 1)
+            doubt = f"The ground off the outlines moves steadily at {speed:.0f} m/yr."
         else:
             table.update(fitted[fitted["stable_shift_flag"] == ShiftSource.ROCK])
     checksum = write_table(storage_of(output), unit, ROCK, table)
     on_rock = int((table["stable_shift_flag"] == ShiftSource.ROCK).sum())
-    return {"checksum": checksum, "pairs": len(table), "on_rock": on_rock, "drift": speed}
+    moving = np.flatnonzero(~is_stable).tolist()
+    counts = {"pairs": len(table), "on_rock": on_rock}
+    return {"checksum": checksum, **counts, "moving": moving, "drift": speed, "doubt": doubt}
+
+
+def _test_ground(matches: Matches, rock: Cells) -> tuple[NDArray[np.bool_], str]:
+    """Return which cells of rock stand still, and the doubt of `check_outlined_ground`.
+
+    The cells lie in patches. Without the rows and columns between these, they make a small map.
+    """
+    at = np.unique(rock[0], return_inverse=True)[1], np.unique(rock[1], return_inverse=True)[1]
+    is_rock = np.zeros((at[0].max() + 2, at[1].max() + 2), np.bool_)
+    is_rock[at] = True
+    chosen = choose_pairs(matches.pairs)
+    cells = matches.read_all_cells(*rock)
+    georeference = grids.georeference(GeoBox(is_rock.shape, matches.grid.affine, matches.grid.crs))
+    sample = matches.pairs.isel(mid_date=chosen).drop_dims(["y", "x"]).assign_coords(georeference)
+    for name in COMPONENTS:
+        sample[name] = ("mid_date", "y", "x"), np.full((chosen.size, *is_rock.shape), np.nan, np.float32)
+        sample[name].values[:, *at] = cells[name][chosen]
+    checked = check_outlined_ground(sample, is_rock, np.zeros_like(is_rock))
+    return checked.stable[at], checked.doubt
 
 
 def _list_pairs(pairs: xr.Dataset) -> pd.DataFrame:

@@ -11,7 +11,7 @@ Velocities and their errors are in meter/year, and positions in units of the uni
     vx_error_scale, vx_error_floor, vy_..   the kernel's error times the scale, and the floor, add in quadrature
     vx_error, vy_error            the error of a vector for which the kernel has none
     sensor_error                  the typical misregistration of such scenes
-    common_error                  an error of the velocity that all pairs share, from a shift on slow ice
+    common_error                  the part of that error from a steady drift of offsets that were found on the ice
 """
 
 from enum import IntEnum
@@ -28,6 +28,7 @@ from ....clean._ground.register import COVARIANCE as COVARIANCE
 from ....clean._ground.register import GRADIENT as GRADIENT
 from ....core._storage._ledger import digest
 from ....core._storage.objects import Storage
+from ....core._velocity.error_parts import OFFSETS
 from ....core.provenance import record
 from .._matches import UNITS
 from .._tasks import put_if_changed
@@ -115,6 +116,8 @@ def apply_table(raw: xr.Dataset, table: pd.DataFrame) -> xr.Dataset:
         new[f"{name}_error_px"] = kernel_error.copy(data=total.data)
         new[f"{name}_error"] = raw.variables[f"{name}_error"].copy(data=pair_error.values)
         new[f"{name}_registration_error"] = "mid_date", registration_error.values, {"units": "meter/year"}
+    if table["common_error"].any():
+        new[OFFSETS.variable] = "mid_date", table["common_error"].to_numpy(np.float32), OFFSETS.describe("")
     new["v"] = xr.Variable(dims, np.hypot(new["vx"].data, new["vy"].data), raw["v"].attrs if "v" in raw else {})
     meanings = {
         "flag_values": np.array(list(ShiftSource), np.uint8),

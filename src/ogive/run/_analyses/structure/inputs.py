@@ -16,6 +16,7 @@ from .... import structure
 from ....core._advice import advise
 from ....core._dates.values import parse_spans, parse_timestamp
 from ....core._runtime.extras import assert_installed
+from ....core._runtime.quiet import suppress_log
 from ....cube import masks, usable_share
 from ....cube.places import as_point, name_places, read_line
 from ....errors import ItemError, MaskError, ParameterError, ReadError, join_names
@@ -25,7 +26,6 @@ from ....structure._fronts.tables import read_fronts
 from ..._advice import name_keys
 from ..._schema.structure import ALL_SCENES, OF_SERIES
 from ..._steps.extent import ice_mask
-from ..._steps.quiet import suppress_log
 from ..._steps.scenes import Scenes
 from ...config import RunConfig
 from ..inputs import RunInputs, name_errors
