@@ -177,7 +177,7 @@ def test_the_offset_of_a_deformed_chip_is_what_its_translation_is_off() -> None:
         one, two = scene_pair(size, sheared(size, e, 0.2, -0.3))
         dy, dx, _, k, about, _ = icgn.icgn(images_of(one, two), False, (y0, y0, chip), 0.2, -0.3, work)
         assert k > 0
-        off = icgn.offset(about, e, icgn.STRAIGHT, work)
+        off = icgn.offset(about, e, icgn.NO_BEND, work)
         assert np.matmul(e, icgn.leverage(about, work)) == pytest.approx(off, abs=1e-5)
         found.append((dy, dx, *off))
     still, *moved = np.array(found)

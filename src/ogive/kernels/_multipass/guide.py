@@ -5,7 +5,7 @@ so a surge cannot hide behind the usual flow. Reduced pixels and their cells are
 """
 
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -23,8 +23,12 @@ FINE_SEARCH_PX = 32
 """Range of the search at half the size [px]."""
 STEP = 8
 """Side of a cell [reduced px]."""
-MAX_JUMP, MIN_PATCH_CELLS, PATCH_RADIUS = 2.0, 5, 2
-"""A patch: cells that differ by at most so many reduced pixels; so many of them; within so many cells."""
+MAX_JUMP = 2.0
+"""Most that neighbours in a patch differ [reduced px]."""
+MIN_PATCH_CELLS = 5
+"""Fewest cells of a patch."""
+PATCH_RADIUS = 2
+"""Cells to each side that a patch is followed for."""
 SURE_CORRELATION = 0.6
 """A correlation that unrelated chips of 16 px do not reach."""
 MAX_PEAK_RATIO = 0.95
@@ -45,11 +49,15 @@ def reduce_window(highpassed: Image, origin: tuple[int, int]) -> tuple[Level, ..
 
     Masked pixels count as 0, the mean of a high-passed image: a wide search then needs one sum instead of six.
     """
-    levels, pixels, scale, start = [], highpassed.pixels, 1, (0, 0)
+    levels = []
+    pixels = highpassed.pixels
+    scale = 1
+    start = (0, 0)
     for factor in FACTORS:
         y, x = (-(k + own) % factor // scale for k, own in zip(origin, start, strict=True))
         pixels = _downsample(pixels[y:, x:])
-        start, scale = (start[0] + y * scale, start[1] + x * scale), factor
+        start = (start[0] + y * scale, start[1] + x * scale)
+        scale = factor
         first = -origin[0] % (factor * STEP), -origin[1] % (factor * STEP)
         corner = (first[0] - start[0]) // factor, (first[1] - start[1]) // factor
         shape = (pixels.shape[0] - corner[0]) // STEP, (pixels.shape[1] - corner[1]) // STEP
@@ -64,14 +72,18 @@ def _downsample(pixels: NDArray[np.float32]) -> NDArray[np.float32]:
 
 
 @njit(**JIT)
-def _halve(pixels: Any, line: Any, out: Any) -> Any:
+def _halve(pixels: NDArray[np.float32], line: NDArray[np.float32], out: NDArray[np.float32]) -> None:
     """Halve an image with weights 1, 3, 3, 1 in both directions.
 
     Plain means of 2 x 2 would let fine texture turn into false coarse texture.
     """
-    three, scale = np.float32(3), np.float32(1 / 64)
+    three = np.float32(3)
+    scale = np.float32(1 / 64)
     for y in range(1, out.shape[0] - 1):
-        first, second, third, fourth = pixels[2 * y - 1], pixels[2 * y], pixels[2 * y + 1], pixels[2 * y + 2]
+        first = pixels[2 * y - 1]
+        second = pixels[2 * y]
+        third = pixels[2 * y + 1]
+        fourth = pixels[2 * y + 2]
         for x in range(line.size):
             line[x] = (first[x] + fourth[x]) + three * (second[x] + third[x])
         for x in range(1, out.shape[1] - 1):
@@ -95,39 +107,41 @@ def measure_guide(
     wanted: Cells,
     chip: int,
     search: int,
-    shortcut: bool,
+    shortcuts: bool,
 ) -> tuple[Field, ...]:
     """Measure displacements of up to `search` [px] at the wanted cells of a lattice, one field for each level.
 
-    With the `shortcut`, a cell whose guide is beyond doubt at half the size takes that for both levels.
+    With the `shortcuts`, a cell whose guide is beyond doubt at half the size takes that for both levels.
     """
-    guides, is_sure = list[Field](), np.zeros_like(wanted)
+    guides = list[Field]()
+    is_sure = np.zeros_like(wanted)
     for factor, first, second in zip(FACTORS, *pair, strict=True):
         coarse = first.lattice
         rows, columns = (
             ((lattice.centres(axis) - first.first[axis]) // (factor * STEP)).astype(int).clip(0, coarse.shape[axis] - 1)
             for axis in (0, 1)
         )
-        asked = np.zeros(coarse.shape, np.bool_)
+        is_searched = np.zeros(coarse.shape, np.bool_)
         i, j = np.nonzero(wanted & ~is_sure)
-        asked[rows[i], columns[j]] = True
+        is_searched[rows[i], columns[j]] = True
         limit = -(-(min(search, FINE_SEARCH_PX) if factor == FACTORS[0] else search) // factor) + 1
-        asked = dilate(asked, PATCH_RADIUS + 1) & _has_texture(first)
-        peaks = search_cells(engine, (first.image, second.image), coarse, chip_of(chip), Search(asked, limit))
-        peaks = peaks.without(peaks.quality[2] > MAX_PEAK_RATIO, flags.AMBIGUOUS)
-        kept = in_patches(
+        is_searched = dilate(is_searched, PATCH_RADIUS + 1) & _has_texture(first)
+        peaks = search_cells(engine, (first.image, second.image), coarse, chip_of(chip), Search(is_searched, limit))
+        peaks = peaks.without(peaks.peak_ratio > MAX_PEAK_RATIO, flags.AMBIGUOUS)
+        is_in_patch = in_patches(
             peaks.field, np.full(coarse.shape, 1.001 / MIN_PATCH_CELLS, np.float32), jump=MAX_JUMP, reach=PATCH_RADIUS
         )
-        field = _spread(np.where(kept, peaks.field * factor, np.float32(np.nan)), peaks.quality[0])
+        field = _spread(np.where(is_in_patch, peaks.field * factor, np.float32(np.nan)), peaks.corr)
         field = field.take(rows, 1).take(columns, 2)  # indexing would interleave dy and dx in memory
         guides.append(np.where(is_sure, guides[0], field) if guides else field)
-        is_sure = shortcut & (kept & (peaks.quality[0] > SURE_CORRELATION))[np.ix_(rows, columns)]
+        is_sure = shortcuts & (is_in_patch & (peaks.corr > SURE_CORRELATION))[np.ix_(rows, columns)]
     return tuple(guides)
 
 
 def _has_texture(level: Level) -> Cells:
     """Return the cells that are not masked all over."""
-    (y, x), (ny, nx) = level.lattice.corner, level.lattice.shape
+    y, x = level.lattice.corner
+    ny, nx = level.lattice.shape
     pixels = level.image.pixels[y : y + ny * STEP, x : x + nx * STEP]
     return np.asarray((pixels != 0).reshape(ny, STEP, -1).any(1).reshape(ny, nx, STEP).any(2))
 
@@ -136,10 +150,11 @@ def _spread(field: Field, corr: Field) -> Field:
     """Fill each gap from the best of the eight cells around: a mean across a margin would fit neither side."""
     ny, nx = corr.shape
     padded = np.pad(np.concatenate([field, corr[None]]), ((0, 0), (1, 1), (1, 1)), constant_values=np.nan)
-    out, best = field.copy(), np.where(np.isfinite(field[0]), np.inf, -np.inf)
+    out = field.copy()
+    best = np.where(np.isfinite(field[0]), np.inf, -np.inf)
     for k in range(9):
         around = padded[:, k // 3 : k // 3 + ny, k % 3 : k % 3 + nx]
-        better = np.isfinite(around[0]) & (around[2] > best)
-        np.copyto(out, around[:2], where=better)
-        np.copyto(best, around[2], where=better)
+        is_better = np.isfinite(around[0]) & (around[2] > best)
+        np.copyto(out, around[:2], where=is_better)
+        np.copyto(best, around[2], where=is_better)
     return out

@@ -35,10 +35,15 @@ def estimate_bias(field: Field, plan: Plan) -> NDArray[np.float32]:
     >>> round(float(estimate_bias(parabola, Plan((32,), 8))[2, 2]), 3), round(32**2 / 24 / 100, 3)
     (0.427, 0.427)
     """
-    stride = plan.stride
-    corners = np.stack([np.roll(field, (k * stride, m * stride), (1, 2)) for k in (-1, 1) for m in (-1, 1)]) - field
-    half = plan.chips[0] / (2 * stride * plan.cell)
-    return np.asarray(half**2 / 3 * np.abs(corners.mean(0)).max(0), np.float32)
+    mean_step = measure_diagonal_steps(field, plan.stride).mean(0)
+    neighbours_to_corner = plan.chips[0] / (2 * plan.stride * plan.cell)
+    return np.asarray(neighbours_to_corner**2 / 3 * np.abs(mean_step).max(0), np.float32)
+
+
+def measure_diagonal_steps(field: Field, stride: int) -> NDArray[np.float32]:
+    """Return how each cell's four diagonal neighbours differ from it, (4, 2, ny, nx) [px]."""
+    neighbours = [np.roll(field, (k * stride, m * stride), (1, 2)) for k in (-1, 1) for m in (-1, 1)]
+    return np.asarray(np.stack(neighbours) - field)
 
 
 def pool_bias(bias: NDArray[np.float32], plan: Plan) -> NDArray[np.float32]:
@@ -58,16 +63,16 @@ def sharpen(
     """
     corr = whole.corr.clip(0.01, 1)
     wanted: Cells = (bias > MIN_BIAS_PER_NOISE * np.sqrt((1 - corr) / corr)) & (plan.middle >= MIN_WIDTH_PX)
-    witnesses = np.isfinite(start[0])
-    start = np.where(dilate(wanted, plan.witnesses(plan.middle)), start, NAN)
-    half = refiner.refine(start, np.full(bias.shape, plan.middle), wanted, witnesses)
-    step = half.field - whole.field
+    shows_strain = np.isfinite(start[0])
+    start = np.where(dilate(wanted, plan.strain_radius(plan.middle)), start, NAN)
+    half = refiner.refine(start, np.full(bias.shape, plan.middle), wanted, shows_strain)
+    difference = half.field - whole.field
     noise = np.sqrt((half.error**2).mean(0))
-    taken = (bias > noise) & (np.abs(step).max(0) < MAX_DIFFERENCE_PX)
+    is_used = (bias > noise) & (np.abs(difference).max(0) < MAX_DIFFERENCE_PX)
     weight = np.minimum(bias / noise - 1, MAX_WEIGHT) * np.minimum(MAX_TRUSTED_ERROR_PX / noise, 1)
-    weight = np.where(taken, weight, np.float32(0))
+    weight = np.where(is_used, weight, np.float32(0))
     # A quarter of the half chip's variance is that of the whole, whose own error also holds the bias that goes.
     share = np.minimum(weight, 1)
     variance = (1 - share) * whole.error**2 + share * (0.25 + 0.75 * weight**2) * half.error**2
-    field = np.where(taken, whole.field + weight * step, whole.field)
-    return Refined(field, np.where(taken, np.sqrt(variance), whole.error), whole.corr), weight
+    field = np.where(is_used, whole.field + weight * difference, whole.field)
+    return Refined(field, np.where(is_used, np.sqrt(variance), whole.error), whole.corr), weight

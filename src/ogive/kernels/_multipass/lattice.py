@@ -18,6 +18,8 @@ from ..ncc import MIN_COMMON
 Cells = NDArray[np.bool_]
 Field = NDArray[np.float32]
 """Displacements (2, ny, nx): dy and dx [px], NaN where there is none."""
+Widths = NDArray[np.int64]
+"""The width of each cell's chip, (ny, nx) [px]."""
 Engine = Callable[[Sequence[tuple[SearchScene, SearchScene]], Sequence[Pass], Rules], Displacements]
 """The search of whole pixels: `short_search`, or an engine of NCC on the CPU or on a GPU."""
 QUALITY = ("corr", "snr", "peak_ratio", "valid_fraction")
@@ -56,6 +58,16 @@ class Matches(NamedTuple):
         """Cells with a vector."""
         return np.asarray(np.isfinite(self.field[0]))
 
+    @property
+    def corr(self) -> NDArray[np.float32]:
+        """The correlation at the peak."""
+        return np.asarray(self.quality[QUALITY.index("corr")])
+
+    @property
+    def peak_ratio(self) -> NDArray[np.float32]:
+        """The second highest peak as a share of the highest."""
+        return np.asarray(self.quality[QUALITY.index("peak_ratio")])
+
     def without(self, cells: Cells, flag: int) -> "Matches":
         """Return a copy in which the valid vectors of `cells` are removed and get `flag`."""
         lost = cells & self.valid
@@ -63,8 +75,11 @@ class Matches(NamedTuple):
 
     def replace_cells(self, cells: Cells, other: "Matches") -> "Matches":
         """Return a copy that has the matches of another search at `cells`."""
-        both: list[Any] = list(zip(self, other, strict=True))
-        return Matches(*(np.where(cells, theirs, ours) for ours, theirs in both))
+        return Matches(
+            field=np.where(cells, other.field, self.field),
+            flag=np.where(cells, other.flag, self.flag),
+            quality=np.where(cells, other.quality, self.quality),
+        )
 
 
 class Search(NamedTuple):
@@ -108,7 +123,8 @@ class Searcher:
         self._scenes = list[SearchScene]()
         self._one_sum = one_sum
         if cells.any():
-            self._box, geometry = bounding_box(cells), Geometry((chip,), lattice.step, reach, reach)
+            self._box = bounding_box(cells)
+            geometry = Geometry((chip,), lattice.step, reach, reach)
             self._scenes = [SearchScene(*cut_chips(image, lattice, self._box, chip, reach), geometry) for image in pair]
 
     def search(self, chip: int, *searches: Search) -> Matches:
@@ -123,7 +139,7 @@ class Searcher:
         if not searches:
             return matches
         box = self._box
-        (first, second) = (scene.with_chip(chip) for scene in self._scenes)
+        first, second = (scene.with_chip(chip) for scene in self._scenes)
         passes = [
             Pass(s.limit, s.wanted[box][None].copy(), None if s.centre is None else s.centre[:, *box] * s.wanted[box])
             for s in searches
@@ -147,15 +163,15 @@ def _search_unmasked(
     shape = passes[0].wanted.shape[1:]
     y, x = first.geometry.corners(chip, (shape[0], shape[1]))
 
-    def share_valid(scene: SearchScene, shift: Any = (0, 0)) -> NDArray[np.float32]:
+    def share_valid(scene: SearchScene, shift: tuple[int, int] | NDArray[np.int64] = (0, 0)) -> NDArray[np.float32]:
         return np.asarray(1 - scene.count_masked(y + shift[0], x + shift[1], chip) / chip**2, np.float32)
 
-    own = share_valid(first)
+    first_share = share_valid(first)
     for search in passes:
-        there = share_valid(second) if search.centre is None else share_valid(second, search.centre)
-        search.wanted[0] &= (own >= MIN_VALID) & (there >= MIN_COMMON)
+        second_share = share_valid(second) if search.centre is None else share_valid(second, search.centre)
+        search.wanted[0] &= (first_share >= MIN_VALID) & (second_share >= MIN_COMMON)
     peaks = engine([(first.without_mask(), second.without_mask())], passes, rules)
-    return peaks | {"valid_fraction": own}
+    return peaks | {"valid_fraction": first_share}
 
 
 def search_cells(
@@ -180,7 +196,7 @@ class Refiner:
     """
 
     def __init__(
-        self, pair: Sequence[Image], lattice: Lattice, start: Field, chips: NDArray[Any], guide: Field | None = None
+        self, pair: Sequence[Image], lattice: Lattice, start: Field, chips: Widths, guide: Field | None = None
     ) -> None:
         self._step = lattice.step
         self._guide = guide
@@ -190,26 +206,27 @@ class Refiner:
             if guide is not None:
                 started = ~erode(~started, refine.reach(chip, lattice.step))
                 start = np.concatenate([start, np.where(started, guide, np.float32(np.nan))])
-            self._box, reach = bounding_box(started), int(np.nanmax(np.abs(start))) + 1 + refine.PIXELS
+            self._box = bounding_box(started)
+            reach = int(np.nanmax(np.abs(start))) + 1 + refine.PIXELS
             self._centre = reach + (chip - 1) / 2
             self._scenes = [scene.prepare(*cut_chips(image, lattice, self._box, chip, reach)) for image in pair]
 
-    def refine(self, start: Field, chips: NDArray[Any], wanted: Cells, witnesses: Cells) -> Refined:
-        """Refine the wanted cells; those `witnesses` that have a start say how their neighbours are sheared."""
+    def refine(self, start: Field, chips: Widths, wanted: Cells, shows_strain: Cells) -> Refined:
+        """Refine the wanted cells; their strain comes from the neighbours in `shows_strain` that have a start."""
         refined = Refined(start.copy(), np.full_like(start, np.nan), np.full_like(start[0], np.nan))
         if not (np.isfinite(start[0]) & wanted).any():
             return refined
         box = self._box
-        (first, second) = self._scenes
-        (dy, dx) = start[:, *self._box]
+        first, second = self._scenes
+        dy, dx = start[:, *self._box]
         options: dict[str, Any] = {"only": wanted[box], "guide": None if self._guide is None else self._guide[:, *box]}
-        better = refine.refine(
-            first, second, dy, dx, witnesses[box], chips[box], centre=self._centre, step=self._step, **options
+        result = refine.refine(
+            first, second, dy, dx, shows_strain[box], chips[box], centre=self._centre, step=self._step, **options
         )
-        done = (better["iterations"] > 0) & wanted[box]
-        np.copyto(refined.field[:, *box], [better["dy"], better["dx"]], where=done)
-        np.copyto(refined.error[:, *box], [better["dy_error"], better["dx_error"]], where=done)
-        np.copyto(refined.corr[box], np.minimum(better["corr"], 1), where=done)
+        is_refined = (result["iterations"] > 0) & wanted[box]
+        np.copyto(refined.field[:, *box], [result["dy"], result["dx"]], where=is_refined)
+        np.copyto(refined.error[:, *box], [result["dy_error"], result["dx_error"]], where=is_refined)
+        np.copyto(refined.corr[box], np.minimum(result["corr"], 1), where=is_refined)
         return refined
 
 

@@ -1,7 +1,6 @@
 """Patches: vectors that hang together. Chance matches do so only as far as their chips overlap."""
 
 import math
-from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -43,23 +42,44 @@ def in_patches(
 
 
 @njit(**JIT)
-def _grow(dy: Any, dx: Any, weight: Any, line: Any, squared: Any, reach: Any, stride: Any, kept: Any) -> Any:
+def _grow(
+    dy: NDArray[np.float32],
+    dx: NDArray[np.float32],
+    weight: NDArray[np.float32],
+    line: int,
+    squared: float,
+    reach: int,
+    stride: int,
+    kept: NDArray[np.bool_],
+) -> None:
     """Grow a patch breadth first from every cell, until it is heavy enough."""
     side = 2 * reach + 1
-    visited, queue = np.full(dy.size, -1, np.int32), np.empty((side * side, 3), np.int64)
+    visited = np.full(dy.size, -1, np.int32)
+    queue = np.empty((side * side, 3), np.int64)
     for cell in range(dy.size):
         if math.isnan(dy[cell]):
             continue
-        queue[0, 0], queue[0, 1], queue[0, 2], visited[cell] = cell, 0, 0, cell
-        head, tail, total = 0, 1, np.float64(weight[cell])
+        queue[0, 0] = cell
+        queue[0, 1] = 0
+        queue[0, 2] = 0
+        visited[cell] = cell
+        head = 0
+        tail = 1
+        total = np.float64(weight[cell])
         while head < tail and total < 1:
-            here, row, column = queue[head, 0], queue[head, 1], queue[head, 2]
+            here = queue[head, 0]
+            row = queue[head, 1]
+            column = queue[head, 2]
             head += 1
             for down, right in ((0, 1), (1, 0), (0, -1), (-1, 0)):
                 there = here + (down * line + right) * stride
                 if visited[there] == cell or abs(row + down) > reach or abs(column + right) > reach:
                     continue
                 if (dy[there] - dy[here]) ** 2 + (dx[there] - dx[here]) ** 2 <= squared:
-                    queue[tail, 0], queue[tail, 1], queue[tail, 2] = there, row + down, column + right
-                    visited[there], tail, total = cell, tail + 1, total + weight[there]
+                    queue[tail, 0] = there
+                    queue[tail, 1] = row + down
+                    queue[tail, 2] = column + right
+                    visited[there] = cell
+                    tail += 1
+                    total += weight[there]
         kept[cell] = total >= 1

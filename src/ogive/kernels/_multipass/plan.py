@@ -12,8 +12,12 @@ from . import guide
 
 NEIGHBOURS_PER_CHIP = 4
 """Neighbours lie a quarter of the smallest chip apart; on finer grids, so many along a chip."""
-PATCH_RADIUS, LARGE_PATCH_RADIUS, RESIDUAL_PATCH_RADIUS = 6, 8, 3
-"""Neighbours to each side that a patch is followed for: with the smallest chip, a larger one, on the deformed image."""
+PATCH_RADIUS = 6
+"""Neighbours to each side that a patch of the smallest chip is followed for."""
+LARGE_PATCH_RADIUS = 8
+"""Neighbours to each side for a patch of larger chips."""
+RESIDUAL_PATCH_RADIUS = 3
+"""Neighbours to each side for a patch on the deformed image."""
 GROWTH_RADIUS = 4
 """Neighbours by which the second match may go beyond the first: a gap of two chips is closed from its sides."""
 FILL_RADIUS = 2 * GROWTH_RADIUS
@@ -75,13 +79,13 @@ class Plan:
         """Return the distance of the neighbours of a larger chip [cells]."""
         return max(1, round(chip / (2 * NEIGHBOURS_PER_CHIP * self.cell)))
 
-    def witnesses(self, chip: int) -> int:
-        """Return the radius of the neighbours that the refinement of a cell reads [cells]."""
+    def strain_radius(self, chip: int) -> int:
+        """Return the radius of the neighbours from which the refinement takes a cell's strain [cells]."""
         return refine.reach(chip, self.cell)
 
     @property
     def reaches(self) -> int:
-        """The factor on the distance over which starts must be known: a witness's block lies between further cells."""
+        """The factor on the distance over which starts must be known: a neighbour's block needs further cells."""
         return 2 if self.shortcuts else 1
 
     @property
@@ -92,23 +96,23 @@ class Plan:
     @property
     def refined(self) -> int:
         """Margin of the cells that are refined on the images as they are."""
-        return (HALF_CHIP + 1) * self.stride + self.reaches * self.witnesses(self.chips[-1])
+        return (HALF_CHIP + 1) * self.stride + self.reaches * self.strain_radius(self.chips[-1])
 
     @property
     def matched_again(self) -> int:
         """Margin of the cells that are searched on the deformed image."""
-        return max(self.witnesses(self.chips[0]), self.stride) + RESIDUAL_PATCH_RADIUS * self.stride
+        return max(self.strain_radius(self.chips[0]), self.stride) + RESIDUAL_PATCH_RADIUS * self.stride
 
     @property
     def sided(self) -> int:
         """Margin of the cells that are asked on which side of a sharp margin they lie."""
-        beside = max(self.refined, self.matched_again + self.witnesses(self.chips[0]) + HALF_CHIP * self.stride)
-        return beside + MARGIN_RADIUS * self.stride
+        at_margins = max(self.refined, self.matched_again + self.strain_radius(self.chips[0]) + HALF_CHIP * self.stride)
+        return at_margins + MARGIN_RADIUS * self.stride
 
     @property
     def searched(self) -> int:
         """Margin of the cells that are searched on the images as they are."""
-        around = max(self.deformed_around + 1, self.witnesses(self.chips[0]) + self.stride)
+        around = max(self.deformed_around + 1, self.strain_radius(self.chips[0]) + self.stride)
         known = max(
             self.matched_again + around + (FILL_RADIUS + 1 + sum(SMOOTHING_RADII)) * self.stride,
             self.sided + HALF_CHIP * self.stride,

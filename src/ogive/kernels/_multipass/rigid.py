@@ -4,7 +4,6 @@ A single peak proves nothing: unrelated chips give one, too, and so do all chips
 only in a patch of similar ones, whose peaks add up to a score.
 """
 
-from functools import partial
 from typing import NamedTuple
 
 import numpy as np
@@ -12,10 +11,10 @@ from numpy.typing import NDArray
 from scipy import ndimage
 
 from ... import flags
-from . import guide as _guide
 from . import plan as _plan
 from .deform import dilate
 from .fit import fit
+from .guide import measure_guide
 from .job import Job
 from .lattice import (
     Cells,
@@ -23,23 +22,34 @@ from .lattice import (
     Matches,
     Search,
     Searcher,
+    Widths,
 )
 from .patches import in_patches
+from .plan import Plan
 
 NAN = np.float32(np.nan)
-GUIDED_SEARCH_PX, UNGUIDED_SEARCH_PX = 5, 8
-"""Range of the search around the guide, and around zero where there is no guide."""
-MIN_PATCH_SCORE, MIN_LARGE_PATCH_SCORE = 8.0, 10.0
-"""Least sum of `score_peaks` of a patch, with the smallest chip and with a larger one. Of unrelated images of ice,
-cloud, fields and noise, no patch has passed."""
-MAX_JUMP_PX, MAX_SMOOTH_JUMP_PX = 1.5, 0.75
-"""Most that neighbours of one patch differ: with the smallest chip, a shear of 0.19; and where the field is smooth."""
-MIN_CORRELATION, MIN_LARGE_CORRELATION = 0.2, 0.12
-"""Lower peaks are rejected. Chance correlations fall with the width of the chip."""
+GUIDED_SEARCH_PX = 5
+"""Range of the search around the guide."""
+UNGUIDED_SEARCH_PX = 8
+"""Range of the search around zero, where there is no guide."""
+MIN_PATCH_SCORE = 8.0
+"""Least sum of `score_peaks` in a patch. Of unrelated images of ice, cloud, fields and noise, no patch has passed."""
+MIN_LARGE_PATCH_SCORE = 10.0
+"""Least sum in a patch of larger chips."""
+MAX_JUMP_PX = 1.5
+"""Most that neighbours in a patch of the smallest chip differ: a shear of 0.19."""
+MAX_SMOOTH_JUMP_PX = 0.75
+"""Most that neighbours differ where the field is smooth: for larger chips, and on the deformed image."""
+MIN_CORRELATION = 0.2
+"""Lower peaks are rejected."""
+MIN_LARGE_CORRELATION = 0.12
+"""Least peak of a larger chip, whose chance correlations are lower."""
 CHANCE_CORRELATION = 0.3
 """The correlation that one unrelated chip in a hundred reaches."""
-WEAK_CORRELATION, WEAK_PEAK_RATIO = 0.4, 0.8
-"""A larger chip is tried below this correlation, twice what chance gives, or above this ratio of the second peak."""
+WEAK_CORRELATION = 0.4
+"""A larger chip is tried below this correlation, twice what chance gives."""
+WEAK_PEAK_RATIO = 0.8
+"""It is also tried if the second peak exceeds this share of the first."""
 MAX_CHIP_DIFFERENCE_PX = 3.0
 """A larger chip that differs by more from a valid smaller one has matched other ground: the smaller stays."""
 MIN_CORE_FRACTION = 0.3
@@ -53,71 +63,108 @@ class Rigid(NamedTuple):
     """Matches of chips on the images as they are."""
 
     matches: Matches
-    chips: NDArray[np.int64]
-    weak: Cells
+    chips: Widths
+    is_weak: Cells
     """The cells where the smallest chip has failed, or nearly, and no larger one has taken over."""
+
+
+class _GuidedSearch:
+    """Searches for chips around a guide, in the `area` that later passes need.
+
+    `fine_guide` and `coarse_guide` come from images of half and a quarter the size.
+    """
+
+    def __init__(self, job: Job, search: int) -> None:
+        plan = job.plan
+        levels = [window.levels for window in job.pair]
+        self.area = job.within(plan.searched)
+        guides = measure_guide(job.engine, levels, job.lattice, self.area, plan.chips[0], search, plan.shortcuts)
+        self.fine_guide, self.coarse_guide = guides
+        self._cells = self.area & find_cells_with_data(job)
+        farthest = np.abs(np.nan_to_num([guide[:, self._cells] for guide in guides])).max(initial=0)
+        reach = UNGUIDED_SEARCH_PX + int(np.rint(farthest))
+        self._searcher = Searcher(
+            job.engine, job.images, job.lattice, self._cells, plan.chips[-1], reach, plan.shortcuts
+        )
+
+    def search_around(self, guide: Field, chip: int, wanted: Cells) -> Matches:
+        """Return the peaks of the wanted cells around a guide, or around zero where it has a gap."""
+        is_guided = np.isfinite(guide[0])
+        centre = np.rint(np.where(is_guided, guide, 0)).astype(np.int64)
+        wanted = wanted & self._cells
+        guided = Search(wanted & is_guided, GUIDED_SEARCH_PX, centre)
+        unguided = Search(wanted & ~is_guided, UNGUIDED_SEARCH_PX, centre)
+        return self._searcher.search(chip, guided, unguided)
 
 
 def match_rigid(job: Job, search: int) -> Rigid:
     """Match chips around the guide: the smallest, then larger ones where it is weak."""
     plan = job.plan
-    lattice = job.lattice
-    chip = job.plan.chips[0]
-    area = job.within(plan.searched)
-    near, far = _guide.measure_guide(
-        job.engine, [w.levels for w in job.pair], lattice, area, chip, search, plan.shortcuts
-    )
-    cells = area & find_cells_with_data(job)
-    reach = UNGUIDED_SEARCH_PX + int(np.rint(np.abs(np.nan_to_num([near[:, cells], far[:, cells]])).max(initial=0)))
-    searcher = Searcher(job.engine, job.images, lattice, cells, plan.chips[-1], reach, plan.shortcuts)
-    search_around = partial(_search_around, searcher, cells)
-    # 1. The smallest chip. Along a margin the guide may be that of the other side, so weak cells try the second.
-    guide = np.where(np.isfinite(near), near, far)
-    peaks = search_around(chip, area, guide)
-    again = area & ~(peaks.quality[0] >= WEAK_CORRELATION) & (np.abs(far - guide).max(0) > GUIDED_SEARCH_PX - 1)
-    others = search_around(chip, again, far)
-    peaks = peaks.replace_cells(others.valid & (others.quality[0] >= WEAK_CORRELATION), others)
-    sparse = min(1.0, chip / (_plan.NEIGHBOURS_PER_CHIP * plan.stride * plan.cell)) ** 2
-    needed = MIN_PATCH_SCORE * max(0.5, sparse * max(1.0, 32 / chip))
-    kept = in_patches(
-        peaks.field, score_peaks(peaks, chip) / needed, jump=MAX_JUMP_PX, reach=_plan.PATCH_RADIUS, stride=plan.stride
-    )
-    matches = peaks.without(peaks.quality[0] < MIN_CORRELATION, flags.LOW_CORRELATION).without(~kept, flags.NEIGHBOURS)
+    searcher = _GuidedSearch(job, search)
+    peaks = _search_smallest(searcher, plan.chips[0])
+    matches = _drop_chance_peaks(peaks, plan)
+    chips = np.full(job.lattice.shape, plan.chips[0])
+
+    is_strong = (peaks.corr >= WEAK_CORRELATION) & (peaks.peak_ratio < WEAK_PEAK_RATIO)
+    was_weak = searcher.area & ~is_strong & ~flags.has(peaks.flag, flags.NO_DATA)
+    is_weak = was_weak.copy()
+    for chip in plan.chips[1:]:
+        larger = _match_larger(job, searcher, chip, peaks, was_weak)
+        is_taken = is_weak & larger.valid
+        is_taken &= ~(np.abs(larger.field - matches.field).max(0) > MAX_CHIP_DIFFERENCE_PX)
+        matches = matches.replace_cells(is_taken, larger)
+        chips[is_taken] = chip
+        is_weak &= ~is_taken
+
+    matches = _drop_edge_matches(job, matches, flags.failed(matches.flag) | (chips > plan.chips[0]))
+    return Rigid(matches, chips, is_weak | ~matches.valid)
+
+
+def _search_smallest(searcher: _GuidedSearch, chip: int) -> Matches:
+    """Return the peaks of the smallest chip. At a margin the guide may be the other side's, so weak cells try both."""
+    guide = np.where(np.isfinite(searcher.fine_guide), searcher.fine_guide, searcher.coarse_guide)
+    peaks = searcher.search_around(guide, chip, searcher.area)
+    guides_differ = np.abs(searcher.coarse_guide - guide).max(0) > GUIDED_SEARCH_PX - 1
+    tries_again = searcher.area & guides_differ & ~(peaks.corr >= WEAK_CORRELATION)
+    others = searcher.search_around(searcher.coarse_guide, chip, tries_again)
+    return peaks.replace_cells(others.valid & (others.corr >= WEAK_CORRELATION), others)
+
+
+def _drop_chance_peaks(peaks: Matches, plan: Plan) -> Matches:
+    """Drop the peaks of the smallest chip that are low, or that form no patch."""
+    chip = plan.chips[0]
+    density = min(1.0, chip / (_plan.NEIGHBOURS_PER_CHIP * plan.stride * plan.cell)) ** 2
+    needed_score = MIN_PATCH_SCORE * max(0.5, density * max(1.0, 32 / chip))
+    weight = score_peaks(peaks, chip) / needed_score
+    is_in_patch = in_patches(peaks.field, weight, jump=MAX_JUMP_PX, reach=_plan.PATCH_RADIUS, stride=plan.stride)
+    matches = peaks.without(peaks.corr < MIN_CORRELATION, flags.LOW_CORRELATION)
+    matches = matches.without(~is_in_patch, flags.NEIGHBOURS)
     # Chance matches around zero attach themselves to the patch of the rock, and would call the ice beside it still.
-    still = (peaks.quality[0] < CHANCE_CORRELATION) & (np.abs(peaks.field).max(0) < GUIDED_SEARCH_PX)
-    matches = matches.without(
-        still & (_find_best_nearby(peaks, plan.stride) > 2 * WEAK_CORRELATION), flags.LOW_CORRELATION
-    )
-    chips = np.full(lattice.shape, chip)
-    # 2. Larger chips. Strong peaks of the smallest vouch for their neighbours; masked cells stay empty.
-    is_open = area & ~((peaks.quality[0] >= WEAK_CORRELATION) & (peaks.quality[2] < WEAK_PEAK_RATIO))
-    is_open &= ~flags.has(peaks.flag, flags.NO_DATA)
-    weak = is_open.copy()
-    for large in plan.chips[1:]:
-        stride = plan.large_stride(large)
-        wanted = area & dilate(weak, stride)
-        larger = search_around(large, wanted, np.where(np.isfinite(far), far, near))
-        both = peaks.replace_cells(wanted, larger)
-        weight = score_peaks(both, large) / MIN_LARGE_PATCH_SCORE
-        kept = in_patches(both.field, weight, jump=MAX_SMOOTH_JUMP_PX, reach=_plan.LARGE_PATCH_RADIUS, stride=stride)
-        larger = larger.without(~(kept & is_open & (larger.quality[0] >= MIN_LARGE_CORRELATION)), flags.NEIGHBOURS)
-        middle = fit(job.highpassed, lattice, larger.field, chip)
-        # Ground under its rim that matches well, such as rock on both sides of the ice, raises the bar for its middle.
-        taken = middle > np.maximum(
-            MIN_CORE_FRACTION * larger.quality[0],
-            MIN_EDGE_CORE_FRACTION * (_find_best_nearby(peaks, stride) - WEAK_CORRELATION),
-        )
-        taken &= ~(np.abs(larger.field - matches.field).max(0) > MAX_CHIP_DIFFERENCE_PX)
-        matches = matches.replace_cells(taken, larger)
-        chips[taken] = large
-        is_open &= ~taken
-    matches = _drop_edge_matches(job, matches, flags.failed(matches.flag) | (chips > chip))
-    return Rigid(matches, chips, is_open | ~matches.valid)
+    is_chance_at_zero = (peaks.corr < CHANCE_CORRELATION) & (np.abs(peaks.field).max(0) < GUIDED_SEARCH_PX)
+    is_near_strong_match = _find_best_nearby(peaks, plan.stride) > 2 * WEAK_CORRELATION
+    return matches.without(is_chance_at_zero & is_near_strong_match, flags.LOW_CORRELATION)
+
+
+def _match_larger(job: Job, searcher: _GuidedSearch, chip: int, smallest: Matches, is_weak: Cells) -> Matches:
+    """Return the matches of a larger chip around the weak cells; the peaks of the `smallest` complete its patches."""
+    stride = job.plan.large_stride(chip)
+    is_searched = searcher.area & dilate(is_weak, stride)
+    guide = np.where(np.isfinite(searcher.coarse_guide), searcher.coarse_guide, searcher.fine_guide)
+    peaks = searcher.search_around(guide, chip, is_searched)
+    both = smallest.replace_cells(is_searched, peaks)
+    weight = score_peaks(both, chip) / MIN_LARGE_PATCH_SCORE
+    is_in_patch = in_patches(both.field, weight, jump=MAX_SMOOTH_JUMP_PX, reach=_plan.LARGE_PATCH_RADIUS, stride=stride)
+    is_candidate = is_in_patch & is_weak & (peaks.corr >= MIN_LARGE_CORRELATION)
+    core_corr = fit(job.highpassed, job.lattice, np.where(is_candidate, peaks.field, NAN), job.plan.chips[0])
+    # Ground under its rim that matches well, such as rock on both sides of the ice, raises the bar for its middle.
+    by_rim = MIN_EDGE_CORE_FRACTION * (_find_best_nearby(smallest, stride) - WEAK_CORRELATION)
+    has_good_core = core_corr > np.maximum(MIN_CORE_FRACTION * peaks.corr, by_rim)
+    return peaks.without(~has_good_core, flags.NEIGHBOURS)
 
 
 def _find_best_nearby(peaks: Matches, stride: int) -> NDArray[np.float32]:
     """Return the highest correlation within a chip and a quarter of each cell."""
-    return np.asarray(ndimage.maximum_filter(np.nan_to_num(peaks.quality[0]), 2 * _plan.SPREAD_RADIUS * stride + 1))
+    return np.asarray(ndimage.maximum_filter(np.nan_to_num(peaks.corr), 2 * _plan.SPREAD_RADIUS * stride + 1))
 
 
 def _drop_edge_matches(job: Job, matches: Matches, gaps: Cells) -> Matches:
@@ -126,24 +173,16 @@ def _drop_edge_matches(job: Job, matches: Matches, gaps: Cells) -> Matches:
     They lie between a gap and much better matches. Under thin cloud, correlation fades slowly, and nothing is asked.
     """
     reach = _plan.EDGE_RADIUS * job.plan.stride
-    best = ndimage.maximum_filter(np.where(matches.valid, matches.quality[0], 0), 2 * reach + 1)
+    best = ndimage.maximum_filter(np.where(matches.valid, matches.corr, 0), 2 * reach + 1)
     fringe = dilate(gaps, reach) & (best > WEAK_CORRELATION)
-    middle = fit(job.highpassed, job.lattice, np.where(fringe, matches.field, NAN), job.plan.middle)
-    return matches.without(middle < MIN_EDGE_CORE_FRACTION * (best - WEAK_CORRELATION), flags.LOW_CORRELATION)
-
-
-def _search_around(searcher: Searcher, cells: Cells, chip: int, wanted: Cells, guide: Field) -> Matches:
-    guided = np.isfinite(guide[0])
-    centre = np.rint(np.where(guided, guide, 0)).astype(np.int64)
-    wanted = wanted & cells
-    searches = Search(wanted & guided, GUIDED_SEARCH_PX, centre), Search(wanted & ~guided, UNGUIDED_SEARCH_PX, centre)
-    return searcher.search(chip, *searches)
+    core_corr = fit(job.highpassed, job.lattice, np.where(fringe, matches.field, NAN), job.plan.middle)
+    return matches.without(core_corr < MIN_EDGE_CORE_FRACTION * (best - WEAK_CORRELATION), flags.LOW_CORRELATION)
 
 
 def find_cells_with_data(job: Job) -> Cells:
     """Return the cells near rows and columns in which image 1 has pixels; the others need not be cut out."""
     valid = job.pair[0].image.valid
-    reach = job.plan.chips[-1] + job.plan.witnesses(job.plan.chips[0]) * job.plan.cell
+    reach = job.plan.chips[-1] + job.plan.strain_radius(job.plan.chips[0]) * job.plan.cell
     assert valid is not None
     near = (ndimage.maximum_filter1d(valid.any(axis), 2 * reach + 1) for axis in (1, 0))
     rows, columns = (line[job.lattice.centres(axis).astype(int)] for axis, line in enumerate(near))
@@ -156,5 +195,5 @@ def score_peaks(matches: Matches, chip: int) -> NDArray[np.float32]:
     Unlike the peak itself, that hardly depends on the texture. What any chip of this width shows is taken off, and no
     vector counts for more than half a unit, so that a few chips on one bright feature prove nothing.
     """
-    corr, _, ratio, _ = matches.quality
-    return np.asarray(np.nan_to_num((corr * (1 - ratio) - np.float32(0.64 / chip)).clip(0, 0.5)), np.float32)
+    prominence = matches.corr * (1 - matches.peak_ratio) - np.float32(0.64 / chip)
+    return np.asarray(np.nan_to_num(prominence.clip(0, 0.5)), np.float32)

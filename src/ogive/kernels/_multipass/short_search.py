@@ -51,8 +51,10 @@ from .._correlation.sweep import Layout, plan_layout, sweep
 
 Floats = NDArray[np.float32]
 Integers = NDArray[np.int64]
-_TALL, _LOW = (0.0,) * 9, (0.0,) * 7
+_TALL = (0.0,) * 9
 """Rows of displacements in a band. Its sums stay in the 16 registers of AVX2, beside four pixels and a row."""
+_LOW = (0.0,) * 7
+"""Rows in a band, where the tall one would leave a remainder."""
 _PEAK_VALUES = 8
 """The numbers that `read_peak` gives."""
 _CHUNK = VECTOR * WIDTH
@@ -103,7 +105,8 @@ class Cache(NamedTuple):
 
 def match(pairs: Sequence[tuple[SearchScene, SearchScene]], passes: Sequence[Pass], rules: Rules) -> Displacements:
     """Return the peaks and flags of the wanted cells, as an `Engine`; the other cells get NO_DATA."""
-    ((first, second),), shape = pairs, passes[0].wanted.shape[1:]
+    ((first, second),) = pairs
+    shape = passes[0].wanted.shape[1:]
     chips = _lay_blocks(first, second)
     moments = allocate_columns(chips.first), allocate_table(chips.second, [chips.width], np.float32)
     out = {name: np.full(shape, np.nan, np.float32) for name in ("dy", "dx", "corr", "snr", "peak_ratio")}
@@ -126,14 +129,16 @@ def match(pairs: Sequence[tuple[SearchScene, SearchScene]], passes: Sequence[Pas
 
 
 def _lay_blocks(first: SearchScene, second: SearchScene) -> Chips:
-    geometry, (height, width) = first.geometry, first.image.shape
+    geometry = first.geometry
+    height, width = first.image.shape
     cells = np.arange(max(height, width) // geometry.step + 2)
     edges = np.add.outer(geometry.origin + geometry.step * cells, geometry.cuts[:-1]).ravel()
     moved = ensure_padded(second.image, np.float32)
     if 2 * geometry.search + 1 < len(_LOW):  # a band reads beyond so low a window
         moved = allocate_padded(moved.shape, behind=len(_LOW) * width)
         moved[:] = second.image
-    along, depth = geometry.cuts.size - 1, int(geometry.spans[0, 1])
+    along = geometry.cuts.size - 1
+    depth = int(geometry.spans[0, 1])
     return Chips(ensure_padded(first.image, np.float32), moved, edges, along, depth, int(geometry.chips[0]))
 
 
@@ -149,7 +154,8 @@ def _group_cells(search: Pass, layout: Layout) -> Groups:
 
 
 def _allocate_cache(layout: Layout, size: int) -> Cache:
-    (depth, columns), (rows, across) = layout.blocks, layout.window
+    depth, columns = layout.blocks
+    rows, across = layout.window
     vectors = max(rows, len(_LOW)) * round_to_vectors(across) // WIDTH
     # An odd number of vectors: places a power of two apart would compete for the same lines of the processor's cache.
     room = (vectors | 1) * WIDTH
@@ -165,23 +171,30 @@ def _allocate_cache(layout: Layout, size: int) -> Cache:
 @njit(**LEAN)
 def _search_groups(chips: Chips, groups: Groups, cache: Cache, own: Columns, moved: Table, peaks: Floats) -> None:
     """Write the peak of each cell; `own` and `moved` keep the moments of the chips of image 1 and 2."""
-    depth, size, start = chips.depth, groups.size, np.int64(0)
+    depth = chips.depth
+    size = groups.size
+    start = np.int64(0)
     for group in range(len(groups.ends)):
         windows = groups.windows[group]
         window = ShiftRange(windows[0], windows[1], windows[2], windows[3])
         pitch = pitch_of(window.columns)
-        last_top, next_column = -1, 0
+        last_top = -1
+        next_column = 0
         for k in range(start, groups.ends[group]):
-            top, left = groups.cells[k, 0] * chips.along, groups.cells[k, 1] * chips.along
-            dy, dx = groups.cells[k, 2], groups.cells[k, 3]
+            top = groups.cells[k, 0] * chips.along
+            left = groups.cells[k, 1] * chips.along
+            dy = groups.cells[k, 2]
+            dx = groups.cells[k, 3]
             # 1. The sums of products. Within a row, the chip before has left some of the columns.
             for column in range(max(left, next_column) if top == last_top else left, left + depth):
                 _sum_column(chips, cache, window, group, top, column)
-            last_top, next_column = top, left + depth
+            last_top = top
+            next_column = left + depth
             at = (dy - window.top) * pitch
             _add_up(cache.columns, at, cache.columns.shape[1], left % depth, depth, size * pitch, cache.chip, 0)
             # 2. The correlations, and their peak.
-            y, x = chips.edges[top], chips.edges[left]
+            y = chips.edges[top]
+            x = chips.edges[left]
             fill_table(moved, 0, chips.width, (y + dy, x + dx), (size, size))
             plain, squares = sum_chip_pixels(chips.first, y, x, chips.width, own)
             mean, inverse = normalise(plain, squares, chips.width)
@@ -198,7 +211,9 @@ def _normalise_sums(
     sums: Floats, at: int, pitch: int, mean: Vector, inverse: Vector, table: Floats, there: int, size: int, out: Floats
 ) -> None:
     """Turn the sums from `at` on into correlations, with the moments of chip 1 and the table's from `there` on."""
-    line, plane, out_pitch = table.shape[3], table.shape[2] * table.shape[3], pitch_of(size)
+    line = table.shape[3]
+    plane = table.shape[2] * table.shape[3]
+    out_pitch = pitch_of(size)
     for u in range(0, out_pitch, WIDTH):
         is_inside = numbers() < size - u
         for v in range(size):
@@ -210,7 +225,9 @@ def _normalise_sums(
 @njit(**LEAN, forceinline=True)
 def _sum_column(chips: Chips, cache: Cache, window: ShiftRange, group: int, top: int, column: int) -> None:
     """Sum the blocks of one column of a chip into its cache, and multiply those that the chip above has not left."""
-    (columns, depth, room), edges, line = cache.blocks.shape, chips.edges, chips.first.shape[1]
+    columns, depth, room = cache.blocks.shape
+    edges = chips.edges
+    line = chips.first.shape[1]
     place = column % columns
     ring = first = top % depth
     for row in range(top, top + depth):
@@ -221,7 +238,8 @@ def _sum_column(chips: Chips, cache: Cache, window: ShiftRange, group: int, top:
             shape = edges[row + 1] - edges[row], edges[column + 1] - edges[column]
             _multiply_block(chips.first, chips.second, at, shape, window, cache.blocks, (place * depth + ring) * room)
         ring = ring + 1 if ring + 1 < depth else 0
-    count, to = window.rows * pitch_of(window.columns), column % depth * cache.columns.shape[1]
+    count = window.rows * pitch_of(window.columns)
+    to = column % depth * cache.columns.shape[1]
     _add_up(cache.blocks, place * depth * room, room, first, depth, count, cache.columns, to)
 
 
@@ -229,7 +247,8 @@ def _sum_column(chips: Chips, cache: Cache, window: ShiftRange, group: int, top:
 def _add_up(values: Floats, at: int, gap: int, first: int, depth: int, count: int, out: Floats, to: int) -> None:
     """Add up a ring of `depth` terms that lie `gap` apart, from term `first` on: `count` values, in whole chunks."""
     for chunk in range(0, count, _CHUNK):
-        sums, ring = zero_vectors(values, EIGHT), first
+        sums = zero_vectors(values, EIGHT)
+        ring = first
         for _ in range(depth):
             sums = filter_columns(values, at + ring * gap + chunk, WIDTH, (single(1),), sums)
             ring = ring + 1 if ring + 1 < depth else 0
@@ -242,7 +261,9 @@ def _multiply_block(
     first: Floats, second: Floats, at: int, shape: tuple[int, int], window: ShiftRange, out: Floats, to: int
 ) -> None:
     """Write the sums of the block that begins at `at`, at all displacements of a window."""
-    line, pitch, done = first.shape[1], pitch_of(window.columns), 0
+    line = first.shape[1]
+    pitch = pitch_of(window.columns)
+    done = 0
     while done < window.rows:
         rest = window.rows - done
         is_low = rest <= len(_LOW) or len(_TALL) < rest <= 2 * len(_LOW) or window.rows < len(_TALL)
@@ -250,7 +271,8 @@ def _multiply_block(
         # The last band overlaps the one before, so that it reads nothing beyond the window.
         row = max(min(done, window.rows - band), 0)
         for u in range(0, pitch, WIDTH):
-            there, target = at + (window.top + row) * line + window.left + u, to + row * pitch + u
+            there = at + (window.top + row) * line + window.left + u
+            target = to + row * pitch + u
             if is_low:
                 _multiply_band(_LOW, first, at, second, there, shape, out, target, pitch)
             else:
@@ -271,8 +293,10 @@ def _multiply_band(
     pitch: int,
 ) -> None:
     """Write the sums of one vector of displacements across, and of as many down as the tuple `rows` is long."""
-    (height, width), line = shape, first.shape[1]
-    sums, v = zero_vectors(first, rows), 0
+    height, width = shape
+    line = first.shape[1]
+    sums = zero_vectors(first, rows)
+    v = 0
     # Each row of image 2 is loaded once for several rows of the block. Only AVX-512 has the registers for eight.
     while WIDTH > VECTOR and v + len(EIGHT) <= height:
         for k in range(v * line, v * line + width):

@@ -6,7 +6,21 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
-from ...core._jit.simd import LEAN, WIDTH, double, load, multiply_add, pad_rows, round_to_vectors, some, store, where
+from ...core._jit.simd import (
+    LEAN,
+    WIDTH,
+    Vector,
+    double,
+    load,
+    multiply_add,
+    pad_rows,
+    round_to_vectors,
+    some,
+    store,
+    where,
+)
+from .icgn import Index
+from .state import Float, Real
 
 HALF = 2
 """Neighbours on each side: 5 x 5."""
@@ -17,7 +31,9 @@ MIN_SPREAD = 4.0
 rows of five have 2.5, three rows of three 6."""
 SWEEPS = 4
 """Times the neighbours are corrected for their own strain; each leaves about a fifth of the error."""
-KNOWN, FIELD, LEVER = 0, 1, 3
+KNOWN = 0
+FIELD = 1
+LEVER = 3
 """Planes of `Cells`: 1 where a cell counts; its dy and dx; what each element of the gradient adds to dy, then to dx."""
 
 
@@ -38,7 +54,8 @@ def stride(chip: int, step: int) -> int:
 
 def cells_of(field: NDArray[Any], known: NDArray[np.bool_], leverage: NDArray[Any], space: int, step: int) -> Cells:
     """Build `Cells` from dy, dx (2, ny, nx) [px], the `known` cells, and leverage (2, 4, ny, nx) [px per px/px]."""
-    (ny, nx), margin = known.shape, HALF * space
+    ny, nx = known.shape
+    margin = HALF * space
     planes = np.zeros((LEVER + 8, ny + 2 * margin, round_to_vectors(nx) + 2 * margin))
     inner = planes[:, margin:-margin, margin : margin + nx]
     inner[KNOWN] = known
@@ -73,42 +90,54 @@ def scatter(cells: Cells, surface: NDArray[np.float64], half: int) -> NDArray[np
 
 
 @njit(**LEAN)
-def _gather(cells: Any, i: Any, j: Any, surface: Any, out: Any) -> Any:
+def _gather(cells: Cells, i: int, j: int, surface: Float, out: Float) -> None:
     """Gather the neighbours of a vector of cells: whether they count, and dy and dx less what their strain adds."""
     planes, space, distance = cells
-    gap, side = planes.shape[1] * planes.shape[2], 2 * HALF + 1
+    gap = planes.shape[1] * planes.shape[2]
+    side = 2 * HALF + 1
     for k in range(side):
         for m in range(side):
-            at, to = (i + k * space) * planes.shape[2] + j + m * space, (k * side + m) * WIDTH
-            dy, dx = double(0), double(0)
+            at = (i + k * space) * planes.shape[2] + j + m * space
+            to = (k * side + m) * WIDTH
+            dy = double(0)
+            dx = double(0)
             for element in range(4):
                 # The gradient at the neighbour is that of the centre, plus the second derivatives times its offset.
                 second = (4 + element // 2 * 3 + element % 2) * WIDTH
-                e = multiply_add(load(surface, second + WIDTH), (k - HALF) * distance, load(surface, element * WIDTH))
-                e = multiply_add(load(surface, second), (m - HALF) * distance, e)
-                dy = multiply_add(e, load(planes, (LEVER + element) * gap + at), dy)
-                dx = multiply_add(e, load(planes, (LEVER + 4 + element) * gap + at), dx)
+                strain = multiply_add(
+                    load(surface, second + WIDTH), (k - HALF) * distance, load(surface, element * WIDTH)
+                )
+                strain = multiply_add(load(surface, second), (m - HALF) * distance, strain)
+                dy = multiply_add(strain, load(planes, (LEVER + element) * gap + at), dy)
+                dx = multiply_add(strain, load(planes, (LEVER + 4 + element) * gap + at), dx)
             store(out, to, load(planes, KNOWN * gap + at))
             store(out, to + side * side * WIDTH, load(planes, FIELD * gap + at) - dy)
             store(out, to + 2 * side * side * WIDTH, load(planes, (FIELD + 1) * gap + at) - dx)
 
 
 @njit(**LEAN)
-def _moments(neighbours: Any, plane: Any) -> Any:
+def _moments(neighbours: Float, plane: Index) -> tuple[Vector, ...]:
     """Compute the sums of what `_gather` gave times 1, k, m, k², k m, m²; k rows down, m to the right."""
     s = sk = sm = skk = skm = smm = double(0)
     for k in range(-HALF, HALF + 1):
         at = (plane * 25 + 12 + 5 * k) * WIDTH
-        left, right = load(neighbours, at - WIDTH), load(neighbours, at + WIDTH)
-        first, last = load(neighbours, at - 2 * WIDTH), load(neighbours, at + 2 * WIDTH)
-        row, along = load(neighbours, at) + (left + right) + (first + last), right - left + 2 * (last - first)
-        s, sk, skk = s + row, sk + k * row, skk + k * k * row
-        sm, skm, smm = sm + along, skm + k * along, smm + (left + right + 4 * (first + last))
+        left = load(neighbours, at - WIDTH)
+        right = load(neighbours, at + WIDTH)
+        first = load(neighbours, at - 2 * WIDTH)
+        last = load(neighbours, at + 2 * WIDTH)
+        row = load(neighbours, at) + (left + right) + (first + last)
+        along = right - left + 2 * (last - first)
+        s += row
+        sk += k * row
+        skk += k * k * row
+        sm += along
+        skm += k * along
+        smm += left + right + 4 * (first + last)
     return s, sk, sm, skk, skm, smm
 
 
 @njit(**LEAN)
-def _surfaces(cells: Any, wanted: Any, surface: Any, neighbours: Any, out: Any) -> Any:
+def _surfaces(cells: Cells, wanted: Real, surface: Float, neighbours: Float, out: Float) -> None:
     for here in range(0, wanted.size, WIDTH):
         if some(load(wanted, here) > 0):
             for k in range(10):
@@ -121,18 +150,23 @@ def _surfaces(cells: Any, wanted: Any, surface: Any, neighbours: Any, out: Any) 
 
 
 @njit(**LEAN)
-def _fit(neighbours: Any, distance: Any, unknown: Any, surface: Any) -> Any:
+def _fit(neighbours: Float, distance: float, unknown: float, surface: Float) -> None:
     """Compute the gradient and second derivatives of a vector of cells."""
     n, sk, sm, skk, skm, smm = _moments(neighbours, np.int64(0))
     # The normal equations of a plane, centred on the valid neighbours and multiplied by n to avoid a division.
-    kk, km, mm = n * skk - sk * sk, n * skm - sk * sm, n * smm - sm * sm
+    kk = n * skk - sk * sk
+    km = n * skm - sk * sm
+    mm = n * smm - sm * sm
     det = kk * mm - km * km
     # det / trace is a lower bound of the smaller eigenvalue, so this rejects neighbours that lie along a line.
-    enough, every = (n >= MIN_NEIGHBOURS) & (det >= MIN_SPREAD * n * (kk + mm)), n == 25
-    slope, curve = 1 / (det * distance), 1 / (distance * distance)
+    enough = (n >= MIN_NEIGHBOURS) & (det >= MIN_SPREAD * n * (kk + mm))
+    every = n == 25
+    slope = 1 / (det * distance)
+    curve = 1 / (distance * distance)
     for c in range(2):
         u = _moments(neighbours, 2 - c)
-        uk, um = n * u[1] - u[0] * sk, n * u[2] - u[0] * sm
+        uk = n * u[1] - u[0] * sk
+        um = n * u[2] - u[0] * sm
         store(surface, 2 * c * WIDTH, where(enough, (kk * um - km * uk) * slope, unknown))
         store(surface, (2 * c + 1) * WIDTH, where(enough, (mm * uk - km * um) * slope, unknown))
         # Over all 25, k² - 2, m² - 2 and k m are orthogonal to planes and to each other.
@@ -143,8 +177,9 @@ def _fit(neighbours: Any, distance: Any, unknown: Any, surface: Any) -> Any:
 
 
 @njit(**LEAN)
-def _scatter(cells: Any, surfaces: Any, half: Any, surface: Any, neighbours: Any, out: Any) -> Any:
-    gap, count = out.size // 2, (2 * half + 1) * (2 * half + 1)
+def _scatter(cells: Cells, surfaces: Float, half: int, surface: Float, neighbours: Float, out: Float) -> None:
+    gap = out.size // 2
+    count = (2 * half + 1) * (2 * half + 1)
     # All 25 have six numbers fitted to them; the nine in the middle little more than their mean.
     free = count - (6 if half == HALF else 1)
     for here in range(0, gap, WIDTH):
@@ -155,13 +190,18 @@ def _scatter(cells: Any, surfaces: Any, half: Any, surface: Any, neighbours: Any
         _gather(cells, here // out.shape[2], here % out.shape[2], surface, neighbours)
         for c in range(2):
             summed = squares = double(0)
-            e, bend = 2 * c * WIDTH, (4 + 3 * c) * WIDTH
+            slope_at = 2 * c * WIDTH
+            bend = (4 + 3 * c) * WIDTH
             for k in range(-half, half + 1):
                 for m in range(-half, half + 1):
-                    v, u = k * cells.distance, m * cells.distance
-                    off = load(neighbours, ((2 - c) * 25 + 12 + 5 * k + m) * WIDTH)
-                    off -= u * (load(surface, e) + 0.5 * u * load(surface, bend) + v * load(surface, bend + WIDTH))
-                    off -= v * (load(surface, e + WIDTH) + 0.5 * v * load(surface, bend + 2 * WIDTH))
-                    summed, squares = summed + off, squares + off * off
+                    v = k * cells.distance
+                    u = m * cells.distance
+                    misfit = load(neighbours, ((2 - c) * 25 + 12 + 5 * k + m) * WIDTH)
+                    misfit -= u * (
+                        load(surface, slope_at) + 0.5 * u * load(surface, bend) + v * load(surface, bend + WIDTH)
+                    )
+                    misfit -= v * (load(surface, slope_at + WIDTH) + 0.5 * v * load(surface, bend + 2 * WIDTH))
+                    summed += misfit
+                    squares += misfit * misfit
             # The surface has no constant term, so the mean of the misfits is removed here.
             store(out, (1 - c) * gap + here, (squares - summed * summed / count) / free)

@@ -2,7 +2,6 @@
 
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -10,6 +9,7 @@ from numpy.typing import NDArray
 from ...core._jit.cache import njit
 from ...core._jit.simd import LEAN, WIDTH, allocate_padded, ensure_padded, load, store
 from .._correlation.tables import erode, integral
+from .state import Real
 
 STENCIL = 3
 """Reach of the gradients [px]."""
@@ -101,17 +101,22 @@ def spline(image: NDArray[np.float32]) -> NDArray[np.float32]:
 
 
 @njit(**LEAN)
-def _derivative(image: Any, pitch: Any, out: Any) -> Any:
+def _derivative(image: Real, pitch: int, out: Real) -> None:
     """Differentiate a flat image along pixels that lie `pitch` apart."""
-    a, b, c = np.float32(45 / 60), np.float32(9 / 60), np.float32(1 / 60)
-    one, two, three = np.uint64(pitch), np.uint64(2 * pitch), np.uint64(3 * pitch)
+    a = np.float32(45 / 60)
+    b = np.float32(9 / 60)
+    c = np.float32(1 / 60)
+    one = np.uint64(pitch)
+    two = np.uint64(2 * pitch)
+    three = np.uint64(3 * pitch)
     for k in range(three, np.uint64(image.size) - three):
-        near, middle = image[k + one] - image[k - one], image[k + two] - image[k - two]
+        near = image[k + one] - image[k - one]
+        middle = image[k + two] - image[k - two]
         out[k] = a * near - b * middle + c * (image[k + three] - image[k - three])
 
 
 @njit(**LEAN)
-def _prefilter(image: Any, rows: Any, columns: Any, line: Any, out: Any) -> Any:
+def _prefilter(image: Real, rows: NDArray[np.int64], columns: NDArray[np.int64], line: Real, out: Real) -> None:
     """Compute the spline's coefficients; `rows` and `columns` say where those of the mirrored image lie."""
     height, width = out.shape
     for y in range(height):
@@ -124,7 +129,8 @@ def _prefilter(image: Any, rows: Any, columns: Any, line: Any, out: Any) -> Any:
             store(line, TAPS + x, summed)
         for k in range(TAPS):
             last = line.size - 1 - k
-            line[k], line[last] = line[TAPS + columns[k]], line[TAPS + columns[last]]
+            line[k] = line[TAPS + columns[k]]
+            line[last] = line[TAPS + columns[last]]
         for x in range(TAPS, TAPS + width, WIDTH):
             summed = PREFILTER[0] * load(line, x)
             for k in range(1, TAPS + 1):

@@ -7,13 +7,13 @@ Zeger, 1986, doi:10.1093/biomet/73.1.13), and in the part of the gradients' squa
 """
 
 import math
-from typing import Any
 
 import numpy as np
 
 from ...core._jit.cache import njit
-from ...core._jit.simd import LEAN, WIDTH, load, multiply_add, numbers, single, store, total, where
-from .icgn import CHIP, GX, GY, G, W, extent
+from ...core._jit.simd import LEAN, WIDTH, Vector, load, multiply_add, numbers, single, store, total, where
+from .icgn import CHIP, GX, GY, Chip, G, Images, Index, Shift, Strain, Template, W, Work, extent
+from .state import Float, Real
 
 LAGS = ((0, 1), (0, 2), (1, -2), (1, -1), (1, 0), (1, 1), (1, 2), (2, -2), (2, -1), (2, 0), (2, 1), (2, 2))
 """Half of the pixel pairs up to two apart in y and x; the others are their mirror images."""
@@ -32,7 +32,7 @@ LEAST_SHARE = 0.1
 
 
 @njit(**LEAN)
-def _sum_lag(gy: Any, gx: Any, at: Any, lag: Any, pitch: Any, rows: Any) -> Any:
+def _sum_lag(gy: Real, gx: Real, at: int, lag: int, pitch: int, rows: int) -> tuple[Vector, ...]:
     """Sum down a vector of columns the gradients times those `lag` values on: yy, yx in both orders, xx."""
     sums = single(0), single(0), single(0), single(0)
     for j in range(rows):
@@ -42,13 +42,16 @@ def _sum_lag(gy: Any, gx: Any, at: Any, lag: Any, pitch: Any, rows: Any) -> Any:
 
 
 @njit(**LEAN)
-def _sum_lags_below(gy: Any, gx: Any, at: Any, beside: Any, pitch: Any, rows: Any) -> Any:
+def _sum_lags_below(
+    gy: Real, gx: Real, at: int, beside: int, pitch: int, rows: int
+) -> tuple[tuple[Vector, ...], tuple[Vector, ...]]:
     """Compute `_sum_lag` one and two rows down at once, which reads each row only once."""
     near = far = single(0), single(0), single(0), single(0)
     below = load(gy, at + pitch + beside), load(gx, at + pitch + beside)
     for j in range(rows - 2):
         q = at + j * pitch
-        y, x = load(gy, q), load(gx, q)
+        y = load(gy, q)
+        x = load(gx, q)
         near = _four(y, x, below, near)
         below = load(gy, q + 2 * pitch + beside), load(gx, q + 2 * pitch + beside)
         far = _four(y, x, below, far)
@@ -57,7 +60,9 @@ def _sum_lags_below(gy: Any, gx: Any, at: Any, beside: Any, pitch: Any, rows: An
 
 
 @njit(**LEAN)
-def _four(y: Any, x: Any, other: Any, sums: Any) -> Any:
+def _four(
+    y: Vector, x: Vector, other: tuple[Vector, Vector], sums: tuple[Vector, ...]
+) -> tuple[Vector, Vector, Vector, Vector]:
     return (
         multiply_add(y, other[0], sums[0]),
         multiply_add(y, other[1], sums[1]),
@@ -67,20 +72,22 @@ def _four(y: Any, x: Any, other: Any, sums: Any) -> Any:
 
 
 @njit(**LEAN)
-def _within(values: Any, first: Any, width: Any) -> Any:
+def _within(values: Vector, first: int, width: Index) -> Vector:
     """Keep the lanes whose columns, from `first` on, lie in 0 ... width - 1; set the others to 0."""
     column = numbers() + first
     return where((column >= 0) & (column < width), values, 0)
 
 
 @njit(**LEAN)
-def whole_lags(images: Any, chip: Any, about: Any, columns: Any, done: Any, lags: Any) -> Any:
+def whole_lags(images: Images, chip: Chip, template: Template, columns: Real, done: Index, lags: Float) -> Index:
     """Compute the sums of `sum_masked_lags` for a chip without masked pixels.
 
     Chips side by side share the sums down their `columns` (lag, yy yx xx, x). Those before `done` are made; returns
     how far they are now.
     """
-    (y0, x0, width), line, gap = chip, images.gy.shape[1], columns.shape[2]
+    y0, x0, width = chip
+    line = images.gy.shape[1]
+    gap = columns.shape[2]
     for x in range(max(done, x0), x0 + width, WIDTH):
         # `LAGS` has two in the same row, then five in each of the next two.
         for k in range(2):
@@ -95,7 +102,8 @@ def whole_lags(images: Any, chip: Any, about: Any, columns: Any, done: Any, lags
         done = x + WIDTH
     for k in range(len(LAGS)):
         ky, kx = LAGS[k]
-        wide, at = width - abs(kx), 3 * k * gap + x0 + max(0, -kx)
+        wide = width - abs(kx)
+        at = 3 * k * gap + x0 + max(0, -kx)
         yy = yx = xx = single(0)
         for i in range(0, wide, WIDTH):
             inside = numbers() < wide - i
@@ -105,37 +113,46 @@ def whole_lags(images: Any, chip: Any, about: Any, columns: Any, done: Any, lags
         # Each chip has its own mean gradient, so the shared sums are centred only here. The chip's mean stands in for
         # the means of the two shifted parts.
         lags[k, 0] = pixels = (width - ky) * wide
-        lags[k, 1] = total(yy) - pixels * about.mean_y * about.mean_y
-        lags[k, 2] = total(yx) - 2 * pixels * about.mean_y * about.mean_x
-        lags[k, 3] = total(xx) - pixels * about.mean_x * about.mean_x
+        lags[k, 1] = total(yy) - pixels * template.mean_y * template.mean_y
+        lags[k, 2] = total(yx) - 2 * pixels * template.mean_y * template.mean_x
+        lags[k, 3] = total(xx) - pixels * template.mean_x * template.mean_x
     return done
 
 
 @njit(**CHIP)
-def sum_masked_lags(width: Any, work: Any, lags: Any) -> Any:
+def sum_masked_lags(width: int, work: Work, lags: Float) -> None:
     """Sum over lagged pixels their number and the gradients' products yy, yx (in both orders), xx; (12, 4)."""
-    pitch, (_, gap) = work.shape[2], extent(work)
+    pitch = work.shape[2]
+    _, gap = extent(work)
     for k in range(len(LAGS)):
         ky, kx = LAGS[k]
         lag = ky * pitch + kx
         pixels = yy = yx = xx = single(0)
         for i in range(0, width, WIDTH):
-            inside, count = _within(single(1), i + kx, width), single(0)
+            inside = _within(single(1), i + kx, width)
+            count = single(0)
             for j in range(width - ky):
                 count += load(work, W * gap + j * pitch + i) * load(work, W * gap + j * pitch + i + lag)
             sums = _sum_lag(work[GY], work[GX], i, lag, pitch, width - ky)
             pixels += inside * count
-            yy, yx, xx = yy + inside * sums[0], yx + inside * sums[1], xx + inside * sums[2]
-        lags[k, 0], lags[k, 1], lags[k, 2], lags[k, 3] = total(pixels), total(yy), total(yx), total(xx)
+            yy += inside * sums[0]
+            yx += inside * sums[1]
+            xx += inside * sums[2]
+        lags[k, 0] = total(pixels)
+        lags[k, 1] = total(yy)
+        lags[k, 2] = total(yx)
+        lags[k, 3] = total(xx)
 
 
 @njit(**CHIP)
-def sum_residual(width: Any, work: Any, spare: Any, out: Any) -> Any:
+def sum_residual(width: Index, work: Work, spare: Real, out: Float | Real) -> None:
     """Compute the sums over the residual in plane G: squares, fourth powers, then products of pixels `LAGS` apart.
 
     `spare` has room for a vector of each.
     """
-    pitch, (_, gap), zero = work.shape[2], extent(work), single(0)
+    pitch = work.shape[2]
+    _, gap = extent(work)
+    zero = single(0)
     for i in range(0, width, WIDTH):
         squares = quartic = beside = beyond = zero
         below = further = (zero, zero, zero, zero, zero)
@@ -143,9 +160,12 @@ def sum_residual(width: Any, work: Any, spare: Any, out: Any) -> Any:
             q = G * gap + j * pitch + i
             own = load(work, q)
             square = own * own
-            squares, quartic = squares + square, quartic + square * square
-            beside, beyond = beside + own * load(work, q + 1), beyond + own * load(work, q + 2)
-            below, further = _five(own, work, q + pitch, below), _five(own, work, q + 2 * pitch, further)
+            squares += square
+            quartic += square * square
+            beside += own * load(work, q + 1)
+            beyond += own * load(work, q + 2)
+            below = _five(own, work, q + pitch, below)
+            further = _five(own, work, q + 2 * pitch, further)
         _keep(squares, 0, i, width, spare)
         _keep(quartic, 1, i, width, spare)
         _keep(beside, 2, i, width, spare)
@@ -158,14 +178,14 @@ def sum_residual(width: Any, work: Any, spare: Any, out: Any) -> Any:
 
 
 @njit(**CHIP, forceinline=True)
-def _keep(sums: Any, k: Any, column: Any, width: Any, spare: Any) -> Any:
+def _keep(sums: Vector, k: int, column: int, width: Index, spare: Real) -> None:
     """Add the k-th sums of the columns from `column` on to those before; beyond the end of a row begins the next."""
     inside = _within(sums, column + SIDEWAYS[k], width)
     store(spare, k * WIDTH, inside + load(spare, k * WIDTH) if column else inside)
 
 
 @njit(**CHIP)
-def _five(own: Any, work: Any, q: Any, sums: Any) -> Any:
+def _five(own: Vector, work: Work, q: int, sums: tuple[Vector, ...]) -> tuple[Vector, Vector, Vector, Vector, Vector]:
     return (
         sums[0] + own * load(work, q - 2),
         sums[1] + own * load(work, q - 1),
@@ -176,48 +196,63 @@ def _five(own: Any, work: Any, q: Any, sums: Any) -> Any:
 
 
 @njit(**LEAN)
-def remove_strain(chip: Any, about: Any, lags: Any, e: Any, shift: Any, seen: Any) -> Any:
-    """Take out of the sums of a residual (`sum_residual`) what a small gradient `e` of the displacement adds to them.
+def remove_strain(
+    chip: int, template: Template, lags: Float, strain: Strain, shift: Shift, residual_sums: Float
+) -> None:
+    """Take out of the sums of a residual (`sum_residual`) what a small strain adds to them.
 
-    That is gradient times way, and ways do not depend on the texture; less the `shift` that the chip has followed.
+    That is the image's gradient times each pixel's displacement, less the `shift` that the chip has followed.
     """
     # The variance of a pixel's offset from the centre, along one axis [px²].
-    way = (chip * chip - 1) / 12.0
-    yy, yx, xx = e[2] * e[2] + e[3] * e[3], e[0] * e[2] + e[1] * e[3], e[0] * e[0] + e[1] * e[1]
-    yy, yx, xx = way * yy - shift[0] * shift[0], way * yx - shift[0] * shift[1], way * xx - shift[1] * shift[1]
-    added = yy * about.yy + 2.0 * yx * about.yx + xx * about.xx
+    spread = (chip * chip - 1) / 12.0
+    yy = strain[2] * strain[2] + strain[3] * strain[3]
+    yx = strain[0] * strain[2] + strain[1] * strain[3]
+    xx = strain[0] * strain[0] + strain[1] * strain[1]
+    yy = spread * yy - shift[0] * shift[0]
+    yx = spread * yx - shift[0] * shift[1]
+    xx = spread * xx - shift[1] * shift[1]
+    added = yy * template.yy + 2.0 * yx * template.yx + xx * template.xx
     # The gradient has an error, too.
-    share = min(0.9, 0.5 * seen[0] / added) if added > 0.0 else 0.0
-    seen[0] -= share * added
+    share = min(0.9, 0.5 * residual_sums[0] / added) if added > 0.0 else 0.0
+    residual_sums[0] -= share * added
     for k in range(len(LAGS)):
-        seen[2 + k] -= share * (yy * lags[k, 1] + yx * lags[k, 2] + xx * lags[k, 3])
+        residual_sums[2 + k] -= share * (yy * lags[k, 1] + yx * lags[k, 2] + xx * lags[k, 3])
 
 
 @njit(**LEAN)
-def variances(about: Any, lags: Any, seen: Any) -> Any:
-    """Return the variances of dy and dx [px²], or NaN, from sums over gradients (`about`, `lags`) and residual.
+def variances(template: Template, lags: Float, residual_sums: Float) -> tuple[float, float]:
+    """Return the variances of dy and dx [px²], or NaN, from sums over gradients (`template`, `lags`) and residual.
 
     Removing mean, gain and displacement from a residual makes its autocorrelation smaller than that of the noise. By
     how much is known for white noise, and added back.
     """
-    count, hyy, hyx, hxx = about.pixels, about.yy, about.yx, about.xx
-    energy, quartic = seen[0], seen[1]
+    count = template.pixels
+    hyy = template.yy
+    hyx = template.yx
+    hxx = template.xx
+    energy = residual_sums[0]
+    quartic = residual_sums[1]
     det = hyy * hxx - hyx * hyx
     if not (count > FITTED and det > 0):
         return np.nan, np.nan
     # The covariance is s² H⁻¹ J H⁻¹. J sums the lagged products of the gradients, each times the residual's
     # autocorrelation rho; for a white residual J = H.
     s2 = energy / (count - FITTED)
-    jyy, jyx, jxx = hyy, hyx, hxx
+    jyy = hyy
+    jyx = hyx
+    jxx = hxx
     fy = fx = NOISE[0]
     for k in range(len(LAGS)):
         ky, kx = LAGS[k]
-        pixels, yy, yx, xx = lags[k, 0], lags[k, 1], lags[k, 2], lags[k, 3]
+        pixels = lags[k, 0]
+        yy = lags[k, 1]
+        yx = lags[k, 2]
+        xx = lags[k, 3]
         if not (pixels > 0 and s2 > 0):
             continue
         # The hat matrix of mean and displacement, summed over this lag: the correlation that the fit has removed.
         removed = pixels * (1 / count) + (hxx * yy + hyy * xx - hyx * yx) * (1 / det)
-        rho = (seen[2 + k] * (1 / s2) + removed) / pixels
+        rho = (residual_sums[2 + k] * (1 / s2) + removed) / pixels
         # Each lag also stands for its mirror image; yx holds both orders already.
         jyy += 2.0 * rho * yy
         jyx += rho * yx
@@ -232,13 +267,17 @@ def variances(about: Any, lags: Any, seen: Any) -> Any:
     # It counts where the residual is: twice where one half of a chip is cloud, which ice does not resemble at all.
     # That is the kurtosis, 1 for a normal distribution.
     harmless = 0.5 * noise * (quartic / energy * count / (3.0 * energy)) if s2 > 0 else 0.0
-    jyy, jxx = jyy - min(harmless * fy, 0.5 * jyy), jxx - min(harmless * fx, 0.5 * jxx)
+    jyy -= min(harmless * fy, 0.5 * jyy)
+    jxx -= min(harmless * fx, 0.5 * jxx)
     # Noise inflates H without constraining the match, so it is subtracted. The limits keep H positive definite.
-    hyy, hxx = max(hyy - noise * fy, LEAST_SHARE * hyy), max(hxx - noise * fx, LEAST_SHARE * hxx)
+    hyy = max(hyy - noise * fy, LEAST_SHARE * hyy)
+    hxx = max(hxx - noise * fx, LEAST_SHARE * hxx)
     most = WHOLLY_ALIGNED * math.sqrt(hyy * hxx)
     hyx = min(max(hyx, -most), most)
     det = hyy * hxx - hyx * hyx
-    iyy, ixx, iyx = hxx / det, hyy / det, -hyx / det
+    iyy = hxx / det
+    ixx = hyy / det
+    iyx = -hyx / det
     vy = iyy * (jyy * iyy + jyx * iyx) + iyx * (jyx * iyy + jxx * iyx)
     vx = iyx * (jyy * iyx + jyx * ixx) + ixx * (jyx * iyx + jxx * ixx)
     return s2 * max(vy, LEAST_SHARE * iyy), s2 * max(vx, LEAST_SHARE * ixx)

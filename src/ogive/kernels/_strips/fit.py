@@ -80,7 +80,8 @@ CLEAR_PEAK = 0.5
 """A correlation that ends the search."""
 MIN_PEAK_SIGMAS = 3.3
 """Lower peaks are not refined: the best of some hundred unrelated displacements reaches that."""
-MAX_STEPS, CONVERGED_PX = 6, 0.03
+MAX_STEPS = 6
+CONVERGED_PX = 0.03
 SHAPE_STEP_WEIGHT = 0.25
 """The share of a step of any term but the constant ones that counts against `CONVERGED_PX`."""
 PHASES = 512
@@ -143,7 +144,8 @@ def match_strips(
     """
     half_width, half_length = size
     for k in range(len(strips)):
-        fields, result = strips[k], out[k]
+        fields = strips[k]
+        result = out[k]
         strip = Strip(fields[0], fields[1], fields[2], fields[3], fields[4], fields[5], fields[6], fields[7])
         count = list_pixels(images, strip, half_width, half_length * strip.length_fraction, work.pixels)
         used, squares = select_template(work.pixels, count, work.template)
@@ -151,15 +153,19 @@ def match_strips(
         best_shear = 0.0
         for m in range(trials.shape[1]):
             if best < CLEAR_PEAK and not math.isnan(trials[k, m, 0]):
-                dy, dx, reach = int(trials[k, m, 0]), int(trials[k, m, 1]), int(trials[k, m, 3])
+                dy = int(trials[k, m, 0])
+                dx = int(trials[k, m, 1])
+                reach = int(trials[k, m, 3])
                 shear = trials[k, m, 2] * half_width
                 trial = Trial(dy, dx, shear * strip.tangent_y, shear * strip.tangent_x, reach)
                 sum_products(images.second, work.template, used, trial, work.positions, work.surface)
                 peak = find_peak(work.surface, trial)
                 # Both textures have the same contrast everywhere, so one number turns all sums into correlations.
                 if peak.height / squares > best:
-                    best, best_shear = peak.height / squares, shear
-                    result[DY], result[DX] = peak.dy, peak.dx
+                    best = peak.height / squares
+                    best_shear = shear
+                    result[DY] = peak.dy
+                    result[DX] = peak.dx
                     result[PEAK_RATIO] = peak.rival / peak.height
         if best > least:
             for i in range(UNKNOWNS):
@@ -177,7 +183,8 @@ def _weigh_pixels(pixels: Table, count: int) -> None:
     """Fill the row of the weights, which fall to zero at the edges of the strip."""
     pitch = pixels.shape[1]
     for p in range(0, count, WIDTH):
-        n, a = load(pixels, ACROSS * pitch + p), load(pixels, ALONG * pitch + p)
+        n = load(pixels, ACROSS * pitch + p)
+        a = load(pixels, ALONG * pitch + p)
         store(pixels, WEIGHT * pitch + p, (1 - n * n) * (1 - (a * a) * (a * a)))
 
 
@@ -196,17 +203,24 @@ def _add_products(sums: Five, value: Vector, n: Vector, a: Vector) -> Five:
 @njit(**LEAN)
 def _sum_moments(pixels: Table, count: int, one: int, other: int, out: Float) -> None:
     """Write the weighted sums of the product of two rows, times each of the `_MOMENT_POWERS`."""
-    pitch, low = pixels.shape[1], zero_vectors(pixels, POWERS)
+    pitch = pixels.shape[1]
+    low = zero_vectors(pixels, POWERS)
     n3 = n4 = a3 = a4 = n_a = n_a2 = n2_a = n2_a2 = single(0)
     for p in range(0, count, WIDTH):
-        n, a = load(pixels, ACROSS * pitch + p), load(pixels, ALONG * pitch + p)
+        n = load(pixels, ACROSS * pitch + p)
+        a = load(pixels, ALONG * pitch + p)
         value = load(pixels, WEIGHT * pitch + p) * load(pixels, one * pitch + p) * load(pixels, other * pitch + p)
         low = _add_products(low, value, n, a)
-        n2, a2 = n * n, a * a
-        n3, n4 = multiply_add(value * n2, n, n3), multiply_add(value * n2, n2, n4)
-        a3, a4 = multiply_add(value * a2, a, a3), multiply_add(value * a2, a2, a4)
-        n_a, n_a2 = multiply_add(value * n, a, n_a), multiply_add(value * n, a2, n_a2)
-        n2_a, n2_a2 = multiply_add(value * n2, a, n2_a), multiply_add(value * n2, a2, n2_a2)
+        n2 = n * n
+        a2 = a * a
+        n3 = multiply_add(value * n2, n, n3)
+        n4 = multiply_add(value * n2, n2, n4)
+        a3 = multiply_add(value * a2, a, a3)
+        a4 = multiply_add(value * a2, a2, a4)
+        n_a = multiply_add(value * n, a, n_a)
+        n_a2 = multiply_add(value * n, a2, n_a2)
+        n2_a = multiply_add(value * n2, a, n2_a)
+        n2_a2 = multiply_add(value * n2, a2, n2_a2)
     for k, sums in enumerate((*low, n3, n4, a3, a4, n_a, n_a2, n2_a, n2_a2)):
         out[k] = total(sums)
 
@@ -248,26 +262,35 @@ def _evaluate(terms: Five, n: Vector, a: Vector) -> Vector:
 @njit(**LEAN)
 def _displace(strip: Strip, work: Work, count: int, line: int, dy: float, dx: float) -> None:
     """Move the pixels by (dy, dx) and the terms: whole pixels go into `positions`, the rest into DOWN and RIGHT."""
-    pixels, pitch = work.pixels, work.pixels.shape[1]
-    terms_along, terms_across = _read_terms(work.terms, 0), _read_terms(work.terms, TERMS)
+    pixels = work.pixels
+    pitch = work.pixels.shape[1]
+    terms_along = _read_terms(work.terms, 0)
+    terms_across = _read_terms(work.terms, TERMS)
     for p in range(0, count, WIDTH):
-        n, a = load(pixels, ACROSS * pitch + p), load(pixels, ALONG * pitch + p)
-        along, across = _evaluate(terms_along, n, a), _evaluate(terms_across, n, a)
+        n = load(pixels, ACROSS * pitch + p)
+        a = load(pixels, ALONG * pitch + p)
+        along = _evaluate(terms_along, n, a)
+        across = _evaluate(terms_across, n, a)
         down = floor((along * strip.tangent_y - across * strip.tangent_x + dy) * PHASES + 0.5) * (1 / PHASES)
         right = floor((along * strip.tangent_x + across * strip.tangent_y + dx) * PHASES + 0.5) * (1 / PHASES)
         store(pixels, DOWN * pitch + p, down - floor(down))
         store(pixels, RIGHT * pitch + p, right - floor(right))
-        y, x = load(pixels, Y * pitch + p) + floor(down), load(pixels, X * pitch + p) + floor(right)
+        y = load(pixels, Y * pitch + p) + floor(down)
+        x = load(pixels, X * pitch + p) + floor(right)
         store_positions(work.positions, p, y, x, line)
 
 
 @njit(**LEAN)
 def _sample(spline: NDArray[np.float32], strip: Strip, work: Work, count: int, with_slope: bool) -> None:
     """Interpolate texture 2 at the displaced pixels, and if asked for its derivative along the strip."""
-    pixels, pitch, line = work.pixels, work.pixels.shape[1], spline.shape[1]
+    pixels = work.pixels
+    pitch = work.pixels.shape[1]
+    line = spline.shape[1]
     for p in range(0, count, WIDTH):
-        down, right = load(pixels, DOWN * pitch + p), load(pixels, RIGHT * pitch + p)
-        y_taps, x_taps = taps(down), taps(right)
+        down = load(pixels, DOWN * pitch + p)
+        right = load(pixels, RIGHT * pitch + p)
+        y_taps = taps(down)
+        x_taps = taps(right)
         a = gather_four(spline, -line - 1, work.positions, p)
         b = gather_four(spline, -1, work.positions, p)
         c = gather_four(spline, line - 1, work.positions, p)
@@ -295,7 +318,8 @@ def _measure_pull(pixels: Table, count: int, pull: Float) -> float:
     gain = float(total(products) / total(squares))
     along = across = zero_vectors(pixels, POWERS)
     for p in range(0, count, WIDTH):
-        n, a = load(pixels, ACROSS * pitch + p), load(pixels, ALONG * pitch + p)
+        n = load(pixels, ACROSS * pitch + p)
+        a = load(pixels, ALONG * pitch + p)
         residual = load(pixels, OWN * pitch + p) * gain - load(pixels, MOVED * pitch + p)
         store(pixels, RESIDUAL * pitch + p, residual)
         weighted = load(pixels, WEIGHT * pitch + p) * residual
@@ -309,7 +333,9 @@ def _measure_pull(pixels: Table, count: int, pull: Float) -> float:
 @njit(**LEAN)
 def _refine(spline: NDArray[np.float32], strip: Strip, work: Work, count: int, damping: Float, out: Float) -> None:
     """Fit the terms from the displacement in `out`; a fit that runs away leaves the correlations NaN."""
-    terms, change, gain = work.terms, 0.0, 1.0
+    terms = work.terms
+    change = 0.0
+    gain = 1.0
     for _ in range(MAX_STEPS):
         _displace(strip, work, count, spline.shape[1], out[DY], out[DX])
         _sample(spline, strip, work, count, False)
@@ -345,15 +371,18 @@ def _refine(spline: NDArray[np.float32], strip: Strip, work: Work, count: int, d
 @njit(**LEAN)
 def _measure_correlations(pixels: Table, count: int, moments: Float, out: Float) -> None:
     """Write the correlations, the weight and the fineness of a fitted strip."""
-    pitch, weights = pixels.shape[1], single(0)
+    pitch = pixels.shape[1]
+    weights = single(0)
     values = slopes = core_slopes = (single(0), single(0), single(0))
     for p in range(0, count, WIDTH):
-        n, a = load(pixels, ACROSS * pitch + p), load(pixels, ALONG * pitch + p)
+        n = load(pixels, ACROSS * pitch + p)
+        a = load(pixels, ALONG * pitch + p)
         weight = load(pixels, WEIGHT * pitch + p)
         weights += weight
         values = _add_pair(values, weight, load(pixels, OWN * pitch + p), load(pixels, MOVED * pitch + p))
         # Stripes along the flow match at any speed, but vanish in the derivative along it.
-        slope, moved_slope = load(pixels, SLOPE_ALONG * pitch + p), load(pixels, MOVED_SLOPE * pitch + p)
+        slope = load(pixels, SLOPE_ALONG * pitch + p)
+        moved_slope = load(pixels, MOVED_SLOPE * pitch + p)
         slopes = _add_pair(slopes, weight, slope, moved_slope)
         near = (1 - n * n) * (1 - n * n) * (1 - a * a)
         core_slopes = _add_pair(core_slopes, (near * near) * (near * near), slope, moved_slope)
@@ -373,15 +402,18 @@ def _measure_misfit(pixels: Table, count: int, gain: float, damping: float, out:
     pitch = pixels.shape[1]
     peak = jump = (single(0), single(0), single(0))
     for p in range(0, count, WIDTH):
-        n, a = load(pixels, ACROSS * pitch + p), load(pixels, ALONG * pitch + p)
+        n = load(pixels, ACROSS * pitch + p)
+        a = load(pixels, ALONG * pitch + p)
         short = (1 - a * a) * (1 - a * a)
         bell = short * short
         weight = (1 - n * n) * (bell * bell) * (bell * bell)
-        slope, residual = load(pixels, SLOPE_ALONG * pitch + p), load(pixels, RESIDUAL * pitch + p)
+        slope = load(pixels, SLOPE_ALONG * pitch + p)
+        residual = load(pixels, RESIDUAL * pitch + p)
         peak = _add_pair(peak, weight, slope, residual)
         jump = _add_pair(jump, weight, slope * a, residual)
     variance = 1 / (total(peak[0]) + damping)
-    peak_pull, jump_pull = total(peak[1]), total(jump[1])
+    peak_pull = total(peak[1])
+    jump_pull = total(jump[1])
     explained = peak_pull * peak_pull * variance + jump_pull * jump_pull / (total(jump[0]) + damping)
     out[MISFIT_VARIANCE] = variance
     out[MISFIT] = math.sqrt(explained * variance) / gain

@@ -26,18 +26,20 @@ MIN_WIDTH_PX = 7
 mixed."""
 SURROUNDINGS_PX = 4 * MIN_WIDTH_PX
 """The side of the square in which the share of ice tells its width."""
-MIN_MISFIT_PX, MIN_MISFIT_SIGMAS = 0.1, 3.5
-"""A cell is suspect if its own pixels move differently from its chip by these limits: the scatter of real rock, and its
-noise."""
+MIN_MISFIT_PX = 0.1
+"""A cell is suspect if its pixels move differently from its chip by this, the scatter of real rock, and its noise."""
+MIN_MISFIT_SIGMAS = 3.5
+"""That noise, in sigmas."""
 MISFIT_PER_RISE = np.float32(0.6)
 """Distance to the peak [px], per rise of the correlation over one pixel, for a texture as fine as that of strips."""
-MIN_TROUGH_DEPTH, MIN_STEP_HEIGHT = 0.2, 0.5
-"""A cell is suspect if its correlation lies below that on both sides by the first value, or on one side by the
-second."""
-LOST_FRACTION, MIN_COHERENCE = 0.5, 0.25
-"""The limits at which a cell's chip has matched other ground. Its correlation is below `LOST_FRACTION` of the better
-side's, and the coherence of the direction is above `MIN_COHERENCE`: a glacier is a band, and a patch of snow or haze is
-not."""
+MIN_TROUGH_DEPTH = 0.2
+"""A cell is suspect if its correlation lies this far below that on both sides."""
+MIN_STEP_HEIGHT = 0.5
+"""A cell is also suspect if its correlation lies this far below that on one side."""
+LOST_FRACTION = 0.5
+"""A chip has matched other ground if its cell's correlation is below this share of the better side's."""
+MIN_COHERENCE = 0.25
+"""The coherence of the direction that this also needs: a glacier is a band, and a patch of snow or haze is not."""
 MAX_GRADIENT = 0.8
 """The gradient above which all steps count alike for the direction, so that a few chips that have jumped do not decide
 it."""
@@ -61,9 +63,9 @@ class Outlined(NamedTuple):
 class Motion(NamedTuple):
     """The agreement of each cell's own pixels with the vector of its chip."""
 
-    suspect: Cells
+    is_suspect: Cells
     """The cells along a line whose own pixels move differently from their chip, or do not match."""
-    lost: Cells
+    is_lost: Cells
     """The cells whose own pixels do not match, while those beside them do."""
     direction: Real
 
@@ -123,16 +125,16 @@ def examine_motion(
         np.max([means[3][shift_cells(at, -k * stride * tx, k * stride * ty)] for k in steps], axis=0)
         for steps in ((1, 2, 3), (-1, -2, -3))
     ]
-    trough, lost = np.zeros((2, *lattice.shape), np.bool_)
+    is_trough, is_lost = np.zeros((2, *lattice.shape), np.bool_)
     own = means[3][at]
     low = np.minimum(*sides)
     high = np.maximum(*sides)
-    trough[at] = own < np.maximum(low - MIN_TROUGH_DEPTH, high - MIN_STEP_HEIGHT)
-    lost[at] = trough[at] & (own < LOST_FRACTION * high) & (measure_coherence(direction[:, *at]) > MIN_COHERENCE)
-    return Motion(differs | trough, lost, direction)
+    is_trough[at] = own < np.maximum(low - MIN_TROUGH_DEPTH, high - MIN_STEP_HEIGHT)
+    is_lost[at] = is_trough[at] & (own < LOST_FRACTION * high) & (measure_coherence(direction[:, *at]) > MIN_COHERENCE)
+    return Motion(differs | is_trough, is_lost, direction)
 
 
-def shift_cells(at: Index, down: Any, right: Any) -> Index:
+def shift_cells(at: Index, down: NDArray[np.float64], right: NDArray[np.float64]) -> Index:
     """Return the cells nearest to those so far from these [cells]."""
     return at[0] + np.rint(down).astype(int), at[1] + np.rint(right).astype(int)
 

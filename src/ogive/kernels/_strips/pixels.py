@@ -34,8 +34,10 @@ Table = NDArray[np.float32]
 Y, X, ACROSS, OWN, ALONG, SLOPE_ALONG, SLOPE_ACROSS, LISTED = range(8)
 """Rows of the table of pixels, and their number: the place in the images [px]; the place across and along the strip,
 from -1 to 1; texture 1, and its derivatives. The template has only the rows up to `OWN`."""
-TEMPLATE_HALF_WIDTH, MIN_TEMPLATE_VALUE = 0.5, 0.7
-"""The template holds the inner half of the strip, and there the pixels that are this bright or dark."""
+TEMPLATE_HALF_WIDTH = 0.5
+"""The template holds this inner share of the strip."""
+MIN_TEMPLATE_VALUE = 0.7
+"""There it holds the pixels that are this bright or dark."""
 ACROSS_STEEPNESS = 0.25
 """The weight of the squared derivative across the strip in a pixel's steepness: the ice moves along it."""
 MIN_STEEPNESS = 0.5
@@ -91,17 +93,23 @@ def list_pixels(images: Images, strip: Strip, half_width: float, half_length: fl
 
     Places are computed in float64: a single pixel more or less moves a vector by a thousandth of a pixel.
     """
-    line, pitch, count = images.first.shape[1], pixels.shape[1], 0
-    ty, tx = np.float32(strip.tangent_y), np.float32(strip.tangent_x)
+    line = images.first.shape[1]
+    pitch = pixels.shape[1]
+    count = 0
+    ty = np.float32(strip.tangent_y)
+    tx = np.float32(strip.tangent_x)
     # u runs along the image axis that is nearer to the strip, and v crosses the strip along the other one. Vectors
     # lie along the rows of the image: across an upright strip, and along a lying one.
     is_upright = abs(ty) > abs(tx)
     major, minor, sign = (ty, tx, 1) if is_upright else (tx, ty, -1)
-    fraction, per_major = strip.y % 1, 1 / np.float64(major)
-    u_reach, v_reach = half_length * abs(major), half_width / abs(major)
+    fraction = strip.y % 1
+    per_major = 1 / np.float64(major)
+    u_reach = half_length * abs(major)
+    v_reach = half_width / abs(major)
     u_stop = math.ceil(fraction + u_reach)
     # The centre line leaves its tangent by curvature * distance² / 2, which is 1 / major times as far along v.
-    bend_behind, bend_ahead = sign * strip.curvature_behind / (2 * major), sign * strip.curvature_ahead / (2 * major)
+    bend_behind = sign * strip.curvature_behind / (2 * major)
+    bend_ahead = sign * strip.curvature_ahead / (2 * major)
     for top in range(int(strip.y), images.first.shape[0], images.height):
         for u in range(math.ceil(fraction - u_reach), u_stop, 1 if is_upright else WIDTH):
             us = double(single(u) if is_upright else numbers() + u)
@@ -120,7 +128,8 @@ def list_pixels(images: Images, strip: Strip, half_width: float, half_length: fl
                 across = offset * (sign * major / half_width)
                 is_inside = is_within & (offset >= -v_reach) & (offset < v_reach)
                 is_own = is_inside & (weights(images.side, at) == strip.side)
-                down, right = load(images.gradient_y, at), load(images.gradient_x, at)
+                down = load(images.gradient_y, at)
+                right = load(images.gradient_x, at)
                 store(pixels, Y * pitch + count, single(y))
                 store_chosen(pixels, X * pitch + count, numbers() + x, is_own)
                 store_chosen(pixels, ACROSS * pitch + count, across, is_own)
@@ -143,9 +152,12 @@ def _pad(pixels: Table, count: int) -> None:
 @njit(**LEAN)
 def select_template(pixels: Table, count: int, template: Table) -> tuple[int, float]:
     """Copy the bright and dark pixels of the inner half of the strip; return their number and their sum of squares."""
-    pitch, used, squares = pixels.shape[1], 0, single(0)
+    pitch = pixels.shape[1]
+    used = 0
+    squares = single(0)
     for p in range(0, count, WIDTH):
-        own, across = load(pixels, OWN * pitch + p), load(pixels, ACROSS * pitch + p)
+        own = load(pixels, OWN * pitch + p)
+        across = load(pixels, ACROSS * pitch + p)
         is_chosen = (absolute(across) < TEMPLATE_HALF_WIDTH) & (absolute(own) > MIN_TEMPLATE_VALUE)
         squares += where(is_chosen, own * own, 0)
         store_chosen(template, Y * pitch + used, load(pixels, Y * pitch + p), is_chosen)
@@ -158,9 +170,12 @@ def select_template(pixels: Table, count: int, template: Table) -> tuple[int, fl
 @njit(**LEAN)
 def keep_steep_pixels(pixels: Table, count: int, steepness: NDArray[np.float32]) -> int:
     """Keep the pixels with steep gradients; return their number. `steepness` is a spare row."""
-    pitch, kept, summed = pixels.shape[1], 0, double(0)
+    pitch = pixels.shape[1]
+    kept = 0
+    summed = double(0)
     for p in range(0, count, WIDTH):
-        slope_along, slope_across = load(pixels, SLOPE_ALONG * pitch + p), load(pixels, SLOPE_ACROSS * pitch + p)
+        slope_along = load(pixels, SLOPE_ALONG * pitch + p)
+        slope_across = load(pixels, SLOPE_ACROSS * pitch + p)
         across = load(pixels, ACROSS * pitch + p)
         values = (slope_along * slope_along + ACROSS_STEEPNESS * slope_across * slope_across) * (1 - across * across)
         store(steepness, p, values)

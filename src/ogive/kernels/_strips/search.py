@@ -62,7 +62,8 @@ def sum_products(
     image: NDArray[np.float32], template: Table, count: int, trial: Trial, positions: NDArray[np.int64], surface: Table
 ) -> None:
     """Fill the surface with the sums of products of the sheared template and the image; `positions` is spare room."""
-    line, pitch = image.shape[1], template.shape[1]
+    line = image.shape[1]
+    pitch = template.shape[1]
     for p in range(0, count, WIDTH):
         # The shear is rounded to whole pixels, so the search needs no interpolation.
         across = load(template, ACROSS * pitch + p)
@@ -96,8 +97,12 @@ def find_peak(surface: Table, trial: Trial) -> Peak:
     if not height > 0:
         return Peak(0.0, 0.0, 0.0, 0.0)
     first = -int(largest(where(best == height, 0 - place, -SIDE * SIDE)))
-    y, x = first // SIDE, first % SIDE
-    above, below, before, after = surface[y - 1, x], surface[y + 1, x], surface[y, x - 1], surface[y, x + 1]
+    y = first // SIDE
+    x = first % SIDE
+    above = surface[y - 1, x]
+    below = surface[y + 1, x]
+    before = surface[y, x - 1]
+    after = surface[y, x + 1]
     if max(above, below, before, after) >= height:
         return Peak(0.0, 0.0, 0.0, 0.0)
     for i in range(size):

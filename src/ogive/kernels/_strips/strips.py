@@ -18,9 +18,11 @@ from .search import RANGE
 
 Float = NDArray[np.float64]
 
-NARROW, WIDE = (6.0, 34.0), (11.0, 48.0)
-"""The half-width and half-length [px] of the usual strip, and of the wider one that is tried where it fails. The pixel
-weights fall to zero at these distances, so the half-width is also the resolution, and is stored as the chip size."""
+NARROW = (6.0, 34.0)
+"""The half-width and half-length of the usual strip [px]. The pixel weights fall to zero at these distances, so the
+half-width is also the resolution, and is stored as the chip size."""
+WIDE = (11.0, 48.0)
+"""The size of the strip that is tried where the usual one fails."""
 REFERENCE_CHIP_PX = 32
 """The chip size above which strips grow in proportion; users choose larger chips for a faint surface."""
 DAMPING = np.array([1e-3, 0.05, 0.15, 0.5, 1.5, 1e-3, 0.5, 2.0, 1.0, 5.0])
@@ -35,12 +37,14 @@ MAX_MISFIT_SIGMAS = 2.1
 absorbs much of the noise, so in steady flow only one strip in a thousand exceeds this."""
 MIN_RADIUS_PX = 40.0
 """The smallest radius of curvature of a strip."""
-SHEAR, FARTHER_PX = 0.5, 12
-"""The shear [px/px] and the offset along the margin [px] at which extra searches start. The fit converges from half of
-this shear. The offset searches find fast, narrow ice that has no outline."""
-MIN_PEAK_SIGMAS, MIN_NEAR_PEAK_SIGMAS = 5.5, 4.4
-"""The least significance of a match: its correlation times the root of the number of independent pixels. The lower
-limit applies within 2 px of the displacement that the square chip has found."""
+SHEAR = 0.5
+"""The shear at which extra searches start [px/px]. The fit converges from half of it."""
+FARTHER_PX = 12
+"""The offset along the margin at which extra searches start. They find fast, narrow ice that has no outline."""
+MIN_PEAK_SIGMAS = 5.5
+"""The least significance of a match: its correlation times the root of the number of independent pixels."""
+MIN_NEAR_PEAK_SIGMAS = 4.4
+"""The least significance within 2 px of the displacement that the square chip has found."""
 MIN_CORE_FRACTION = 0.5
 """The middle 3 px must reach this share of the correlation, or the strip has matched the ground beside its cell."""
 MAX_PEAK_RATIO = 0.85
@@ -86,6 +90,21 @@ class Strips:
         side = join([job.pair[0].texture.outline.sides] * len(pairs)) * join([pair[0].valid for pair in pairs])
         self._images = Images(side, first, *scene.gradients(first), second, scene.spline(second), shape[0])
 
+    @property
+    def field(self) -> Field:
+        """The displacements of the strips so far."""
+        return self.results[:2]
+
+    @property
+    def error(self) -> Field:
+        """The errors of the displacements [px]."""
+        return self.results[2:4]
+
+    @property
+    def is_valid(self) -> Cells:
+        """The cells whose strip has matched."""
+        return np.asarray(np.isfinite(self.results[0]))
+
     def match(self, cells: Cells, size: tuple[float, float]) -> None:
         """Match strips of one size at these cells, halve those that are too long, and keep the shortest that pass."""
         if not cells.any():
@@ -125,7 +144,7 @@ class Strips:
         Each end of a strip bends towards the direction that is found half a chip further on.
         """
         lattice = self._job.lattice
-        (ty, tx) = find_tangents(self._direction[:, *at])
+        ty, tx = find_tangents(self._direction[:, *at])
         bends = []
         for k in (-2 * self._job.plan.stride, 2 * self._job.plan.stride):
             y, x = find_tangents(self._direction[:, *shift_cells(at, k * ty, k * tx)])
@@ -143,18 +162,20 @@ class Strips:
         either way along the margin.
         """
         ty, tx = self._job.plan.stride * tangent
-        own, *beside = (self._guide[:, *shift_cells(at, -k * tx, k * ty)] for k in (0, 2, -2))
+        own, *sideways = (self._guide[:, *shift_cells(at, -k * tx, k * ty)] for k in (0, 2, -2))
         own = np.nan_to_num(own)
-        centres = np.rint(np.array([own, *beside, own + FARTHER_PX * tangent, own - FARTHER_PX * tangent]))
+        centres = np.rint(np.array([own, *sideways, own + FARTHER_PX * tangent, own - FARTHER_PX * tangent]))
         for k in range(1, len(centres)):
             centres[k][:, (np.abs(centres[:k] - centres[k]).max(1) <= RANGE // 2).any(0)] = np.nan
         shear = SHEAR / self._scale
         searches = [(centres[0], 0.0, RANGE // 2), *((centres[0], s, RANGE) for s in (0.0, shear, -shear))]
         searches += [(centre, 0.0, RANGE) for centre in centres[1:]]
-        return np.array([np.broadcast_arrays(*centre, *rest) for centre, *rest in searches]).transpose(2, 0, 1)
+        return np.array(
+            [np.broadcast_arrays(*centre, *shear_and_range) for centre, *shear_and_range in searches]
+        ).transpose(2, 0, 1)
 
 
-def _accept(out: Float, guide: Field) -> Any:
+def _accept(out: Float, guide: Field) -> Cells:
     """Test which fitted strips are valid matches. `out` is (fields of the result, strips).
 
     A match within 2 px of the expected displacement `guide` is less likely to be chance, so its tests are looser.
@@ -164,7 +185,7 @@ def _accept(out: Float, guide: Field) -> Any:
     independent = out[fit.PIXELS] * np.minimum(out[fit.FINENESS] / WHITE_NOISE_FINENESS, 1) ** 2
     good = out[fit.CORR_ALONG] * np.sqrt(independent) > np.where(is_near, MIN_NEAR_PEAK_SIGMAS, MIN_PEAK_SIGMAS)
     good &= (out[fit.CORR_CORE] > MIN_CORE_FRACTION * out[fit.CORR_ALONG]) & (out[fit.LAST_STEP] < MAX_LAST_STEP_PX)
-    return good & (is_near | (out[fit.PEAK_RATIO] < MAX_PEAK_RATIO))
+    return np.asarray(good & (is_near | (out[fit.PEAK_RATIO] < MAX_PEAK_RATIO)))
 
 
 def _estimate_errors(out: Float, tangent: Float) -> tuple[Float, Cells]:

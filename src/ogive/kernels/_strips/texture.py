@@ -19,8 +19,10 @@ from .._multipass.job import ScenePyramid
 from .._multipass.lattice import Image, cut
 from ..enhance import _NO_SMOOTHING, _gaussian
 
-SIGMA_PX, CONTRAST_SIGMA_PX = 1.3, 2.0
-"""Widths of the high-pass, and of the mean that gives the local contrast."""
+SIGMA_PX = 1.3
+"""Width of the high-pass."""
+CONTRAST_SIGMA_PX = 2.0
+"""Width of the mean that gives the local contrast."""
 FILTER_PX = sum(_gaussian(sigma).size - 1 for sigma in (SIGMA_PX / 2, 2 * CONTRAST_SIGMA_PX, CONTRAST_SIGMA_PX))
 """Pixels around one that its texture depends on."""
 EDGE = 7.0
@@ -61,7 +63,8 @@ def add_texture(
     texture = allocate_padded(image.shape)
     rims = np.maximum(window.rim - np.array(window.trim), 0)
     inner = tuple(slice(before, n - after) for n, (before, after) in zip(image.shape, rims, strict=True))
-    image, valid = image[inner], valid[inner]
+    image = image[inner]
+    valid = valid[inner]
     if valid.any():
         box = bounding_box(valid)
         pixels, valid = zero_invalid(image[box], valid[box])
@@ -82,17 +85,23 @@ def _average(values: NDArray[np.float32], valid: NDArray[np.bool_], sigma: float
 
 
 @njit(**LEAN)
-def _subtract_neighbours(pixels: Any, valid: Any, typical: Any, taps: Any, out: Any) -> Any:
+def _subtract_neighbours(
+    pixels: NDArray[np.float32],
+    valid: NDArray[np.bool_],
+    typical: NDArray[np.float32],
+    taps: NDArray[np.float32],
+    out: NDArray[np.float32],
+) -> None:
     """Sum the differences to 5 x 5 pixels; large ones fade out. The sum is 0 where `typical`, a fourth root, is."""
-    (height, width), line = out.shape, pixels.shape[1]
+    height, width = out.shape
+    line = pixels.shape[1]
     for y in range(height):
         for x in range(0, width, WIDTH):
-            corner, root = y * line + x, load(typical, y * width + x)
-            own, per_edge, summed = (
-                load(pixels, corner + 2 * line + 2),
-                1 / (root * root * root * root * EDGE),
-                single(0),
-            )
+            corner = y * line + x
+            root = load(typical, y * width + x)
+            own = load(pixels, corner + 2 * line + 2)
+            per_edge = 1 / (root * root * root * root * EDGE)
+            summed = single(0)
             for i in range(5):
                 for j in range(5):
                     difference = (own - load(pixels, corner + i * line + j)) * weights(valid, corner + i * line + j)
