@@ -23,8 +23,9 @@ from ._multipass import guide, passes, short_search
 from ._multipass.job import NO_TRIM, Job, ScenePyramid, Trim, widen_area
 from ._multipass.lattice import Engine, Image, Lattice
 from ._multipass.plan import Plan
+from ._strips.bends import reach_of_bends
 from ._strips.margins import SURROUNDINGS_PX, read_outline
-from ._strips.match import average_chips, match_margins, reach_of_strips
+from ._strips.match import average_chips, match_outlined, reach_of_strips
 from .ncc import NCC
 
 COARSE_CELL = guide.FACTORS[-1] * guide.STEP
@@ -75,6 +76,7 @@ class Multipass(KernelBase):
     kept where they form coherent patches. Next to gaps, in shear and in curved flow, image 2 is warped back by the
     current estimate and matched again (Scarano 2002, doi:10.1088/0957-0233/13/1/201). Pairs do not depend on each
     other. With `track(ice=)`, as in runs, a last pass matches margins and narrow glaciers in strips along the flow.
+    Where curved stripes dominate outlined ice, it also matches the chips again without them.
 
     Larger chips are tried below a correlation of 0.4. Their errors are multiplied by 1.3, since haze and shadow do not
     average out as noise does. The error includes 30 % of the displacement that the second match finds. At a sharp
@@ -188,7 +190,7 @@ class Multipass(KernelBase):
         )
         highpassed = _apply_filter("high_pass", image, valid)
         filtered = highpassed if self.enhance == "high_pass" else _apply_filter(self.enhance, image, valid)
-        rim = max(0, self.halo() - reach_of_strips(self._plan, self.max_shift))
+        rim = max(0, self.halo() - max(reach_of_strips(self._plan, self.max_shift), reach_of_bends(self._plan)))
         return ScenePyramid(filtered, highpassed, guide.reduce_window(highpassed, origin), rim, trim=trim)
 
     def match(
@@ -221,10 +223,7 @@ class Multipass(KernelBase):
             replaced = read_outline(first.texture.outline, lattice, plan).crossed[self.chips[0]]
         search = self.max_shift if search is None else min(search, self.max_shift)
         chips = [passes.match(job, search, replaced) for job in jobs]
-        answers, rigid = average_chips(chips) if len(chips) > 1 else chips[0]
-        if first.texture is not None:
-            match_margins(jobs, rigid, answers)
-        return answers
+        return average_chips(chips)[0] if first.texture is None else match_outlined(jobs, chips)
 
     def memory(self, cells: tuple[int, int], pairs: int = 1, bands: int = 1, strips: bool = False) -> _memory.Footprint:
         """Return an upper bound of the memory of one block of (ny, nx) cells."""
@@ -240,7 +239,7 @@ class Multipass(KernelBase):
             + _BYTES_PER_CROPPED_PIXEL * cropped * pairs
             + _memory.REFINED * refined
         )
-        scene_bytes_per_pixel = 6.25 + 5 * (self.enhance != "high_pass") + 4.5 * strips
+        scene_bytes_per_pixel = 6.25 + 5 * (self.enhance != "high_pass") + 11.5 * strips
         return _memory.Footprint(
             scene=scene_bytes_per_pixel * window,
             prepare=(_memory.PREPARE + _BYTES_PER_TEXTURE_PIXEL * strips) * window,

@@ -87,6 +87,12 @@ MELANGE = Section(
     "outlines, or if the RGI says that its glacier calves.",
     remedy="Look at an image. Give the glacier in `stable.ice`, and the water in `stable.water`.",
 )
+BEND = Section(
+    "A striped bend",
+    looks="A bend reads too slow: chips lock on curved stripes along the flow.",
+    flags="On outlined ice, runs remove strong stripes. Nothing flags faint ones.",
+    remedy="Give `stable.ice`. Distrust a dip in a bend.",
+)
 OFFSETS = Section(
     "Shifted images",
     looks="The whole map drifts one way, rock included.",
@@ -111,4 +117,4 @@ MISSING_PARTS = Section(
     flags="The report names each. In a region, `incomplete` marks the glaciers.",
     remedy="Mend the cause and run again; finished work is kept. Do not compare means of different ice.",
 )
-SECTIONS = (ICEFALL, OUTLET, SHADOW, SNOW, MARGIN, WINTER, MELANGE, OFFSETS, SEARCH, ERRORS, MISSING_PARTS)
+SECTIONS = (ICEFALL, OUTLET, SHADOW, SNOW, MARGIN, WINTER, MELANGE, BEND, OFFSETS, SEARCH, ERRORS, MISSING_PARTS)

@@ -1,6 +1,6 @@
 """The passes of `Multipass` over one pair of windows, and how they fit together.
 
-    guide ──► rigid chips ──► sharp margins ──► deformed image ──► refinement ──► strips
+    guide ──► rigid chips ──► sharp margins ──► deformed image ──► refinement ──► bends ──► strips
 
     guide          searches reduced images, and says around which displacement to search
     rigid          finds whole-pixel peaks of square chips; larger chips fill weak texture
@@ -8,7 +8,7 @@
     deformed       warps image 2 by the smoothed field, and searches the residual: at gaps, in shear and in curves
     _refinement    refines each cell's best match below the pixel, and estimates its error
     half_chip      takes out the smoothing by the chip, where the flow is curved
-    _strips        replaces the chips that lie across the edge of the ice
+    _strips        replaces the chips that lie on curved stripes, and those across the edge of the ice
 
 Each cell ends with one of three matches: that of its own rigid chip, that of a rigid chip further from a sharp margin,
 or that on the deformed image. Thresholds are in pixels and correlations, so they hold for any pixel size. `plan` says
@@ -86,8 +86,11 @@ def match(job: Job, search: int, replaced: Cells | None = None) -> tuple[Displac
     of_deformed, deformed_chips = _refine_deformed(job, deformed, choice.is_deformed)
 
     # 3. Each cell collects the results of its match.
+    field = choice.select(of_rigid.field, of_deformed.field)
+    if replaced is not None:
+        field = np.where(replaced[job.output], rigid.matches.field[:, *job.output], field)
     matches = Matches(
-        field=choice.select(of_rigid.field, of_deformed.field),
+        field=field,
         flag=choice.select(rigid.matches.flag, deformed.residual.flag),
         quality=choice.select(rigid.matches.quality, deformed.residual.quality),
     )

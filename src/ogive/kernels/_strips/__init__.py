@@ -1,4 +1,4 @@
-"""The last pass of `Multipass`: margins and narrow glaciers, matched in strips along the flow.
+"""The last passes of `Multipass`: striped bends (`bends`), and then margins and narrow glaciers, in strips.
 
 1. Texture. Each image is high-passed over 5 px and divided by its local contrast. Differences far above the typical one
    fade out, which removes the edges between ice, rock and shadow.

@@ -17,6 +17,7 @@ from .._multipass.job import Job
 from .._multipass.lattice import Cells, Field
 from .._multipass.plan import STRIP_RADIUS, Plan
 from .._multipass.rigid import GUIDED_SEARCH_PX
+from .bends import find_locked, match_bends
 from .margins import Outlined, examine_motion, read_outline
 from .strips import NARROW, OUTPUTS, WIDE, Strips, border_of
 from .texture import FILTER_PX
@@ -48,7 +49,17 @@ def reach_of_strips(plan: Plan, search: int) -> int:
     return at_rest + search + 2 * FACTORS[-1] + GUIDED_SEARCH_PX + FILTER_PX
 
 
-def match_margins(jobs: Sequence[Job], rigid: Field, answers: Displacements) -> None:
+def match_outlined(jobs: Sequence[Job], chips: Sequence[tuple[Displacements, Field]]) -> Displacements:
+    """Match bends and margins of a pair or a stack; `chips` holds the result of `passes.match` for each job."""
+    bends = [match_bends(job, rigid, answers) for job, (answers, rigid) in zip(jobs, chips, strict=True)]
+    answers, rigid = average_chips(chips)
+    _match_margins(jobs, rigid, answers)
+    if len(jobs) == 1 and bends[0] is not None:  # the strips of a stack may match where no single pair does
+        _drop(answers, find_locked(bends[0], answers), flags.AMBIGUOUS)
+    return answers
+
+
+def _match_margins(jobs: Sequence[Job], rigid: Field, answers: Displacements) -> None:
     """Change the `answers` of the chips of a pair, or of a stack, in place; `rigid` covers the whole lattice."""
     job = jobs[0]
     plan = job.plan
@@ -148,6 +159,8 @@ def _follows_rock(job: Job, own: Field, ice_field: Field, outlined: Outlined, ri
 
 def average_chips(matches: Sequence[tuple[Displacements, Field]]) -> tuple[Displacements, Field]:
     """Return the mean of the chips of a stack where all pairs have one, since each pair has an offset of its own."""
+    if len(matches) == 1:
+        return matches[0]
     stacked = {name: np.array([answers[name] for answers, _ in matches]) for name in matches[0][0]}
     # Pairs share their images, so the errors are not reduced.
     means = {name: sum(values) / np.float32(len(values)) for name, values in stacked.items()}

@@ -18,6 +18,7 @@ from .._high_pass import less_mean
 from .._multipass.job import ScenePyramid
 from .._multipass.lattice import Image, cut
 from ..enhance import _NO_SMOOTHING, _gaussian
+from .foliation import Foliation, average_valid, separate_stripes
 
 SIGMA_PX = 1.3
 """Width of the high-pass."""
@@ -29,6 +30,8 @@ EDGE = 7.0
 """A difference between pixels of so many times the typical one counts half. That halves the errors at margins."""
 WIDE_ICE_PX = 24
 """Ice of this width holds two strips side by side, and can spare some pixels."""
+RIM_PX = 4
+"""Beyond this, the chips' high-pass leaves under a tenth of a step in brightness."""
 _WEIGHTS = np.exp(-((np.indices((5, 5)) - 2) ** 2).sum(0) / (2 * SIGMA_PX**2)).astype(np.float32)
 
 
@@ -48,12 +51,19 @@ class Outline:
         is_narrow = erode(~erode(self.ice, WIDE_ICE_PX // 2), WIDE_ICE_PX // 2)
         return np.asarray((erode(self.ice, 2) | (is_narrow & erode(self.ice, 1))) * np.uint8(2) + ~self.ice)
 
+    @cached_property
+    def interior(self) -> NDArray[np.bool_]:
+        """The ice without its rim, along which the high-pass turns the edge into a stripe."""
+        return erode(self.ice, RIM_PX) if self.ice.any() else self.ice
+
 
 class Texture(NamedTuple):
     """The filtered image and the outline that strips need of a scene window."""
 
     image: Image
     outline: Outline
+    foliation: Foliation | None
+    """None if the window has no outlined ice."""
 
 
 def add_texture(
@@ -63,6 +73,8 @@ def add_texture(
     texture = allocate_padded(image.shape)
     rims = np.maximum(window.rim - np.array(window.trim), 0)
     inner = tuple(slice(before, n - after) for n, (before, after) in zip(image.shape, rims, strict=True))
+    is_ice = np.zeros(image.shape, np.bool_)
+    is_ice[inner] = outline.interior[inner] & valid[inner]
     image = image[inner]
     valid = valid[inner]
     if valid.any():
@@ -70,18 +82,15 @@ def add_texture(
         pixels, valid = zero_invalid(image[box], valid[box])
         # A mean of fourth roots keeps an edge from setting the scale of the texture beside it.
         fine, _ = less_mean(pixels, valid, _gaussian(SIGMA_PX / 2), _NO_SMOOTHING)
-        typical = _average(np.sqrt(np.sqrt(np.abs(fine, out=fine), out=fine), out=fine), valid, 2 * CONTRAST_SIGMA_PX)
+        typical = average_valid(
+            np.sqrt(np.sqrt(np.abs(fine, out=fine), out=fine), out=fine), valid, 2 * CONTRAST_SIGMA_PX
+        )
         shape = tuple(n + 4 for n in pixels.shape)
         _subtract_neighbours(cut(pixels, (-2, -2), shape), cut(valid, (-2, -2), shape), typical, _WEIGHTS, fine)
-        contrast = _average(np.square(fine, out=typical), valid, CONTRAST_SIGMA_PX)
+        contrast = average_valid(np.square(fine, out=typical), valid, CONTRAST_SIGMA_PX)
         np.divide(fine, np.sqrt(contrast, out=contrast), out=texture[inner][box], where=contrast > 0)
-    return window._replace(texture=Texture(Image(texture, window.highpassed.valid), outline))
-
-
-def _average(values: NDArray[np.float32], valid: NDArray[np.bool_], sigma: float) -> NDArray[np.float32]:
-    """Return the Gaussian mean of the valid values around each valid pixel."""
-    out, _ = less_mean(values, valid, _gaussian(sigma), _NO_SMOOTHING)
-    return np.subtract(values, out, out=out)
+    foliation = separate_stripes(window.highpassed.pixels, is_ice)
+    return window._replace(texture=Texture(Image(texture, window.highpassed.valid), outline, foliation))
 
 
 @njit(**LEAN)
