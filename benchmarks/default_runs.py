@@ -2,15 +2,12 @@
 
 import argparse
 import logging
-import os
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 import ogive as og
-
-DATA = Path(os.environ.get("OGIVE_DATA", "../shared/data"))
 
 
 def make_parser(description: str) -> argparse.ArgumentParser:

@@ -1,44 +1,35 @@
-"""The intervals of means and changes hold the truth: short versions of `benchmarks/area_errors.py`."""
+"""The intervals of means and changes hold the truth: short versions of `benchmarks/intervals/area_errors.py`."""
 
-import importlib
-import sys
 import zipfile
 
 import numpy as np
 import pytest
+from benchmarks.intervals import area_errors
 
 import ogive as og
 from ogive import grid
 from ogive.testing.correlated import Bend
 from ogive.testing.glacier import Glacier
 from ogive.testing.itslive import itslive_cube
-from support import GOLDEN, ROOT
+from support import GOLDEN
 from support.runs import plain_report
 
 pytestmark = pytest.mark.slow
 
 
-@pytest.fixture(scope="module")
-def bench():
-    with pytest.MonkeyPatch.context() as patch:
-        patch.syspath_prepend(ROOT / "benchmarks")
-        yield importlib.import_module("area_errors")
-    del sys.modules["area_errors"]
-
-
 @pytest.mark.long
 @pytest.mark.real
 @pytest.mark.parametrize(("site", "widest"), [("Yahtse", 0.4), ("Berlin", 0.6), ("Kaiserberg", 3.0)])
-def test_blocks_of_withheld_stable_ground(bench, data, tmp_path, site, widest):
-    scores = bench.ground(tmp_path, (site,), most=40).loc[f"{site}, all"]
+def test_blocks_of_withheld_stable_ground(data, tmp_path, site, widest):
+    scores = area_errors.ground(tmp_path, (site,), most=40).loc[f"{site}, all"]
     assert 90 <= scores["inside %"] <= 99
     assert scores["width"] < widest
     assert scores["independent %"] < 70
     assert scores["valid %"] > 50
 
 
-def test_means_and_changes_of_correlated_pairs_and_their_series(bench):
-    scores = bench.cubes(2, {"fast": Bend(shape=(16, 32), every=20.0)}, methods=("series",))
+def test_means_and_changes_of_correlated_pairs_and_their_series():
+    scores = area_errors.cubes(2, {"fast": Bend(shape=(16, 32), every=20.0)}, methods=("series",))
     assert scores["valid %"].min() > 70
     assert scores["independent %"].median() < 50
     # An exact interval is 3.92 RMSE wide. That of a series allows for shading and short events, which this cube lacks.
@@ -49,16 +40,16 @@ def test_means_and_changes_of_correlated_pairs_and_their_series(bench):
 
 
 @pytest.mark.long
-def test_means_through_a_run_from_misregistered_images(bench, tmp_path, monkeypatch):
+def test_means_through_a_run_from_misregistered_images(tmp_path, monkeypatch):
     monkeypatch.setattr("ogive.run.summary.write", plain_report)
     sample = og.sample(tmp_path, progress=False)
-    (tmp_path / "run.yaml").write_text(bench.RUN_FILE.replace("[10, 100]", "[10, 40]"))
+    (tmp_path / "run.yaml").write_text(area_errors.RUN_FILE.replace("[10, 100]", "[10, 40]"))
     pairs = og.open_velocity(og.run.run(og.run.load(tmp_path / "run.yaml"), progress=False).velocity).compute()
     geobox, y, x = grid.geobox_of(pairs), pairs["y"].values[:, None], pairs["x"].values[None]
-    shapes = bench.squares(geobox, 8, sample.glacier.margin(y, x) > 0)
+    shapes = area_errors.squares(geobox, 8, sample.glacier.margin(y, x) > 0)
     means, dates = og.areas.mean(pairs, shapes), [pairs[f"acquisition_date_img{k}"].values for k in (1, 2)]
     truth = np.stack([sample.glacier.window_velocity(*pair, y, x)[::-1] for pair in zip(*dates)], 1)
-    truth = np.einsum("pyx,ctyx->cpt", bench.weights_of(shapes, geobox), truth)
+    truth = np.einsum("pyx,ctyx->cpt", area_errors.weights_of(shapes, geobox), truth)
     error, sigma = means[["vx", "vy"]].to_array() - truth, means[["vx_error", "vy_error"]].to_array().values
     assert means.attrs["error_note"] == ""
     assert (abs(error) < 1.96 * sigma).mean() >= 0.9

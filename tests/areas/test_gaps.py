@@ -1,14 +1,12 @@
-"""What was not measured does not count as measured. The properties are short versions of `benchmarks/withheld.py`."""
-
-import importlib
-import sys
+"""What was not measured does not count as measured. Short versions of `benchmarks/intervals/withheld.py`."""
 
 import numpy as np
 import pytest
 import xarray as xr
+from benchmarks.intervals import withheld
 
 import ogive as og
-from support import ROOT, long
+from support import long
 from support.areas import COLUMNS, ROWS, box, pairs, series
 
 MONTHS = np.arange(24)[:, None, None]
@@ -20,22 +18,13 @@ def with_flag(data, flag):
     return data.assign(flag=(data["vx"].dims, np.broadcast_to(flag, data["vx"].shape).astype(np.uint16)))
 
 
-@pytest.fixture(scope="module")
-def bench():
-    with pytest.MonkeyPatch.context() as patch:
-        patch.syspath_prepend(ROOT / "benchmarks")
-        yield importlib.import_module("withheld")
-    for name in ("withheld", "area_errors", "ice_flux"):
-        sys.modules.pop(name, None)
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("part", "least_valid"),
     [("seasons", 90), *long(("gates", 70), ("balance", 90), pytest.param("real", 70, marks=pytest.mark.real))],
 )
-def test_taking_data_away_leaves_the_truth_in_the_interval_or_no_value(bench, part, least_valid):
-    scores = bench.score(part, 30, seed=1)
+def test_taking_data_away_leaves_the_truth_in_the_interval_or_no_value(part, least_valid):
+    scores = withheld.score(part, 30, seed=1)
     assert np.average(scores["inside %"], weights=scores["values"]) >= 92, scores
     assert scores["inside %"].min() >= 80, scores
     assert scores["valid %"].mean() >= least_valid, scores

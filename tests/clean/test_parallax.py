@@ -1,7 +1,6 @@
 """Pairs across orbits: their choice, the offset between the orbits, and runs that have such pairs."""
 
 import logging
-import runpy
 from pathlib import Path
 from unittest import mock
 
@@ -14,6 +13,8 @@ import rasterio
 import shapely
 import xarray as xr
 from affine import Affine
+from benchmarks.intervals import parallax as benchmark
+from benchmarks.intervals.parallax import list_scenes, score, simulate
 from odc.geo.geobox import GeoBox
 from scipy import ndimage
 
@@ -27,9 +28,6 @@ from ogive.scenes.local import write_items
 from ogive.track.ladder import cross_orbit_pairs, ladder_pairs
 from ogive.track.pairs import CROSS_YEAR
 from support.runs import plain_report
-
-BENCHMARK = runpy.run_path(str(Path(__file__).parents[2] / "benchmarks/parallax.py"))
-list_scenes, simulate, score = (BENCHMARK[name] for name in ("list_scenes", "simulate", "score"))
 
 
 def vectors(scenes, pairs=None, cells=40, **options):
@@ -105,7 +103,7 @@ def test_long_pairs_that_stick_to_the_spot_do_not_bend_the_offset():
     arrays[0][long], arrays[1][long] = 0, 0
     misses = metres(table, remove_parallax(*arrays, table).vx - true)[across & ~long]
     assert np.isfinite(misses).mean() > 0.9
-    assert np.sqrt(np.nanmean(misses**2)) < 1.3 * BENCHMARK["ERROR_M"]
+    assert np.sqrt(np.nanmean(misses**2)) < 1.3 * benchmark.ERROR_M
 
 
 @pytest.mark.parametrize("names", [("", "R108"), ("", ""), ("138041", "138042"), ("none", "R108")])
@@ -170,7 +168,7 @@ def items(tmp_path_factory):
     folder, items = tmp_path_factory.mktemp("orbits"), []
     for n, (name, date, orbit, _) in enumerate(list_scenes(3, years=(2021, 2022)).itertuples(index=False)):
         image, years = texture(1), (date - pd.Timestamp("2021-07-01")).days / 365.25
-        image[80:] = texture(2, SPEED * years + 30 * BENCHMARK["LOOKS"][orbit])[80:]
+        image[80:] = texture(2, SPEED * years + 30 * benchmark.LOOKS[orbit])[80:]
         path, box = folder / f"{name}.tif", GRID.geographic_extent
         with rasterio.open(path, "w", "GTiff", 160, 160, 1, "EPSG:32632", GRID.affine, "uint16") as file:
             file.write(((image + 0.1 * texture(10 + n)) * 600 + 5000).astype("uint16"), 1)

@@ -1,18 +1,17 @@
 """Positions that wander with the sun: found from what ice moves across its flow, taken off, and nothing else."""
 
 import json
-import runpy
 
 import numpy as np
 import pytest
 import xarray as xr
+from benchmarks.series import gnss
 
 import ogive as og
 from ogive import correct
 from ogive.errors import GridError, MaskError
 from ogive.testing.drifting import drifting
 from ogive.testing.velocity_cubes import velocity_cube
-from support import ROOT
 
 
 @pytest.fixture(scope="module")
@@ -197,11 +196,10 @@ def test_gnss_on_kaskawulsh_glacier(data):
 @pytest.mark.slow
 @pytest.mark.real("truth/kaskawulsh_gnss")
 @pytest.mark.parametrize(("sunlight", "largest_rmse", "largest_width"), [(False, 22.5, 120), (True, 16.5, 90)])
-def test_the_steps_of_a_run_against_gnss(data, monkeypatch, sunlight, largest_rmse, largest_width):
+def test_the_steps_of_a_run_against_gnss(data, sunlight, largest_rmse, largest_width):
     """The published maps take the place of a run's matches, without outlines."""
-    monkeypatch.syspath_prepend(ROOT / "benchmarks")
-    benchmark, folder = runpy.run_path(str(ROOT / "benchmarks/gnss.py")), data / "truth/kaskawulsh_gnss"
-    scores = benchmark["score_series"](benchmark["correct_pairs"](folder, sunlight=sunlight), folder)
+    folder = data / "truth/kaskawulsh_gnss"
+    scores = gnss.score_series(gnss.correct_pairs(folder, sunlight=sunlight), folder)
     assert scores["with a value"] >= 33
     assert scores["RMSE"] < largest_rmse
     assert scores["width"] < largest_width

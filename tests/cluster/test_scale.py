@@ -1,29 +1,18 @@
 """What a task carries does not grow with the job, a scheduler holds few tasks, and the page says what is computed."""
 
-import importlib
 import json
 import os
 import subprocess
 import sys
-from collections.abc import Iterator
-from typing import Any
 
 import pytest
+from benchmarks import report
+from benchmarks.cost import scale_run as run
+from benchmarks.regions import region_prices as prices
 
 from support import ROOT
 
 pytestmark = pytest.mark.long
-
-PROGRAM = ROOT / "benchmarks" / "scale.py"
-
-
-@pytest.fixture
-def benchmark(monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
-    """The modules of the benchmarks folder, by name."""
-    monkeypatch.syspath_prepend(str(PROGRAM.parent))
-    yield importlib.import_module
-    for name in ("scale_run", "scale_assumptions", "region_prices", "report"):
-        sys.modules.pop(name, None)
 
 
 @pytest.mark.slow
@@ -36,10 +25,10 @@ def benchmark(monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
 )
 def test_every_block_of_a_run_is_in_the_ledger_and_the_scheduler_holds_few(tmp_path, options, blocks) -> None:
     file = tmp_path / "figures.json"
-    command = [sys.executable, str(PROGRAM), "--json", str(file), *options]
+    command = [sys.executable, "-m", "benchmarks.cost.scale", "--json", str(file), *options]
     environment = {**os.environ, "NUMBA_NUM_THREADS": "1"}
     # The timeout allows for cores that other tests share.
-    done = subprocess.run(command, capture_output=True, text=True, timeout=7200, env=environment, check=False)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=7200, cwd=ROOT, env=environment, check=False)
     assert done.returncode == 0, done.stderr
     tables = {table["title"]: table["rows"] for table in json.loads(file.read_text())["tables"]}
     rows = tables["Runs"]
@@ -52,8 +41,7 @@ def test_every_block_of_a_run_is_in_the_ledger_and_the_scheduler_holds_few(tmp_p
     assert tables["What breaks first"]
 
 
-def test_a_task_carries_its_own_pairs_only(benchmark) -> None:
-    run = benchmark("scale_run")
+def test_a_task_carries_its_own_pairs_only() -> None:
     few, many = (run.lazy_velocity(40, days) for days in ((5, 20), (5, 400)))
     assert many.sizes["mid_date"] > 5 * few.sizes["mid_date"]
     sizes = [len(next(run.tasks(velocity))[1][1]) for velocity in (few, many)]
@@ -61,8 +49,7 @@ def test_a_task_carries_its_own_pairs_only(benchmark) -> None:
 
 
 @pytest.mark.slow
-def test_the_page_shows_the_prices_of_the_planner(benchmark) -> None:
-    prices, report = benchmark("region_prices"), benchmark("report")
+def test_the_page_shows_the_prices_of_the_planner() -> None:
     (table,) = prices.tables()
     assert report.printed(table) in (ROOT / "docs" / "regions.md").read_text()
     few, mean, sheet, _ = (row.figures for row in table.rows)

@@ -1,8 +1,5 @@
 """Thickness, discharge and mass balance against exact truth and real data, and with bad input."""
 
-import importlib.util
-from pathlib import Path
-
 import dask
 import geopandas as gpd
 import numpy as np
@@ -11,6 +8,7 @@ import rioxarray  # noqa: F401, .rio of arrays
 import shapely
 import xarray as xr
 from affine import Affine
+from benchmarks.thickness import ice_flux
 from odc.geo.geobox import GeoBox
 
 import ogive as og
@@ -32,15 +30,6 @@ GT = 917e-12 * 100 * (SPEED * DEPTH)[:, 0].sum()
 PACE = np.array([0.8, 1.2, 1.1, 0.9])
 EXACT = {"depth_factor": 1.0, "depth_factor_error": 0.0}
 BEDMACHINE = DATA / "truth/helheim_mass_conservation/subdomain_bed.nc"
-
-
-@pytest.fixture(scope="module")
-def benchmark():
-    spec = importlib.util.spec_from_file_location("ice_flux", Path(__file__).parents[2] / "benchmarks/ice_flux.py")
-    module = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(module)
-    module.TRUTH = DATA / "truth"
-    return module
 
 
 def make_map(values, units="m", box=BOX, **attrs):
@@ -183,8 +172,8 @@ def test_the_shallow_ice_formula_inverts_a_slab_and_flags_where_it_fails():
 
 @pytest.mark.real
 @pytest.mark.slow
-def test_aletsch_against_radar(benchmark):
-    scores = benchmark.score_aletsch()
+def test_aletsch_against_radar():
+    scores = ice_flux.score_aletsch()
     assert scores["rmse"] <= 85
     assert abs(scores["bias"]) < 20
     assert 0.9 < scores["coverage"] < 0.99
@@ -426,8 +415,8 @@ def test_gates_are_laid_from_margin_to_margin():
 
 @pytest.mark.real
 @pytest.mark.slow
-def test_helheim_carries_27_gigatonnes(benchmark):
-    flux = benchmark.measure_helheim_gates(depth_factor=1.0)
+def test_helheim_carries_27_gigatonnes():
+    flux = ice_flux.measure_helheim_gates(depth_factor=1.0)
     # The reference takes a cell as 150 m wide; on the ground it is 1.2 % narrower.
     scale = og.core.ground.stretch_at("EPSG:3413", 299425, -2572000)[0]
     np.testing.assert_allclose(flux["discharge"] / scale, [27.35, 25.14, 28.86, 30.40], rtol=2e-3)
@@ -559,8 +548,8 @@ def test_maps_are_lazy_and_go_through_stores_in_any_chunks(tmp_path):
 
 
 @pytest.mark.slow
-def test_errors_hold_on_the_synthetic_glacier(benchmark):
-    scores = benchmark.score_synthetic(range(3))
+def test_errors_hold_on_the_synthetic_glacier():
+    scores = ice_flux.score_synthetic(range(3))
     assert all(row["coverage"] >= 0.9 and row["valid"] > 0.99 for row in scores.values()), scores
     assert scores["discharge"]["width"] < 2 * 5
     assert scores["changes"]["rmse"] < 1
@@ -569,8 +558,8 @@ def test_errors_hold_on_the_synthetic_glacier(benchmark):
 
 @pytest.mark.real
 @pytest.mark.slow
-def test_helheim_closes_within_its_scatter(benchmark):
-    scores = benchmark.score_helheim_balance()
+def test_helheim_closes_within_its_scatter():
+    scores = ice_flux.score_helheim_balance()
     assert scores["scatter"] <= 1.8
     assert -2.2 < scores["median"] < -1.2
     assert scores["coverage"] > 0.95

@@ -1,14 +1,12 @@
 """First and last windows: given if the images span half of them, named if not, and with intervals that hold."""
 
-import runpy
-
 import numpy as np
 import pytest
+from benchmarks.intervals import end_windows
 
 from ogive import flags
 from ogive.invert import invert, season
 from ogive.testing.velocity_cubes import velocity_cube
-from support import ROOT
 
 
 def pairs(start="2000-01-01", end="2030-01-01"):
@@ -56,6 +54,6 @@ def test_a_cut_window_is_not_extrapolated_where_the_last_images_failed():
 
 @pytest.mark.slow
 def test_intervals_hold_in_first_and_last_windows():
-    scores = runpy.run_path(str(ROOT / "benchmarks" / "end_windows.py"))["score"](("500",), spans=12, side=4)
+    scores = end_windows.score(("500",), spans=12, side=4)
     assert scores["values"].min() > 30
     assert scores["inside"].min() > 0.9

@@ -1,28 +1,18 @@
-"""Series with the errors of real pairs: a short version of `benchmarks/real_noise.py`."""
-
-import importlib
-import sys
+"""Series with the errors of real pairs: a short version of `benchmarks/series/real_noise.py`."""
 
 import numpy as np
 import pytest
+from benchmarks.series import real_noise
 
 import ogive as og
-from support import DATA, ROOT
+from support import DATA
 
 pytestmark = [pytest.mark.slow, pytest.mark.real]
 
 
 @pytest.fixture(scope="module")
-def bench():
-    with pytest.MonkeyPatch.context() as patch:
-        patch.syspath_prepend(ROOT / "benchmarks")
-        yield importlib.import_module("real_noise")
-    del sys.modules["real_noise"]
-
-
-@pytest.fixture(scope="module")
-def cube(bench):
-    return bench.read_cube(DATA)
+def cube():
+    return real_noise.read_cube(DATA)
 
 
 @pytest.mark.parametrize(
@@ -34,8 +24,8 @@ def cube(bench):
         ("20 m/yr, long pairs stuck", 6, 1.4, 0.65),
     ],
 )
-def test_a_known_flow_on_still_cells(bench, cube, world, months, years, gain):
-    scores = bench.known(cube, bench.WORLDS[world])
+def test_a_known_flow_on_still_cells(cube, world, months, years, gain):
+    scores = real_noise.known(cube, real_noise.WORLDS[world])
     assert scores.loc["months", "RMSE"] < months
     assert scores.loc["years", "RMSE"] < years
     assert scores.loc["months", "gain"] > gain
@@ -47,15 +37,15 @@ def test_a_known_flow_on_still_cells(bench, cube, world, months, years, gain):
     assert scores.loc[["years", "change"], "inside %"].min() > (75 if "short" in world else 80)
 
 
-def test_halves_of_ice_whose_long_pairs_stick_agree(bench, cube):
-    scores = bench.halves(bench.moving_cells(cube), 2021)
+def test_halves_of_ice_whose_long_pairs_stick_agree(cube):
+    scores = real_noise.halves(real_noise.moving_cells(cube), 2021)
     assert scores.loc["months", "RMSE"] < 7
     assert scores.loc["years", "RMSE"] < 5.5
     assert scores["inside %"].min() > 80
 
 
-def test_stuck_pairs_make_no_significant_slowdown(bench, cube):
-    pairs = bench.select_years(cube.isel(y=slice(25, 29), x=slice(13, 18)), 2021)
+def test_stuck_pairs_make_no_significant_slowdown(cube):
+    pairs = real_noise.select_years(cube.isel(y=slice(25, 29), x=slice(13, 18)), 2021)
     change = og.areas.change(og.invert(pairs, every="MS"), 2022, 2023)
     short = pairs.isel(mid_date=(pairs["date_dt"].values > 30) & (pairs["date_dt"].values <= 120))
     speed = short.groupby("date_center.year").median()

@@ -251,7 +251,7 @@ def errors(kernel: Any, pair: FlowPair) -> tuple[NDArray[Any], NDArray[Any], NDA
     return both[0] - truth, both[1], ice
 
 
-# Measured over eight seeds: .06, .18, .28; benchmarks/flow.json.
+# Measured over eight seeds: .06, .18, .28; benchmarks/matching/flow.json.
 @pytest.mark.slow
 @pytest.mark.parametrize(("level", "rmse"), [("glacier", 0.2), *long(("easy", 0.07), ("annual", 0.3))])
 def test_error_and_sigma_on_synthetic_glaciers(level, rmse) -> None:
@@ -349,9 +349,8 @@ def test_a_wrong_parameter_is_named(parameters, message) -> None:
 
 
 def test_the_tables_of_the_page_are_those_of_the_kept_run(monkeypatch, capsys) -> None:
-    kept = ROOT / "benchmarks" / "flow.json"
+    kept = ROOT / "benchmarks/matching/flow.json"
     monkeypatch.setattr(sys, "argv", ["flow.py", "--read", str(kept), "--markdown"])
-    monkeypatch.syspath_prepend(kept.parent)
     with pytest.raises(SystemExit, match=r"^0$"):
         runpy.run_path(str(kept.with_suffix(".py")), run_name="__main__")
     page = (ROOT / "docs/flow.md").read_text()

@@ -61,7 +61,7 @@ def test_shear_and_stretch() -> None:
     assert np.hypot(found["dy"] - dy, found["dx"] - dx)[inner].mean() < 0.03
 
 
-# Measured over eight seeds: benchmarks/flow.json.
+# Measured over eight seeds: benchmarks/matching/flow.json.
 @pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize(("level", "rmse"), [("glacier", 0.15), ("easy", 0.06), ("annual", 0.25)])

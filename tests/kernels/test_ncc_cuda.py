@@ -345,9 +345,8 @@ def test_without_a_compiler_the_error_says_what_to_install(monkeypatch) -> None:
 @pytest.mark.slow
 def test_the_benchmark_runs_without_a_gpu_and_says_so(tmp_path, monkeypatch, capsys) -> None:
     file = tmp_path / "gpu.json"
-    script = ROOT / "benchmarks" / "gpu.py"
+    script = ROOT / "benchmarks/matching/gpu.py"
     monkeypatch.setattr(sys, "argv", [str(script), "--dry-run", "--json", str(file)])
-    monkeypatch.syspath_prepend(script.parent)
     runpy.run_path(str(script), run_name="__main__")
     printed = capsys.readouterr().out
     assert "no GPU: " in printed

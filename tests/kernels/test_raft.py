@@ -196,7 +196,7 @@ def test_translation(step) -> None:
         np.testing.assert_allclose(found["dx"][inner], -2.62, atol=most)
 
 
-# Measured over eight seeds of 256 px: benchmarks/flow.json.
+# Measured over eight seeds of 256 px: benchmarks/matching/flow.json.
 @pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize(("level", "alone", "finished"), [("annual", 0.6, 0.4), ("easy", 0.25, 0.1)])

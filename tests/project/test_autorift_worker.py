@@ -14,7 +14,7 @@ from scipy import ndimage
 
 from support import ROOT
 
-WORKER = ROOT / "benchmarks/real_pairs_autorift.py"
+WORKER = ROOT / "benchmarks/matching/real_pairs_autorift.py"
 SETTINGS = {"chips": (16, 32, 64), "spacing": 8, "centre": 4}
 
 

@@ -10,18 +10,18 @@ import pytest
 from support import ROOT, programs
 
 FOLDER = ROOT / "benchmarks"
-BASELINE = FOLDER / "baseline.json"
+BASELINE = FOLDER / "matching/baseline.json"
 TABLES = ["Speed", "From files to a store", "Over HTTP", "Bytes of years", "Peers", "Scaling", "Pairs",
           "Whole chain", "Accuracy", "Peak locking", "Margin", "Ensemble correlation", "Small areas"]  # fmt: skip
 PEERS = {"cv2": "OpenCV", "skimage": "scikit-image", "openpiv": "OpenPIV"}
 RATIO = "x OpenCV"
-TRACKING = "import runpy, sys; sys.path.insert(0, sys.argv.pop(1)); runpy.run_module('tracking', run_name='__main__')"
+TRACKING = programs.benchmark("matching.tracking")
 SHARED_PAIRS = "import ogive.testing.pairs as p, support.matching as m; p.truth_pair = m.cached_pair\n"
 
 
 def compared(*arguments: Any) -> tuple[int | None, str]:
     """Exit status and words of the program where it reads what it measured before."""
-    program = programs.Program(TRACKING, FOLDER, "--read", *arguments)
+    program = programs.Program(TRACKING, "--read", *arguments)
     return program.wait(), program.stdout
 
 
@@ -39,7 +39,7 @@ def altered(folder: Path, name: str, factor: float) -> Path:
 @pytest.mark.slow
 def test_a_quick_run_fills_every_table(tmp_path) -> None:
     file = tmp_path / "figures.json"
-    printed = programs.run(SHARED_PAIRS + TRACKING, FOLDER, "--quick", "--json", file)
+    printed = programs.run(SHARED_PAIRS + TRACKING, "--quick", "--json", file)
     figures = json.loads(file.read_text())
     tables = {table["title"]: table["rows"] for table in figures["tables"]}
     assert list(tables) == TABLES
@@ -72,14 +72,14 @@ def test_the_short_check_fails_only_where_a_ratio_stays_too_low() -> None:
     text = """
 import sys
 sys.path.insert(0, sys.argv[1])
-import short
+from benchmarks.matching import short
 short.LEAST = {"slow": 8.0, "disturbed": 8.0}
 for slow in (8.1, 7.9):
     tries = iter([{"slow": slow, "disturbed": disturbed} for disturbed in (5.0, 8.1, 5.0, 5.0, 5.0)])
     short.measure_ratios = lambda: next(tries)
     print("verdict:", short.main())
 """
-    verdicts = [line for line in programs.run(text, FOLDER).splitlines() if line.startswith("verdict")]
+    verdicts = [line for line in programs.run(text, ROOT).splitlines() if line.startswith("verdict")]
     assert verdicts == ["verdict: None", "verdict: Too slow in 5 tries: slow (below 8.0 x OpenCV)"]
 
 
@@ -121,7 +121,7 @@ def test_quick_and_full_runs_are_not_compared(tmp_path) -> None:
 @pytest.mark.slow
 def test_a_quick_run_of_the_inversion_is_right_where_no_clock_is_read(tmp_path) -> None:
     file = tmp_path / "figures.json"
-    programs.script(FOLDER / "inversion.py", "--quick", "--json", file)
+    programs.run(programs.benchmark("series.inversion"), "--quick", "--json", file)
     rows = {row["name"]: row["figures"] for table in json.loads(file.read_text())["tables"] for row in table["rows"]}
     for name in ("adaptive", "ticoi"):
         assert any(row.endswith(f": {name}") for row in rows)

@@ -12,8 +12,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.long, pytest.mark.skipif(sys.platfor
 
 
 def test_a_run_and_its_update_fill_their_tables(tmp_path):
-    command = [sys.executable, ROOT / "benchmarks/cluster_gain.py", "quick", "update", "--json", tmp_path / "all.json"]
-    subprocess.run(command, check=True)
+    command = [sys.executable, "-m", "benchmarks.cost.cluster_gain", "quick", "update", "--json", tmp_path / "all.json"]
+    subprocess.run(command, cwd=ROOT, check=True)
     figures = json.loads((tmp_path / "all.json").read_text())
     on_workers = {"matching", "cleaning", "map", "series", "report", "all"}
     assert {step for step, row in figures["quick"].items() if row["tasks"]} == {"previews", *on_workers}

@@ -1,32 +1,24 @@
-"""The errors hold in curved flow, with the figures that `benchmarks/curved_flow.py` prints."""
+"""The errors hold in curved flow, with the figures that `benchmarks/intervals/curved_flow.py` prints."""
 
-import importlib
 from types import SimpleNamespace
 
 import pytest
+from benchmarks.intervals import curved_flow
 
 import ogive as og
 from ogive.testing.scenes import make_world
-from support import ROOT
 from support.sample import shared_sample
 
 pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(scope="module")
-def curved_flow():
-    with pytest.MonkeyPatch.context() as patch:
-        patch.syspath_prepend(ROOT / "benchmarks")
-        return importlib.import_module("curved_flow")
-
-
-@pytest.fixture(scope="module")
-def spring(curved_flow, tmp_path_factory):
+def spring(tmp_path_factory):
     return make_world(tmp_path_factory.mktemp("spring") / "world", curved_flow.SPRING)
 
 
 @pytest.mark.long
-def test_the_sample_holds_with_narrow_intervals(curved_flow) -> None:
+def test_the_sample_holds_with_narrow_intervals() -> None:
     sample = shared_sample()
     world = SimpleNamespace(outlines=sample.outlines, catalog=sample.catalog, rock=sample.folder / "world/rock.geojson")
     scores = curved_flow.score_pairs(sample.glacier, curved_flow.measure(world, curved_flow.KERNELS["Multipass"]))
@@ -39,7 +31,7 @@ def test_the_sample_holds_with_narrow_intervals(curved_flow) -> None:
 
 
 @pytest.mark.parametrize(("kernel", "widest", "worst"), [("Multipass", 0.14, 0.044), ("NCC 24", 0.16, 0.052)])
-def test_the_vectors_of_a_fast_spring_hold_and_so_does_their_april(curved_flow, spring, kernel, widest, worst) -> None:
+def test_the_vectors_of_a_fast_spring_hold_and_so_does_their_april(spring, kernel, widest, worst) -> None:
     velocity = curved_flow.measure(spring, curved_flow.KERNELS[kernel])
     scores = curved_flow.score_pairs(spring.glacier, velocity)
     inside, width, rmse, valid = scores.loc["ice"]

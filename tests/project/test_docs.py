@@ -2,7 +2,7 @@
 
 In `README.md` and `docs/*.md` every block tagged `python` (or `python run`) is executed, in order, in one namespace for
 each page and in a folder that holds a small `ogive-demo`. The names `og`, `glacier`, `cube` and `pairs` are there, as
-in the README. Of blocks tagged `bash` every line that calls `ogive` must name an existing command with existing
+in docs/tracking.md. Of blocks tagged `bash` every line that calls `ogive` must name an existing command with existing
 options. Other blocks are only read.
 """
 
@@ -89,7 +89,9 @@ def test_python_runs_as_written(page: Path, names: dict[str, Any]) -> None:
             shutil.copytree(shared_sample().folder, "ogive-sample", dirs_exist_ok=True)  # not rendered once more
         # Empty lines in front, so that a traceback names the line of the page.
         exec(compile("\n" * (line - 1) + text, str(page), "exec"), names)
-    if page.name == "README.md":  # its single steps repeat its run
+    if page.name == "tracking.md":  # its single steps repeat the README's run
+        (_, example), *_ = blocks(ROOT / "README.md", "python")
+        exec(example, names)
         for own, stored in (
             (names["mean"], names["result"].open_map()),
             (names["series"], names["result"].open_series()),

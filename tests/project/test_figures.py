@@ -1,32 +1,19 @@
 """`make figures`: the pages hold figures of this version, and the command never leaves an old one looking new."""
 
-import importlib
 import re
 import shutil
-import sys
 from contextlib import nullcontext
 
 import numpy as np
 import pandas as pd
 import pytest
+from benchmarks.manual import figures
 
 import ogive as og
-from support import ROOT
-
-
-@pytest.fixture(scope="module")
-def figures():
-    known = set(sys.modules)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.syspath_prepend(ROOT / "benchmarks")
-        module = importlib.import_module("figures")
-    yield module
-    for name in {path.stem for path in (ROOT / "benchmarks").glob("*.py")} & set(sys.modules) - known:
-        del sys.modules[name]
 
 
 @pytest.fixture
-def pages(figures, tmp_path, monkeypatch):
+def pages(tmp_path, monkeypatch):
     """Copies of the pages with figures of another version, and empty folders of data."""
     copies = [tmp_path / page.name for page in figures.PAGES]
     for page, copy in zip(figures.PAGES, copies, strict=True):
@@ -42,25 +29,25 @@ def read(*pages):
     return "".join(page.read_text(encoding="utf-8") for page in pages)
 
 
-def fake_gnss(figures, monkeypatch, sentence):
+def fake_gnss(monkeypatch, sentence):
     texts = {"gnss": "| a new table |", "readme-gnss": sentence}
     monkeypatch.setitem(figures.PARTS, "gnss", figures.PARTS["gnss"]._replace(measure=lambda folder: texts))
 
 
-def test_every_marker_has_a_part_and_every_part_its_markers(figures):
+def test_every_marker_has_a_part_and_every_part_its_markers():
     figures.check_markers(figures.PAGES)
     assert len(figures.list_blocks(figures.PAGES)) > len(figures.PARTS)
 
 
-def test_the_figures_are_of_this_version(figures):
+def test_the_figures_are_of_this_version():
     stale = figures.list_stale_parts(figures.PAGES)
     assert not stale, f"run: make figures PARTS='{' '.join(stale)}'"
 
 
-def test_one_part_renews_its_blocks_alone(figures, pages, monkeypatch):
+def test_one_part_rewrites_its_blocks_alone(pages, monkeypatch):
     before = read(*pages)
-    fake_gnss(figures, monkeypatch, "A new sentence.")
-    figures.renew(["gnss"], pages, None)
+    fake_gnss(monkeypatch, "A new sentence.")
+    figures.measure_parts(["gnss"], pages, None)
     assert figures.list_stale_parts(pages) == [name for name in figures.PARTS if name != "gnss"]
     assert "A new sentence.<!-- /figures -->" in read(pages[0])
     assert f"| a new table |\n\n*{figures.make_stamp()}*\n" in read(pages[1])
@@ -76,25 +63,25 @@ def test_one_part_renews_its_blocks_alone(figures, pages, monkeypatch):
         ("<!-- figures gnss: ogive 0.0.1, x -->", "broken marker"),
     ],
 )
-def test_a_wrong_marker_is_named(figures, pages, marker, message):
+def test_a_wrong_marker_is_named(pages, marker, message):
     pages[0].write_text(marker + read(pages[0]), encoding="utf-8")
     with pytest.raises(figures.FiguresError, match=message):
         figures.check_markers(pages)
 
 
 @pytest.mark.parametrize("lack", ["AUTORIFT_PYTHON", "swiss_s2_rhone", "lacks a figure"])
-def test_nothing_is_written_without_autorift_or_data_or_a_figure(figures, pages, monkeypatch, lack):
+def test_nothing_is_written_without_autorift_or_data_or_a_figure(pages, monkeypatch, lack):
     before = read(*pages)
     monkeypatch.delenv("AUTORIFT_PYTHON", raising=False)
-    fake_gnss(figures, monkeypatch, "It is nan m/yr off." if lack == "lacks a figure" else "A new sentence.")
+    fake_gnss(monkeypatch, "It is nan m/yr off." if lack == "lacks a figure" else "A new sentence.")
     if lack == "swiss_s2_rhone":
         shutil.rmtree(figures.DATA / "imagery/swiss_s2_rhone")
     with pytest.raises(figures.FiguresError, match=lack):
-        figures.renew(["gnss"] if lack == "lacks a figure" else ["gnss", "stakes"], pages, None)
+        figures.measure_parts(["gnss"] if lack == "lacks a figure" else ["gnss", "stakes"], pages, None)
     assert read(*pages) == before
 
 
-def test_a_table_leaves_missing_figures_empty(figures):
+def test_a_table_leaves_missing_figures_empty():
     rows = pd.DataFrame({"map": ["a", "b"], "bias": [-1.26, 2.0], "inside [%]": [93.3, np.nan]})
     table = figures.parts.format_table(rows, {"Map": "{map}", "Bias": "{bias:+.1f}", "Inside": "{inside:.0f}"})
     assert table.splitlines() == ["| Map | Bias | Inside |", "|---|--:|--:|", "| a | −1.3 | 93 |", "| b | +2.0 |  |"]

@@ -1,27 +1,19 @@
-"""A short version of `benchmarks/large_scenes.py`: it runs, and its vectors are right. No speed is tested."""
+"""A short version of `benchmarks/cost/large_scenes.py`: it runs, and its vectors are right. No speed is tested."""
 
 import re
 import sys
-from pathlib import Path
 
 import pytest
 
-from support import ROOT, programs
+from support import programs
 
 pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.slow]
 
-PROGRAM = f"""
-import os, runpy, sys
-os.environ["OGIVE_DATA"] = sys.argv.pop(1)
-sys.path.insert(0, {str(ROOT / "benchmarks")!r})
-runpy.run_module("large_scenes", run_name="__main__")
-"""
-
 
 @pytest.fixture(scope="module")
-def printed(data: Path) -> list[str]:
+def printed() -> list[str]:
     """What a quick run prints of the pair and of the stack."""
-    return programs.run(PROGRAM, data, "--quick").split("## ")[1:]
+    return programs.run(programs.benchmark("cost.large_scenes"), "--quick").split("## ")[1:]
 
 
 def test_threads_and_workers_give_the_same_vectors(printed: list[str]) -> None:

@@ -1,36 +1,22 @@
 """The main figures of `make bench-maps`: default runs on real mountain glaciers."""
 
-import importlib
-import sys
-
 import pyproj
 import pytest
+from benchmarks.maps import mean_maps
 
 import ogive as og
-from support import ROOT, long
+from support import long
 
 pytestmark = [pytest.mark.real, pytest.mark.slow]
 
 
-@pytest.fixture(scope="module")
-def bench(data):
-    known = set(sys.modules)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.syspath_prepend(ROOT / "benchmarks")
-        patch.setenv("OGIVE_DATA", str(data))
-        module = importlib.import_module("mean_maps")
-    yield module
-    for name in {path.stem for path in (ROOT / "benchmarks").glob("*.py")} & set(sys.modules) - known:
-        del sys.modules[name]
-
-
 @pytest.mark.real("imagery/swiss_s2_fiescher_be", "imagery/swiss_s2_oberaletsch")
 @pytest.mark.parametrize(("name", "slow", "fast"), [("Fiescher", 9, 19), *long(("Oberaletsch", 4.2, 22))])
-def test_icefalls_flow_and_basins_are_no_noise(bench, tmp_path, name, slow, fast):
-    data, run = bench.run_swiss(name, tmp_path)
+def test_icefalls_flow_and_basins_are_no_noise(tmp_path, name, slow, fast):
+    data, run = mean_maps.run_swiss(name, tmp_path)
     result = og.run.report(run)
     mean = result.open_map().compute()
-    scores = bench.score_swiss(mean, data, pyproj.CRS(mean["mapping"].attrs["crs_wkt"]))
+    scores = mean_maps.score_swiss(mean, data, pyproj.CRS(mean["mapping"].attrs["crs_wkt"]))
     assert scores["valid [%]"] > 95
     assert scores["spikes [%]"] < 4
     assert scores["slow"] < slow
@@ -41,12 +27,12 @@ def test_icefalls_flow_and_basins_are_no_noise(bench, tmp_path, name, slow, fast
 
 
 @pytest.mark.long
-def test_rock_stands_still_in_hillshades(bench, tmp_path):
-    row = bench.tabulate_khumbu(tmp_path).iloc[0]
+def test_rock_stands_still_in_hillshades(tmp_path):
+    row = mean_maps.tabulate_khumbu(tmp_path).iloc[0]
     assert row["median miss"] < 1
     assert row["inside [%]"] > 90
 
 
 @pytest.mark.long
-def test_halves_of_the_images_agree_within_their_errors(bench, tmp_path):
-    assert bench.tabulate_perito_moreno(tmp_path)["inside [%]"].min() > 90
+def test_halves_of_the_images_agree_within_their_errors(tmp_path):
+    assert mean_maps.tabulate_perito_moreno(tmp_path)["inside [%]"].min() > 90

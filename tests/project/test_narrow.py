@@ -1,30 +1,18 @@
 """The main figures of `make bench-narrow`, on the textures that no constant was chosen on."""
 
-import importlib
-import sys
-
 import pytest
+from benchmarks.matching import narrow
 
-from support import ROOT, long
+from support import long
 
 pytestmark = [pytest.mark.real, pytest.mark.slow]
-
-
-@pytest.fixture(scope="module")
-def bench(data):
-    with pytest.MonkeyPatch.context() as patch:
-        patch.syspath_prepend(ROOT / "benchmarks")
-        patch.setenv("OGIVE_DATA", str(data))
-        module = importlib.import_module("narrow")
-    yield module
-    del sys.modules["narrow"], sys.modules["narrow_valleys"]
 
 
 @pytest.mark.parametrize(
     ("width", "outlined", "not_outlined"), [(150, 15, 15), *long((250, 7, 12), (400, 5, 7), (800, 2, 2))]
 )
-def test_speed_and_flux_by_width(bench, width, outlined, not_outlined):
-    table = bench.tabulate([("parabolic flow", width, bench.SCORING[0])], bench.METHODS[1:])
+def test_speed_and_flux_by_width(width, outlined, not_outlined):
+    table = narrow.tabulate([("parabolic flow", width, narrow.SCORING[0])], narrow.METHODS[1:])
     for row, tolerance in zip(table.itertuples(), (outlined, outlined, not_outlined, not_outlined), strict=True):
         assert [row.centre, row.flux] == pytest.approx([100, 100], abs=tolerance)
         assert row.valid > 90
@@ -36,8 +24,8 @@ def test_speed_and_flux_by_width(bench, width, outlined, not_outlined):
     ("condition", "bias", "inside"),
     [("icefall", 6, 90), *long(("tongue that slows to its end", 6, 90), ("tongue that ends in a cliff", 25, 80))],
 )
-def test_errors_hold_where_the_speed_changes_along_the_flow(bench, condition, bias, inside):
-    table = bench.tabulate([(condition, 250, bench.SCORING[0])], ["with an outline"])
+def test_errors_hold_where_the_speed_changes_along_the_flow(condition, bias, inside):
+    table = narrow.tabulate([(condition, 250, narrow.SCORING[0])], ["with an outline"])
     for row in table.itertuples():
         assert abs(row.bias) < bias
         assert row.valid > 85
@@ -46,14 +34,14 @@ def test_errors_hold_where_the_speed_changes_along_the_flow(bench, condition, bi
 
 
 @pytest.mark.long
-def test_the_filters_keep_the_fastest_part_of_a_short_glacier(bench):
-    table = bench.tabulate([("1 km long", 250, bench.SCORING[1])], ["with an outline"])
+def test_the_filters_keep_the_fastest_part_of_a_short_glacier():
+    table = narrow.tabulate([("1 km long", 250, narrow.SCORING[1])], ["with an outline"])
     assert table["mean"].tolist() == pytest.approx([100, 100], abs=7)
     assert table["valid"].min() > 85
 
 
 @pytest.mark.long
-def test_a_stack_measures_ice_that_is_too_faint_for_one_pair(bench):
-    single, stack = bench.compare_stacks(bench.SCORING[0], 1.0).itertuples()
+def test_a_stack_measures_ice_that_is_too_faint_for_one_pair():
+    single, stack = narrow.compare_stacks(narrow.SCORING[0], 1.0).itertuples()
     assert stack.valid > single.valid + 20
     assert stack.centre == pytest.approx(100, abs=10)

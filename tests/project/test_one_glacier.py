@@ -1,7 +1,6 @@
 """The short version of `make bench-glacier`."""
 
 import json
-import os
 import subprocess
 import sys
 
@@ -12,9 +11,9 @@ from support import ROOT
 pytestmark = [pytest.mark.real, pytest.mark.slow, pytest.mark.long]
 
 
-def test_the_series_of_argentiere_follows_its_seasons_within_its_errors(data, tmp_path):
-    command = [sys.executable, ROOT / "benchmarks/one_glacier.py", "--quick", "--json", tmp_path / "figures.json"]
-    subprocess.run(command, env=os.environ | {"OGIVE_DATA": str(data)}, check=True)
+def test_the_series_of_argentiere_follows_its_seasons_within_its_errors(tmp_path):
+    command = [sys.executable, "-m", "benchmarks.cost.one_glacier", "--quick", "--json", tmp_path / "figures.json"]
+    subprocess.run(command, cwd=ROOT, check=True)
     (table,) = json.loads((tmp_path / "figures.json").read_text())["tables"]
     glacier, pair = (row["figures"] for row in table["rows"])
     assert (pair["pairs"], glacier["pairs"] > 7) == (1, True)

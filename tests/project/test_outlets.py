@@ -1,24 +1,11 @@
 """Default runs of Jakobshavn Isbræ agree with autoRIFT's shortest pairs, and with ITS_LIVE on the trunk."""
 
-import importlib
-import sys
-
 import numpy as np
 import pytest
+from benchmarks.maps import outlets
 
 import ogive as og
-from support import ROOT
 from support.runs import answer_only
-
-
-@pytest.fixture
-def outlets(data, monkeypatch):
-    monkeypatch.syspath_prepend(ROOT / "benchmarks")
-    monkeypatch.setenv("OGIVE_DATA", str(data))
-    known = set(sys.modules)
-    yield importlib.import_module("outlets")
-    for name in {path.stem for path in (ROOT / "benchmarks").glob("*.py")} & set(sys.modules) - known:
-        del sys.modules[name]
 
 
 def make_case(name, worst_median, *marks):
@@ -31,7 +18,7 @@ def make_case(name, worst_median, *marks):
     ("name", "worst_median"),
     [make_case("outlets/jakobshavn_2011", 7), make_case("outlets/jakobshavn_2009", 8, pytest.mark.long)],
 )
-def test_fast_ice_keeps_its_speed_although_most_long_pairs_stick(outlets, data, tmp_path, name, worst_median):
+def test_fast_ice_keeps_its_speed_although_most_long_pairs_stick(data, tmp_path, name, worst_median):
     with answer_only():
         og.measure(source=data / name / "images", output=tmp_path / "run", workers=1, progress=False)
     with np.load(data / name / "autorift.npz") as stored:

@@ -1,32 +1,24 @@
 """The default chain of a run file on real pairs, scored as `make bench-pairs` does it, without the peer."""
 
-import importlib
-import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from functools import cache, partial
 from pathlib import Path
 from types import SimpleNamespace
 
 import numpy as np
 import pytest
-
-from support import ROOT
+from benchmarks.matching import real_pairs, real_pairs_scenes
 
 pytestmark = [pytest.mark.real, pytest.mark.slow]
 
 
 @pytest.fixture(scope="module")
-def bench(data: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[SimpleNamespace]:
+def bench(data: Path, tmp_path_factory: pytest.TempPathFactory) -> SimpleNamespace:
     """The benchmark's modules, its scorer, and the default chain, which tracks each pair once."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.syspath_prepend(ROOT / "benchmarks")
-        main, scenes = map(importlib.import_module, ("real_pairs", "real_pairs_scenes"))
-        folder = tmp_path_factory.mktemp("pairs")
-        scorer = main.Scorer(folder, scenes.write_sites(data, folder))
-        track = cache(partial(main.default_chain, folder=folder))
-        yield SimpleNamespace(main=main, scenes=scenes, folder=folder, scorer=scorer, track=track)
-    for name in [name for name in sys.modules if name.startswith("real_pairs")]:
-        del sys.modules[name]
+    folder = tmp_path_factory.mktemp("pairs")
+    scorer = real_pairs.Scorer(folder, real_pairs_scenes.write_sites(data, folder))
+    track = cache(partial(real_pairs.default_chain, folder=folder))
+    return SimpleNamespace(main=real_pairs, scenes=real_pairs_scenes, folder=folder, scorer=scorer, track=track)
 
 
 def test_fast_ice_beside_a_shear_margin(bench: SimpleNamespace) -> None:

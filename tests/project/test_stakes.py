@@ -1,26 +1,13 @@
 """The mean map of Rhone Glacier agrees with the stakes that GLAMOS surveyed on its ice."""
 
-import importlib
-import sys
-
 import pytest
+from benchmarks.maps import stakes
 
 import ogive as og
-from support import ROOT
-
-
-@pytest.fixture
-def stakes(data, monkeypatch):
-    monkeypatch.syspath_prepend(ROOT / "benchmarks")
-    monkeypatch.setenv("OGIVE_DATA", str(data))
-    known = set(sys.modules)
-    yield importlib.import_module("stakes")
-    for name in {path.stem for path in (ROOT / "benchmarks").glob("*.py")} & set(sys.modules) - known:
-        del sys.modules[name]
 
 
 @pytest.mark.real("truth/glamos_stakes", "truth/glamos_stakes/rhone_pairs.zarr", "imagery/swiss_s2_rhone")
-def test_the_map_of_rhone_holds_the_stakes_within_tight_errors(stakes, data):
+def test_the_map_of_rhone_holds_the_stakes_within_tight_errors(data):
     """The pairs are stored, so a change of the matcher or the filters does not show here."""
     pairs = og.open_velocity(data / "truth/glamos_stakes/rhone_pairs.zarr")
     mean = og.mean_map(pairs, ice=data / "imagery/swiss_s2_rhone/outline.geojson")

@@ -26,7 +26,6 @@ from ogive.testing.velocity_cubes import velocity_cube
 from ogive.track import blocks as block_layer
 from support import ROOT
 
-PROGRAM = ROOT / "benchmarks" / "memory.py"
 # The function and its module have one name; the package shows the function.
 MODULE = import_module("ogive.store.explain")
 
@@ -122,9 +121,9 @@ def cube_of(bands: int) -> xr.Dataset:
 @pytest.mark.skipif(not Path("/proc/self/clear_refs").exists(), reason="this system does not say the peak of a process")
 def test_no_process_takes_more_than_was_announced(monkeypatch) -> None:
     monkeypatch.delenv("MALLOC_TRIM_THRESHOLD_", raising=False)  # a nanny leaves it in the process that starts it
-    command = [sys.executable, str(PROGRAM), "--count", "100"]
+    command = [sys.executable, "-m", "benchmarks.cost.memory", "--count", "100"]
     environment = {**os.environ, "NUMBA_NUM_THREADS": "1"}
-    done = subprocess.run(command, capture_output=True, text=True, timeout=7200, env=environment, check=False)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=7200, cwd=ROOT, env=environment, check=False)
     ratios = [float(ratio) for ratio in re.findall(r"^ *\d+ (\d+\.\d\d) ", done.stdout, re.MULTILINE)]
     assert len(ratios) == 100, done.stderr
     assert max(ratios) <= 1, done.stdout
@@ -314,7 +313,7 @@ def test_what_is_not_lazy_is_refused(lazy) -> None:
 
 @pytest.mark.parametrize(("block", "kept", "region", "peak"), [(0.315, 0.469, 5, 1.88), (0.111, 0.649, 3, 1.96)])
 def test_the_bound_holds_what_forty_pairs_of_a_full_tile_take(block, kept, region, peak) -> None:
-    """Peaks of `benchmarks/full_tile.py` [GB], which takes half an hour."""
+    """Peaks of `benchmarks/matching/full_tile.py` [GB], which takes half an hour."""
     cost = MODULE.Explanation(
         blocks=450,
         pairs=40,

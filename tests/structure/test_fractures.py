@@ -1,7 +1,5 @@
 """`structure.fractures`: what it finds, what it leaves alone, and the forms of its input."""
 
-import importlib
-
 import dask
 import geopandas as gpd
 import numpy as np
@@ -9,6 +7,7 @@ import pytest
 import rasterio
 import shapely
 import xarray as xr
+from benchmarks.structure import fractures as benchmark
 from scipy import ndimage
 
 import ogive as og
@@ -17,21 +16,14 @@ from ogive.errors import GridError, OgiveError, ParameterError
 from ogive.structure import cracks, fractures
 from ogive.structure._fractures import filters
 from ogive.testing.fractures import Rift, crevasse_field
-from support import DATA, ROOT, long
+from support import DATA, long
 
 pytestmark = pytest.mark.slow
 GAPS = cracks.NO_DATA | cracks.CLOUD | cracks.WATER | cracks.OUTSIDE_ICE | cracks.NEAR_GAP
 
 
 @pytest.fixture(scope="module")
-def benchmark():
-    with pytest.MonkeyPatch.context() as patch:
-        patch.syspath_prepend(ROOT / "benchmarks")
-        yield importlib.import_module("fractures")
-
-
-@pytest.fixture(scope="module")
-def scores(benchmark):
+def scores():
     return benchmark.scores
 
 
@@ -212,7 +204,7 @@ def test_bad_input_is_refused(image, change, options, error, words):
         fractures(change(image), **options)
 
 
-def test_the_benchmark_resumes_its_store(benchmark, tmp_path, capsys):
+def test_the_benchmark_resumes_its_store(tmp_path, capsys):
     benchmark.main(["large", *long("synthetic", "empty"), "--short", "--folder", str(tmp_path)])
     rows = {row.split()[0]: row.split()[1:] for row in capsys.readouterr().out.splitlines() if row}
     assert 0 < float(rows["resumed"][3]) < 9, "blocks"

@@ -2,19 +2,19 @@
 
 import hashlib
 import json
-import runpy
 
 import geopandas as gpd
 import numpy as np
 import pytest
 import rioxarray
 import shapely
+from benchmarks.structure.fronts import score_drawn
 from rasterio.enums import Resampling
 
 from ogive.structure import find_fronts, front_positions
 from ogive.structure._fronts import edge, network
 from ogive.testing.calving import Fjord
-from support import DATA, ROOT
+from support import DATA
 
 ROWS, COLUMNS = np.arange(60)[:, None], np.arange(240)
 
@@ -68,7 +68,6 @@ def test_the_card_describes_the_shipped_weights():
 @pytest.mark.slow
 def test_drawn_fronts_behind_melange_are_found():
     """The model has learned these scenes: this guards the code, and is no score."""
-    score_drawn = runpy.run_path(str(ROOT / "benchmarks/fronts.py"))["score_drawn"]
     score = score_drawn(DATA / "greenland_fronts/dev", every=4).loc["all"]
     assert score["valid"] >= 0.9
     assert score["median"] <= 1.5

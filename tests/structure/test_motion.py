@@ -1,7 +1,5 @@
 """Motion classes, the check of outlines by them, and moving ground in the stable mask."""
 
-import runpy
-
 import geopandas as gpd
 import numpy as np
 import pandas as pd
@@ -9,6 +7,7 @@ import pytest
 import shapely
 import xarray as xr
 from affine import Affine
+from benchmarks.structure import outlines as benchmark
 from odc.geo.geobox import GeoBox
 from scipy import ndimage
 
@@ -16,9 +15,7 @@ import ogive as og
 from ogive import flags
 from ogive.errors import MaskError, ParameterError
 from ogive.structure import check_outlines, classify_motion
-from support import ROOT
 
-BENCHMARK = runpy.run_path(str(ROOT / "benchmarks/outlines.py"))
 GRID = GeoBox((40, 50), Affine(80, 0, 500_000, 0, -80, 5_003_200), "EPSG:32632")
 STILL, MOVES, UNKNOWN = 0, 1, 255
 
@@ -189,10 +186,10 @@ def test_the_stable_mask_takes_motion_from_any_grid(speed):
 @pytest.mark.long
 @pytest.mark.slow
 def test_wrong_outlines_of_a_matched_range_are_reported_and_right_ones_are_not(tmp_path):
-    flows, outlines, raw = BENCHMARK["match_range"](tmp_path, 1)
-    check = BENCHMARK["check"]
+    flows, outlines, raw = benchmark.match_range(tmp_path, 1)
+    check = benchmark.check
     assert check(raw, outlines).empty
-    short = check(raw, BENCHMARK["shorten"](outlines, flows, 1, 300.0))
+    short = check(raw, benchmark.shorten(outlines, flows, 1, 300.0))
     assert short["glacier"].tolist() == ["b"]
     assert short["reach"].item() == pytest.approx(300, abs=80)
     missing = check(raw, outlines.drop(0))  # the glacier of 20 m/yr
@@ -211,7 +208,7 @@ def test_wrong_outlines_of_a_matched_range_are_reported_and_right_ones_are_not(t
 @pytest.mark.real
 @pytest.mark.slow
 def test_real_ice_moves_and_real_rock_does_not(data):
-    columbia = BENCHMARK["score_columbia"](data)
+    columbia = benchmark.score_columbia(data)
     assert columbia["ice moves"] >= 0.7
     assert columbia["nunataks move"] <= 0.05
-    assert BENCHMARK["score_kaskawulsh"](data)["IoU"] >= 0.74
+    assert benchmark.score_kaskawulsh(data)["IoU"] >= 0.74

@@ -1,13 +1,12 @@
 """`track_rift` on synthetic rifts with exact truth, and on real ones of the Ross Ice Shelf."""
 
-import runpy
-
 import geopandas as gpd
 import numpy as np
 import pytest
 import shapely
 import xarray as xr
 from affine import Affine
+from benchmarks.structure import rifts as benchmark
 from odc.geo.geobox import GeoBox
 from PIL import Image
 
@@ -18,9 +17,8 @@ from ogive.errors import ParameterError
 from ogive.structure import track_rift
 from ogive.structure._rifts.pixels import RiftScene
 from ogive.testing.fractures import Rift
-from support import DATA, ROOT, long
+from support import DATA, long
 
-BENCHMARK = runpy.run_path(str(ROOT / "benchmarks" / "rifts.py"))
 RIFT = Rift(scenes=2)
 
 
@@ -52,8 +50,8 @@ def assert_empty(table, note):
 @pytest.mark.slow
 @pytest.mark.parametrize("count", [6, *long(30)])
 def test_accuracy_and_coverage_over_seeds(count):
-    misses = BENCHMARK["measure"](range(100, 100 + count))
-    scores = BENCHMARK["score"](misses)
+    misses = benchmark.measure(range(100, 100 + count))
+    scores = benchmark.score(misses)
     assert (scores["valid"] == 1).all()
     assert misses["tip"].median() < 2
     assert np.sqrt((misses["percent"] ** 2).mean()) < 3

@@ -16,6 +16,8 @@ from multiprocessing import forkserver, get_all_start_methods, get_context
 from pathlib import Path
 from typing import Any
 
+from . import ROOT
+
 START = "forkserver" if "forkserver" in get_all_start_methods() else "spawn"
 """How processes begin; Windows cannot copy one."""
 _SERVER: Any = get_context(START)
@@ -114,6 +116,12 @@ def script(path: Path, *arguments: Any, folder: Path | None = None, timeout: flo
     text = f"import runpy, sys; sys.path.insert(0, {str(path.parent)!r})\n"
     text += f"runpy.run_path({str(path)!r}, run_name='__main__')"
     return run(text, *arguments, folder=folder, timeout=timeout)
+
+
+def benchmark(name: str) -> str:
+    """Return the text of a program that runs a module of `benchmarks`, such as "matching.tracking"."""
+    text = f"import runpy, sys; sys.path.insert(0, {str(ROOT)!r})\n"
+    return text + f"runpy.run_module('benchmarks.{name}', run_name='__main__')"
 
 
 def _run(text: str, arguments: list[str], environment: dict[str, str], folder: str, said: str) -> None:

@@ -1,7 +1,7 @@
 """How much memory the work of a kernel takes: upper bounds, from its parameters and the size of a window alone.
 
 What is counted is what `_correlation.geometry`, `_correlation.search`, `_refinement.refine` and the engines allocate,
-as if every scene had masked pixels; `benchmarks/memory.py` compares it with the memory of processes.
+as if every scene had masked pixels; `benchmarks/cost/memory.py` compares it with the memory of processes.
 """
 
 import math

@@ -1,17 +1,12 @@
-"""A short version of `benchmarks/region_plan.py`: a plan from its API covers all glaciers. No speed is tested."""
-
-import importlib
+"""A short version of `benchmarks/regions/region_plan.py`: a plan from its API covers all glaciers."""
 
 import pandas as pd
 import pytest
-
-from support import ROOT
+from benchmarks.regions import region_plan as benchmark
 
 
 @pytest.mark.long
-def test_three_tiles_in_three_zones_take_three_times_the_work_of_one(monkeypatch) -> None:
-    monkeypatch.syspath_prepend(ROOT / "benchmarks")
-    benchmark = importlib.import_module("region_plan")
+def test_three_tiles_in_three_zones_take_three_times_the_work_of_one() -> None:
     tiles = benchmark.TILES[::9]
     with benchmark.Archive(tiles, pd.date_range("2022-06-01", periods=20, freq="5D")) as archive:
         try:

@@ -1,6 +1,6 @@
 """A range from outlines and years alone: the numbers are right, across tiles, zones, orbits and sensors.
 
-The defaults were developed on `RangeSpec()`, which `benchmarks/region.py` scores. This is another range.
+The defaults were developed on `RangeSpec()`, which `benchmarks/regions/region.py` scores. This is another range.
 """
 
 import json

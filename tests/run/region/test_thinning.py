@@ -1,4 +1,4 @@
-"""Dense archives get the pairs that add precision; `benchmarks/region_pairs.py` scores the maps."""
+"""Dense archives get the pairs that add precision; `benchmarks/regions/region_pairs.py` scores the maps."""
 
 from dataclasses import replace
 

@@ -1,4 +1,4 @@
-"""Known flow in real outlines: a part of the range that `benchmarks/region_widths.py` scores."""
+"""Known flow in real outlines: a part of the range that `benchmarks/regions/region_widths.py` scores."""
 
 import geopandas as gpd
 import numpy as np

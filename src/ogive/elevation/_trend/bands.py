@@ -241,7 +241,7 @@ def _percent(fraction: float) -> str:
 
 # --- voids ------------------------------------------------------------------------------------------------------------
 # The voids of one outline: which elevation bands count as measured, what fills the others, and with what error.
-# These functions take the table of `cells.SUMS` by band. `benchmarks/voids.py` scores the rules on real maps.
+# These functions take the table of `cells.SUMS` by band. `benchmarks/thickness/voids.py` scores the rules on real maps.
 
 
 def find_covered(sums: pd.DataFrame) -> NDArray[np.bool_]:

@@ -1,4 +1,4 @@
-"""Estimate the work and the price of a region's unit. `benchmarks/region.py` compares this with a measured run."""
+"""Estimate the work and the price of a region's unit. `benchmarks/regions/region.py` compares it with a real run."""
 
 import math
 from dataclasses import dataclass

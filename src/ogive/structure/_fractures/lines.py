@@ -4,7 +4,7 @@
                                 └─► surroundings ──► least contrast ───┴─► ratio ──► probability
 
 The constants were chosen on synthetic scenes and by looking at Landsat and Sentinel-2 scenes; those for stretched
-images on the training tiles of Lai and others (2020). `benchmarks/fractures.py` scores them.
+images on the training tiles of Lai and others (2020). `benchmarks/structure/fractures.py` scores them.
 """
 
 import math

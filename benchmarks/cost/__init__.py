@@ -1,0 +1,1 @@
+"""Time and memory of whole runs, on a laptop and on a cluster."""

@@ -1,0 +1,209 @@
+"""What a cluster gains for one glacier, step by step: `python -m benchmarks.cost.cluster_gain valley decade update`.
+
+valley: a year of a glacier of 20 km, in a box of 15 km. decade: ten years of a small glacier. update: one more month.
+
+Each is a default run on a real local cluster with one worker, with modelled vectors in place of the kernel. CPU times
+and memory are measured; the client's include the scheduler. The time on 50 workers is computed, without latency: the
+client's time, and for each spell of work the longest chain of its tasks, or a fiftieth of their sum. Linux only.
+"""
+
+import argparse
+import json
+import logging
+import re
+import shutil
+import sys
+import tempfile
+import time
+from collections import Counter, defaultdict
+from collections.abc import Callable
+from graphlib import TopologicalSorter
+from pathlib import Path
+from typing import Any
+
+import cloudpickle
+import pandas as pd
+from distributed import SchedulerPlugin, WorkerPlugin
+
+import ogive as og
+from benchmarks.cost import cluster_gain_glacier as glacier
+from ogive.core._runtime import progress
+
+WORKERS = 50
+RECORDS = {"valley": (1, 1536), "decade": (10, 256), "quick": (0.5, 256)}
+"""The years of each record, and the side of its images [px]."""
+STEPS = {
+    "reading previews": "previews",
+    "reading and matching": "matching",
+    "correcting": "cleaning",
+    "estimating the mean map": "map",
+    "computing the time series": "series",
+    "summing up": "report",
+    "drawing": "report",
+}
+"""The rows of the table, by the words with which a run begins a step. All other steps count as planning."""
+
+
+class TaskClock(WorkerPlugin):
+    """Keeps the CPU time of each task on a worker with one thread."""
+
+    name = "task-clock"
+
+    def __init__(self) -> None:
+        self.seconds: dict[Any, float] = defaultdict(float)
+        self.start = 0.0
+
+    def transition(self, key: Any, start: str, finish: str, **_: Any) -> None:
+        if finish == "executing":
+            self.start = time.process_time()
+        elif start == "executing":
+            self.seconds[key] = time.process_time() - self.start
+
+
+class Spells(SchedulerPlugin):
+    """Groups tasks into spells of work. Between two spells the cluster is idle, because it waits for the client."""
+
+    name = "spells"
+
+    def __init__(self) -> None:
+        self.spells: list[dict[Any, list[Any]]] = []
+        self.unfinished: set[Any] = set()
+
+    async def start(self, scheduler: Any) -> None:
+        self.tasks = scheduler.tasks
+
+    def transition(self, key: Any, start: str, finish: str, *_: Any, **__: Any) -> None:
+        if finish == "waiting":
+            if not self.unfinished:
+                self.spells.append({})
+            self.unfinished.add(key)
+            self.spells[-1][key] = [task.key for task in self.tasks[key].dependencies]
+        elif finish in ("memory", "erred", "forgotten"):
+            self.unfinished.discard(key)
+
+
+def read_usage() -> tuple[float, float]:
+    """Return the CPU time of this process [s], and its peak of memory since the last call [GB]."""
+    kilobytes = re.findall(r"VmHWM:\s*(\d+)", Path("/proc/self/status").read_text(encoding="utf-8"))[0]
+    Path("/proc/self/clear_refs").write_text("5", encoding="utf-8")
+    return time.process_time(), int(kilobytes) / 1e6
+
+
+def time_spell(spell: dict[Any, list[Any]], seconds: dict[Any, float]) -> float:
+    """Return the time that many workers would take for some tasks, which are given with their dependencies [s]."""
+    ends: dict[Any, float] = {}
+    for key in TopologicalSorter(spell).static_order():
+        ends[key] = seconds[key] + max((ends[other] for other in spell[key]), default=0) if key in spell else 0
+    return max(*ends.values(), sum(seconds[key] for key in spell) / WORKERS)
+
+
+class Meter(progress._StepProgress):
+    """Takes the place of a run's progress lines, and books what each step has used."""
+
+    def __init__(self, client: Any) -> None:
+        super().__init__()
+        self.client = client
+        self.rows: dict[str, Counter[str]] = defaultdict(Counter)
+        self.step = ""
+        self.begin("", "")
+        self.rows.clear()
+
+    def _write(self, template: str, *values: object) -> None:
+        pass
+
+    def begin(self, description: str, details: str) -> None:
+        self._book()
+        self.step = next((row for words, row in STEPS.items() if description.startswith(words)), "planning")
+        self.client.run(glacier.use_model, self.step == "matching")
+        self.client_start = time.process_time()
+
+    def _book(self) -> None:
+        client_cpu, client_peak = read_usage()
+        ((worker_cpu, worker_peak),) = self.client.run(read_usage).values()
+        (seconds,) = self.client.run(lambda dask_worker: dask_worker.plugins[TaskClock.name].seconds).values()
+        spells = self.client.cluster.scheduler.plugins[Spells.name].spells
+        if self.step:
+            row = self.rows[self.step]
+            in_client = client_cpu - self.client_start
+            row["CPU s"] += in_client + worker_cpu - self.worker_start
+            row["client s"] += in_client
+            row[f"{WORKERS} workers s"] += in_client + sum(time_spell(spell, seconds) for spell in spells)
+            row["tasks"] += sum(map(len, spells))
+            row["client GB"] = max(row["client GB"], client_peak)
+            row["worker GB"] = max(row["worker GB"], worker_peak)
+        spells.clear()
+        self.worker_start = worker_cpu
+
+
+def measure(client: Any, run: Callable[[], Any]) -> pd.DataFrame:
+    """Return the table of one run."""
+    meter = Meter(client)
+    token = progress._step_progress.set(meter)
+    try:
+        result = run()
+        meter.begin("", "")
+    finally:
+        progress._step_progress.reset(token)
+    table = pd.DataFrame(meter.rows).T
+    is_peak = table.columns.str.endswith("GB")
+    table.loc["all"] = table.max().where(is_peak, table.sum())
+    table.attrs["speed"] = result.summary["Speed"]
+    return table
+
+
+def run_record(client: Any, folder: Path, name: str) -> pd.DataFrame:
+    years, size = RECORDS[name]
+    source = glacier.write_scenes(folder / f"scenes of {name}", years, size)
+    outline = glacier.write_outline(folder / f"{name}.geojson", size)
+    first = pd.Timestamp(glacier.LAST_YEAR + 1, 1, 1) - pd.DateOffset(months=round(12 * years))
+    dates = f"{first:%Y-%m-%d}/{glacier.LAST_YEAR}"
+    settings = {"source": source, "ice": outline, "output": folder / name, "client": client, "progress": False}
+    shutil.rmtree(folder / name, ignore_errors=True)
+    return measure(client, lambda: og.measure(outline, dates, **settings))
+
+
+def run_update(client: Any, output: Path) -> pd.DataFrame:
+    """Add January to a finished run."""
+    settings = json.loads((output / "run.json").read_text())
+    first = settings["search"]["datetime"].split("/")[0]
+    settings["search"]["datetime"] = f"{first}/{glacier.END:%Y-%m-%d}"
+    file = output.with_name("update.json")
+    file.write_text(json.dumps(settings | {"output": str(output)}))
+    return measure(client, lambda: og.update(file, client=client, progress=False))
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("runs", nargs="+", choices=[*RECORDS, "update"], help="an update extends the run before it")
+    parser.add_argument("--keep", type=Path, help="a folder in which scenes and runs stay")
+    parser.add_argument("--json", type=Path, help="write the figures to this file")
+    parser.add_argument("--against", type=Path, help="also print ratios to such a file, of another commit")
+    arguments = parser.parse_args()
+    if arguments.runs[0] == "update":
+        parser.error("an update extends the run before it, so name that first")
+    logging.getLogger("ogive").setLevel(logging.ERROR)
+    cloudpickle.register_pickle_by_value(sys.modules[__name__])
+    other = json.loads(arguments.against.read_text()) if arguments.against else {}
+
+    figures = {}
+    with tempfile.TemporaryDirectory() as scratch, og.cluster.connect("local", workers=1) as client:
+        folder = (arguments.keep or Path(scratch)).resolve()
+        client.register_plugin(TaskClock())
+        client.register_plugin(Spells())
+        if "quick" not in arguments.runs:
+            run_record(client, folder, "quick")  # loads the code
+        record = ""
+        for name in arguments.runs:
+            record = record if name == "update" else name
+            table = run_update(client, folder / record) if name == "update" else run_record(client, folder, name)
+            figures[name] = table.to_dict("index")
+            print(f"\n{name}: {table.attrs['speed']}; the truth is {glacier.SPEED:.0f} m/yr")
+            if name in other:
+                table.loc["all, relative"] = table.loc["all"] / pd.Series(other[name]["all"])
+            print(table.round(2).to_string(), flush=True)
+    if arguments.json:
+        arguments.json.write_text(json.dumps(figures, indent=1))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,1 @@
+"""Whether the stated 95 % intervals hold the truth."""

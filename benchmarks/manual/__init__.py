@@ -1,0 +1,1 @@
+"""The figures that `make figures` writes into the README and the manual."""

@@ -1,0 +1,297 @@
+"""The parts of `figures.py`. Each calls a benchmark, and returns the texts of its blocks by their names.
+
+A sentence sets figures side by side, and never says which is the better: it must stay true whatever is measured.
+"""
+
+import os
+import re
+import tempfile
+from functools import cache, partial
+from pathlib import Path
+
+import pandas as pd
+
+from benchmarks.intervals import errors
+from benchmarks.manual.figures_pages import format_table
+from benchmarks.maps import mean_maps, outlets, stakes, winter
+from benchmarks.matching import narrow, real_pairs
+from benchmarks.matching.real_pairs_methods import AutoRift, default_chain
+from benchmarks.matching.real_pairs_scenes import write_sites
+from benchmarks.matching.real_pairs_scores import Scorer
+from benchmarks.regions import region, region_widths
+from benchmarks.report import Table
+from benchmarks.series import gnss
+from ogive.testing.ranges import RangeSpec
+from support import DATA
+
+Texts = dict[str, str]
+MILLAN = ("Oberaletsch", "Fiescher", "Obers Ischmeer")
+"""The Swiss glaciers that have a published map."""
+NARROW_M = 150
+"""The width that is scored under all conditions."""
+# Two parts need each of these.
+_score_stakes = cache(stakes.tabulate)
+_score_outlets = cache(outlets.tabulate)
+_score_winter = cache(winter.tabulate)
+
+
+def measure_kinds(folder: Path) -> Texts:
+    """Sum up the maps of each kind of ice: the median of its cases, and the worst."""
+    at_stakes = _score_stakes(folder)[stakes.TITLE]
+    at_stakes = at_stakes[at_stakes["map"] == stakes.OGIVE]
+    kinds = {
+        ("Valley glacier", "stakes"): at_stakes.assign(valid=100 * at_stakes["with a value"] / at_stakes["sites"]),
+        ("Fast outlet", "autoRIFT"): _score_outlets(folder),
+        ("Still ground in winter", "zero"): _score_winter(folder).assign(speed=0),
+    }
+    rows = []
+    for (ice, reference), cases in kinds.items():
+        cases = cases.rename(columns=lambda name: name.removesuffix(" [%]"))
+        row = {"ice": ice, "reference": reference, "cases": len(cases), "speed": cases["speed"].median()}
+        row |= {"RMSE": cases["RMSE"].median(), "worst RMSE": cases["RMSE"].max()}
+        for name in ("inside", "valid"):
+            row |= {name: cases[name].median(), f"worst {name}": cases[name].min()}
+        rows.append(row)
+    columns = {
+        "Ice": "{ice}",
+        "Against": "{reference}",
+        "Cases": "{cases}",
+        "Speed": "{speed:,.0f}",
+        "RMSE": "{RMSE:.0f} ({worst RMSE:.0f})",
+        "Inside [%]": "{inside:.0f} ({worst inside:.0f})",
+        "Valid [%]": "{valid:.0f} ({worst valid:.0f})",
+    }
+    return {"readme-kinds": format_table(pd.DataFrame(rows), columns, n_labels=2)}
+
+
+def measure_speed(folder: Path) -> Texts:
+    """Time both trackers on the pair of Yahtse."""
+    peer = AutoRift(os.environ["AUTORIFT_PYTHON"], folder / "autorift")
+    with tempfile.TemporaryDirectory() as sites:
+        write_sites(DATA, Path(sites))
+        seconds = real_pairs.measure_speed(Path(sites), peer)
+    ratios = {name: ours / theirs for name, (ours, theirs) in seconds.items()}
+    sentence = (
+        f"With the defaults of both, a Landsat pair takes ogive {seconds[real_pairs.DEFAULTS][0]:.1f} s on one core: "
+        f"{ratios[real_pairs.DEFAULTS]:.1f} times autoRIFT's time, for 16 times the vectors. With equal cells the "
+        f"factor is {ratios[real_pairs.COARSE]:.1f} at 32 px, and {ratios[real_pairs.FINE]:.2f} at 8 px."
+    )
+    return {"speed": real_pairs.tabulate_speed(seconds, peer), "readme-speed": sentence}
+
+
+def measure_pairs(folder: Path) -> Texts:
+    """Score both trackers on the real pairs."""
+    python = os.environ["AUTORIFT_PYTHON"]
+    methods = {"ogive": default_chain} | real_pairs.peers(python, folder / "autorift")
+    with tempfile.TemporaryDirectory() as name:
+        sites = Path(name)
+        scorer = Scorer(sites, write_sites(DATA, sites))
+        scores = {tool: scorer.score(cache(partial(method, folder=sites))) for tool, method in methods.items()}
+    rows = pd.DataFrame({tool: _format_pair_scores(figures) for tool, figures in scores.items()})
+    columns = {"Site and score": "{index}"} | {tool: f"{{{tool}}}" for tool in methods}
+    ours, theirs = scores["ogive"], scores["autoRIFT"]
+    cloud, water, rock = "Perito Moreno, cloudy: right [%]", "Yahtse, fjord: valid [%]", "Yahtse, rock: scatter [px]"
+    sentence = (
+        f"Under thin cloud, ogive measures {ours[cloud]:.0f} % of the ice, and autoRIFT {theirs[cloud]:.0f} %. "
+        f"On open water, ogive gives false vectors in {ours[water]:.1f} % of the cells, and autoRIFT in "
+        f"{theirs[water]:.1f} %. On rock, ogive's noise is {ours[rock]:.3f} px, and autoRIFT's {theirs[rock]:.3f} px."
+    )
+    return {"pairs": format_table(rows.reset_index(), columns), "readme-pairs": sentence}
+
+
+def _format_pair_scores(figures: dict[str, float]) -> dict[str, str]:
+    """Return the cells of one tracker; the share of wrong vectors follows that of right ones in brackets."""
+    cells = {}
+    for name, figure in figures.items():
+        site, score = name.split(": ")
+        if score == "right [%]":
+            cells[site] = f"{figure:.1f} ({figures[f'{site}: wrong [%]']:.1f})"
+        elif score != "wrong [%]":
+            cells[name.removesuffix(" [%]")] = f"{figure:.3f}" if score.endswith("[px]") else f"{figure:.1f}"
+    return cells
+
+
+def measure_alps(folder: Path) -> Texts:
+    """Compare the maps of both tools with a published one."""
+    rows = mean_maps.tabulate_swiss(folder, MILLAN)
+    columns = {
+        "Map": "{glacier}, {map}",
+        "Valid [%]": "{valid:.0f}",
+        "Slow": "{slow:.1f}",
+        "Fast": "{fast:.0f}",
+        "Ratio": "{ratio:.2f}",
+        "Stated 1σ": "{median 1σ:.1f}",
+        "Inside [%]": "{inside:.0f}",
+    }
+    return {"alps": format_table(rows[rows["map"].isin(["ogive", "autoRIFT"])], columns)}
+
+
+def measure_stakes(folder: Path) -> Texts:
+    """Compare the maps of both tools with stakes."""
+    rows = _score_stakes(folder)[stakes.TITLE]
+    is_rhone = rows["glacier"] == "Rhone"
+    columns = {
+        "Glacier": "{glacier}",
+        "Map": "{map}",
+        "Sites": "{with a value}/{sites}",
+        "Bias": "{bias:+.1f}",
+        "Median": "{median:.1f}",
+        "RMSE": "{RMSE:.1f}",
+        "Stated 1σ": "{median 1σ:.1f}",
+        "Inside [%]": "{inside:.0f}",
+    }
+    table = format_table(rows[is_rhone | rows["map"].isin([stakes.OGIVE, stakes.ALL_PAIRS])], columns, n_labels=2)
+    rhone = rows[is_rhone].set_index("map")
+    ours, theirs, annual = (rhone.loc[name] for name in (stakes.OGIVE, stakes.ALL_PAIRS, stakes.ANNUAL_PAIRS))
+    sentence = (
+        f"On Rhone Glacier, which has the most images, ogive misses {ours['with a value']} sites by "
+        f"{ours['median']:.1f} m/yr (median; RMSE {ours['RMSE']:.1f}). autoRIFT's median map has an RMSE of "
+        f"{theirs['RMSE']:.1f} with the same pairs, and of {annual['RMSE']:.1f} with the annual ones alone, at "
+        f"{annual['with a value']} sites."
+    )
+    return {"stakes": table, "readme-stakes": sentence}
+
+
+def measure_outlets(folder: Path) -> Texts:
+    """Compare the runs of Jakobshavn Isbræ with autoRIFT's shortest pairs, and with ITS_LIVE."""
+    rows = _score_outlets(folder)
+    of_map = {
+        "Years": "{series}",
+        "Cells": "{cells:.0f}",
+        "Mean speed": "{speed:,.0f}",
+        "Valid [%]": "{valid:.0f}",
+        "Bias": "{bias:+,.0f}",
+        "Median [%]": "{median:.1f}",
+        "RMSE": "{RMSE:,.0f}",
+        "Inside [%]": "{inside:.0f}",
+        "Width": "{width:,.0f}",
+        "Stuck [%]": "{stuck:.1f}",
+    }
+    others = {
+        "Years": "{series}",
+        "Windows within 25 % [%]": "{windows:.0f}",
+        "Trunk, ogive ± 1σ": "{trunk:,.0f} ± {trunk error:,.0f}",
+        "Trunk, ITS_LIVE": "{ITS_LIVE:,.0f}",
+    }
+    return {"outlets": f"{format_table(rows, of_map)}\n\n{format_table(rows, others)}"}
+
+
+def measure_narrow(folder: Path) -> Texts:
+    """Score narrow glaciers: plain flow at all widths, all conditions at one width, icefalls and tongues."""
+    cases = narrow.list_cases(narrow.SCORING)
+    plain = narrow.tabulate([case for case in cases if case[0] == "parabolic flow"], narrow.METHODS[1:])
+    others = [case for case in cases if case[0] != "parabolic flow" and case[1] == NARROW_M]
+    varied = pd.concat([plain[plain["width"] == NARROW_M], narrow.tabulate(others, narrow.METHODS[1:])])
+    changes = narrow.tabulate(narrow.list_changes(narrow.SCORING), ["with an outline"])
+
+    widths = _average_maps(plain, "method", "width").pivot(index="method", columns="width", values=["centre", "flux"])
+    widths.columns = [f"{score} {width}" for score, width in widths.columns]
+    by_width = {f"{width} m": f"{{centre {width}:.0f}} ({{flux {width}:.0f}})" for width in narrow.WIDTHS_M}
+
+    overall = _average_maps(varied, "method")
+    overall["condition"] = f"{NARROW_M} m wide, " + overall["method"]
+    scores = {
+        "Case": "{condition}",
+        "Valid": "{valid:.0f}",
+        "Bias": "{bias:+.0f}",
+        "RMSE": "{RMSE:.0f}",
+        "Stated 1σ": "{sigma:.0f}",
+        "Inside": "{inside:.0f}",
+    }
+    return {
+        "narrow-widths": format_table(widths.reset_index(), {"Width of the glacier": "{method}"} | by_width),
+        "narrow-cases": format_table(pd.concat([overall, _average_maps(changes, "condition")]), scores),
+    }
+
+
+def _average_maps(rows: pd.DataFrame, *keys: str) -> pd.DataFrame:
+    """Return the mean scores of the mean maps among the rows of `narrow.tabulate`."""
+    return rows[rows["result"] == "map"].groupby(list(keys), as_index=False).mean(numeric_only=True)
+
+
+def measure_errors(folder: Path) -> Texts:
+    """Check the errors of vectors and series on Perito Moreno."""
+    with tempfile.TemporaryDirectory() as name:
+        cases, ice = errors.perito_moreno(Path(name))
+    del cases["rock hidden in every third pair"]
+    across, halves = errors.across_flow(cases, ice), errors.series_halves(cases, ice)
+    rows = across.join(halves.add_prefix("series "))
+    columns = {
+        "Errors from": "{errors from}",
+        "Across: inside [%]": "{inside:.0f}",
+        "width [px]": "{width:.2f}",
+        "RMSE [px]": "{RMSE:.2f}",
+        "Two series: inside [%]": "{series inside:.0f}",
+        "width [m/yr]": "{series width:.0f}",
+        "RMSE [m/yr]": "{series RMSE:.0f}",
+    }
+    rows = rows.rename(columns={errors.INSIDE: "inside", f"series {errors.INSIDE}": "series inside"})
+    return {"errors": format_table(rows, columns)}
+
+
+def measure_winter(folder: Path) -> Texts:
+    """Score the runs of mountains that stand still."""
+    columns = {
+        "Scenes": "{scenes}",
+        "Headline": "{headline}",
+        "Valid [%]": "{valid:.0f}",
+        "Bias": "{bias:.0f}",
+        "RMSE": "{RMSE:.0f}",
+        "Rock": "{rock:.0f}",
+        "Inside [%]": "{inside:.0f}",
+        "Width": "{width:.0f}",
+        "Series inside [%]": "{series:.0f}",
+    }
+    return {"winter": format_table(_score_winter(folder), columns, n_labels=2)}
+
+
+def measure_gnss(folder: Path) -> Texts:
+    """Compare series with GNSS stations."""
+    rows = gnss.tabulate()
+    columns = {
+        "Series": "{series}",
+        "Intervals": "{with a value}/{intervals}",
+        "RMSE [m/yr]": "{RMSE:.1f}",
+        "without April": "{RMSE without April:.1f}",
+        "Inside [%]": "{inside:.0f}",
+        "Width [m/yr]": "{width:.0f}",
+    }
+    default = rows.set_index("series").loc[gnss.DEFAULT]
+    sentence = (
+        f"At two GNSS stations on Kaskawulsh Glacier, which move about {default['GNSS speed']:.0f} m/yr, the series is "
+        f"{default['RMSE']:.0f} m/yr off (RMSE). Its 95 % intervals hold {default['inside [%]']:.0f} % of their speeds."
+    )
+    return {"gnss": format_table(rows, columns), "readme-gnss": sentence}
+
+
+def measure_ranges(folder: Path) -> Texts:
+    """Map a synthetic range, and synthetic flow in the outlines of Mont Blanc."""
+    cells = _to_rows(next(region.score_range("full", RangeSpec(), folder)))
+    cells = cells[~cells["name"].str.startswith("EPSG")]
+    by_speed = {
+        "True speed": "{name}",
+        "Valid": "{valid:.0%}",
+        "Wrong": "{wrong:.0%}",
+        "Bias": "{bias:+.1f}",
+        "RMSE": "{rmse:.1f}",
+        "Stated 1σ": "{width:.1f}",
+        "Inside": "{coverage:.0%}",
+    }
+    by_width = {
+        "Largest width": "{name}",
+        "Glaciers": "{glaciers:.0f}",
+        "Valid": "{valid:.0%}",
+        "Bias": "{mean miss:+.0%}",
+        "RMSE": "{rms miss:.0%}",
+        "Stated 1σ": "{stated:.0%}",
+        "Inside": "{coverage:.0%}",
+    }
+    glaciers = _to_rows(next(region_widths.tables(quick=False)))
+    return {"range-cells": format_table(cells, by_speed), "range-widths": format_table(glaciers, by_width)}
+
+
+def _to_rows(table: Table) -> pd.DataFrame:
+    """Return the rows of a table, with classes such as `(20.0, 50.0]` in words."""
+    rows = pd.DataFrame([{"name": row.name, **row.figures} for row in table.rows])
+    names = rows["name"].str.replace(re.compile(r"\((\d+)\.0, inf\].*"), r"above \1", regex=True)
+    return rows.assign(name=names.str.replace(re.compile(r"\((\d+)\.0, (\d+)\.0\].*"), r"\1–\2", regex=True))

@@ -1,0 +1,1 @@
+"""Mean maps of default runs on real images, against stakes, peers and still ground."""

@@ -1,0 +1,1 @@
+"""Speed and accuracy of the kernels, on known displacements and on real pairs."""

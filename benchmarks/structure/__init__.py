@@ -1,0 +1,1 @@
+"""Strain, fractures, rifts, fronts and outlines."""

@@ -1,0 +1,1 @@
+"""Thickness change, thickness and flux."""
