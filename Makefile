@@ -8,7 +8,8 @@ project = -c deploy/versions.txt -e ".$(if $(EXTRAS),[$(EXTRAS)])"
 install = $(BIN)/uv pip install --quiet --python $(BIN)/python $(if $(BYTECODE),--compile-bytecode) $(project) || \
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check $(if $(BYTECODE),--compile,--no-compile) $(project)
 
-OGIVE_DATA ?= ../shared/data
+# The folder of real data: OGIVE_DATA, or else the default of tests/support.
+DATA = $$(PYTHONPATH=tests $(BIN)/python -c 'import support; print(support.DATA)')
 # The extra that brings CuPy: cuda12 needs a driver from 525 on, cuda13 one from 580 on.
 CUDA ?= cuda12
 
@@ -77,8 +78,8 @@ demo: $(or $(wildcard $(VENV)/.installed),$(VENV)/.demo)  ## run ogive on a synt
 
 yahtse: $(VENV)/.installed  ## track a real pair of Landsat 8 scenes, as in docs/examples.md; needs OGIVE_DATA
 	mkdir -p yahtse
-	cp -f $(OGIVE_DATA)/imagery/yahtse_landsat8_2016/* yahtse
-	cp -f $(OGIVE_DATA)/outlines/st_elias_rock/StEliasMtn_utm7v_rock.gmt yahtse/rock.gmt
+	cp -f "$(DATA)"/imagery/yahtse_landsat8_2016/* yahtse
+	cp -f "$(DATA)"/outlines/st_elias_rock/StEliasMtn_utm7v_rock.gmt yahtse/rock.gmt
 	$(BIN)/ogive items yahtse -o yahtse/items.json
 	$(BIN)/ogive run docs/yahtse.yaml
 
@@ -86,18 +87,21 @@ hub: $(VENV)/.installed $(PROXY)  ## start JupyterHub with Dask Gateway and a sc
 	$(BIN)/python -m ogive.testing.hub --folder .hub/users $(if $(PORT),--port $(PORT))
 
 ##@ Tests
-.PHONY: test quick test-science test-io test-apps test-release suite data data-check
+.PHONY: test quick test-science test-io test-apps test-release suite tenth data data-check
 
 # Several processes share the cores here, and threads of BLAS and OpenMP that wait for work would burn them.
-test test-science test-io test-apps test-release quick compiled: export OPENBLAS_NUM_THREADS := 1
-test test-science test-io test-apps test-release quick compiled: export OMP_WAIT_POLICY := passive
+test test-science test-io test-apps test-release quick tenth compiled: export OPENBLAS_NUM_THREADS := 1
+test test-science test-io test-apps test-release quick tenth compiled: export OMP_WAIT_POLICY := passive
 
-test: $(VENV)/.installed  ## run what CI runs: style, types, docs, doctests, the tests of each main path, ratios of speed
+# `make test` tries one tenth of the test files with their long tests. The commit chooses it.
+TENTH = $$(PYTHONPATH=tests $(BIN)/python -m support.rotation)
+
+test: $(VENV)/.installed  ## run what CI runs: style, types, docs, doctests, the main paths, a tenth of the long tests
 	# Checks, compiling and downloads wait for different things, so they share the time.
-	$(MAKE) --jobs 4 --output-sync=target compiled style proxy bytecode
-	$(MAKE) --jobs 2 types suite
-	$(BIN)/python benchmarks/short.py
-	@PYTHONPATH=tests $(BIN)/python -m support.skips build/tests.xml
+	$(MAKE) --jobs 4 --output-sync=target compiled style proxy azurite readers bytecode
+	rm -f build/tests*.xml
+	$(MAKE) --jobs 2 --output-sync=target $(if $(OGIVE_LONG),,OGIVE_TENTH=$(TENTH) tenth) suite types
+	@PYTHONPATH=tests $(BIN)/python -m support.skips build/tests*.xml
 
 quick: $(VENV)/.quick  ## run the tests that need seconds, without hub, browser, moto and PyTorch
 	@echo "Left to make test: the tests marked slow, and $(NOT_QUICK)"
@@ -119,19 +123,23 @@ test-release: $(VENV)/.installed  ## test documentation, notebooks, wheel, clust
 	$(MAKE) compiled torch proxy $(if $(OGIVE_LONG),readers)
 	$(pytest) $(RELEASE)
 
-suite: $(VENV)/.torch  ## run the tests and doctests of `make test` alone, without its checks and its benchmark
+suite: $(VENV)/.torch  ## run the tests and doctests of `make test` alone, without its checks and its long tests
 	$(pytest) --durations 20 --junitxml build/tests.xml
+
+tenth: $(VENV)/.torch $(AZURITE) $(READERS)/.installed  ## run the commit's tenth of the test files with their long tests; TENTH names another
+	@echo "Long tests of TENTH=$(or $(OGIVE_TENTH),$(TENTH))"
+	OGIVE_LONG=1 OGIVE_TENTH=$(or $(OGIVE_TENTH),$(TENTH)) $(pytest) -n 1 -o faulthandler_timeout=2700 --durations 10 --junitxml build/tests-tenth.xml tests
 
 data: $(VENV)/.installed  ## download and convert the real test data into OGIVE_DATA, and verify them
 	PYTHONPATH=tests $(BIN)/python -m support.real_data
 
-data-check: $(VENV)/.installed  ## fail if a set of real data is missing; downloads no data
+data-check: $(VENV)/.installed  ## fail if a set that `make data` makes is missing; downloads no data
 	PYTHONPATH=tests $(BIN)/python -m support.real_data --check
 
 ##@ Tests before a release, and on other systems
 .PHONY: long chaos versions windows gpu
 
-long: azurite readers  ## run `make test` with all tests and all their cases; takes two hours
+long:  ## run `make test` with all tests and all their cases; takes two hours
 	OGIVE_LONG=1 $(MAKE) test
 
 chaos: $(VENV)/.installed  ## inject every kind of fault by the hundred; takes under two hours
@@ -156,7 +164,7 @@ gpu: $(VENV)/.installed  ## test on an NVIDIA card, and time the card beside the
 	if command -v compute-sanitizer; then \
 	  compute-sanitizer --error-exitcode 1 $(BIN)/python -m pytest -m gpu tests/kernels/test_ncc_cuda.py -k numba; \
 	fi
-	$(BIN)/python benchmarks/gpu.py --json gpu.json
+	$(BIN)/python -m benchmarks.matching.gpu --json gpu.json
 
 ##@ Style, types and documentation
 .PHONY: check style types fix docs reference
@@ -189,75 +197,76 @@ reference: $(VENV)/.torch  ## write docs/api.md anew, after a change of docs/api
 bench: EXTRAS := bench
 bench: $(VENV)/.installed  ## compare speed and accuracy of matching with other software; fails if a ratio fell by 20 %
 	$(install)
-	NUMBA_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/tracking.py --check benchmarks/baseline.json
+	$(BIN)/python -m benchmarks.matching.short
+	NUMBA_NUM_THREADS=1 $(BIN)/python -m benchmarks.matching.tracking --check benchmarks/matching/baseline.json
 
 bench-series: $(VENV)/.installed  ## time the inversion beside TICOI, and try real series; fails if a ratio fell by 20 %
-	NUMBA_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/inversion.py --check benchmarks/series.json
-	OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/real_series.py
-	OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/real_noise.py
+	NUMBA_NUM_THREADS=1 $(BIN)/python -m benchmarks.series.inversion --check benchmarks/series/series.json
+	$(BIN)/python -m benchmarks.series.real_series
+	$(BIN)/python -m benchmarks.series.real_noise
 
 bench-glacier: $(VENV)/.installed  ## time default runs of one glacier, and score their series
-	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/one_glacier.py
+	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 $(BIN)/python -m benchmarks.cost.one_glacier
 
 bench-cluster: $(VENV)/.installed  ## time each step of a large glacier and of a decade on a local cluster; KEEP names a folder
-	OPENBLAS_NUM_THREADS=1 $(BIN)/python benchmarks/cluster_gain.py valley decade update $(if $(KEEP),--keep $(KEEP))
+	OPENBLAS_NUM_THREADS=1 $(BIN)/python -m benchmarks.cost.cluster_gain valley decade update $(if $(KEEP),--keep $(KEEP))
 
 bench-wait: $(VENV)/.installed  ## time the README's call on a local archive; KEEP names a folder
-	OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/wait.py $(if $(KEEP),--keep $(KEEP))
-	OPENBLAS_NUM_THREADS=1 $(BIN)/python benchmarks/wait_series.py
+	OPENBLAS_NUM_THREADS=1 $(BIN)/python -m benchmarks.cost.wait $(if $(KEEP),--keep $(KEEP))
+	OPENBLAS_NUM_THREADS=1 $(BIN)/python -m benchmarks.cost.wait_series
 
 bench-first-run: wheel  ## time first and second runs in fresh environments, from the wheel and from the sources
-	OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/first_run.py dist/*.whl .
+	$(BIN)/python -m benchmarks.cost.first_run dist/*.whl .
 
 bench-large: $(VENV)/.installed  ## time and profile the default chain on a pair of 5000 px and on 20 dates
-	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/large_scenes.py
+	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 $(BIN)/python -m benchmarks.cost.large_scenes
 
 memory: $(VENV)/.installed  ## compare the peak memory of 100 kinds of blocks with what `explain` predicts
-	NUMBA_NUM_THREADS=1 $(BIN)/python benchmarks/memory.py
+	NUMBA_NUM_THREADS=1 $(BIN)/python -m benchmarks.cost.memory
 
 scale: $(VENV)/.installed  ## pass 100,000 blocks through one scheduler
-	$(BIN)/python benchmarks/scale.py
+	$(BIN)/python -m benchmarks.cost.scale
 
 ##@ Benchmarks of accuracy
 .PHONY: figures bench-errors bench-pairs bench-narrow bench-maps bench-pace bench-region bench-elevation bench-structure
 
 figures: $(VENV)/.installed  ## measure and write the figures of README and accuracy.md; needs AUTORIFT_PYTHON; takes PARTS and KEEP
-	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/figures.py $(PARTS) $(if $(KEEP),--keep $(KEEP))
+	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 $(BIN)/python -m benchmarks.manual.figures $(PARTS) $(if $(KEEP),--keep $(KEEP))
 
 bench-errors: $(VENV)/.installed  ## check the 95 % intervals of vectors, series, means and changes
-	OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/errors.py
-	OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/area_errors.py
-	$(BIN)/python benchmarks/curved_flow.py
-	OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/series_errors.py
-	$(BIN)/python benchmarks/end_windows.py
+	$(BIN)/python -m benchmarks.intervals.errors
+	$(BIN)/python -m benchmarks.intervals.area_errors
+	$(BIN)/python -m benchmarks.intervals.curved_flow
+	$(BIN)/python -m benchmarks.intervals.series_errors
+	$(BIN)/python -m benchmarks.intervals.end_windows
 
 bench-pairs: $(VENV)/.installed  ## score the default chain on real pairs, beside autoRIFT if AUTORIFT_PYTHON names its Python
-	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/real_pairs.py $(if $(PICTURE),--picture $(PICTURE)) $(if $(SPEED),--speed)
+	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 $(BIN)/python -m benchmarks.matching.real_pairs $(if $(PICTURE),--picture $(PICTURE)) $(if $(SPEED),--speed)
 
 bench-narrow: $(VENV)/.installed  ## score speed, flux and errors on glaciers 100 to 800 m wide, icefalls and tongues
-	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/narrow.py
+	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 $(BIN)/python -m benchmarks.matching.narrow
 
 bench-maps: $(VENV)/.installed  ## compare real mean maps with a published map, autoRIFT and stakes; KEEP names a folder
 	for part in mean_maps stakes mean_maps_constants; do \
-	  NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/$$part.py $(if $(KEEP),--keep $(KEEP)) || exit; \
+	  NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 $(BIN)/python -m benchmarks.maps.$$part $(if $(KEEP),--keep $(KEEP)) || exit; \
 	done
 
 bench-pace: $(VENV)/.installed  ## score seasons, surges and short speed-ups in series and means
-	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/pace.py
+	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 $(BIN)/python -m benchmarks.series.pace
 
 bench-region: $(VENV)/.installed  ## score synthetic ranges, and time plans and mosaics of 100 tiles; takes half an hour
-	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/region.py
-	OPENBLAS_NUM_THREADS=1 $(BIN)/python benchmarks/region_plan.py
-	$(BIN)/python benchmarks/region_export.py
+	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 $(BIN)/python -m benchmarks.regions.region
+	OPENBLAS_NUM_THREADS=1 $(BIN)/python -m benchmarks.regions.region_plan
+	$(BIN)/python -m benchmarks.regions.region_export
 
 bench-elevation: $(VENV)/.installed  ## score dh/dt, thickness, discharge and balance, and time 20 DEMs of 8,000 px
-	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/elevation.py
-	OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/ice_flux.py
-	OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/voids.py
+	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 $(BIN)/python -m benchmarks.thickness.elevation
+	$(BIN)/python -m benchmarks.thickness.ice_flux
+	$(BIN)/python -m benchmarks.thickness.voids
 
 bench-structure: $(VENV)/.installed  ## score strain, fractures, rifts, fronts and outlines, and time a large cube and a whole tile
 	for part in strain fractures rifts rifts_labelled fronts outlines; do \
-	  NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 OGIVE_DATA=$(OGIVE_DATA) $(BIN)/python benchmarks/$$part.py || exit; \
+	  NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 $(BIN)/python -m benchmarks.structure.$$part || exit; \
 	done
 
 ##@ Packaging and cleaning up

@@ -22,7 +22,7 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive.testing.fakes.readers import FakeReader
-from support import DATA, LONG, once, programs, real_data
+from support import DATA, LONG, ROOT, once, programs, real_data, rotation
 from support.items import GRID, make_item
 
 # The same examples in every run: a failure that comes and goes is no failure one can mend.
@@ -42,18 +42,33 @@ os.environ |= {"DASK_DISTRIBUTED__WORKER__PROFILE__ENABLED": "False", "DASK_DIST
 dask.config.refresh()
 
 # For the processes that tests start: what they are given may come from tests/support.
-os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [str(Path(__file__).parent), os.environ.get("PYTHONPATH")]))
+os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [str(ROOT / "tests"), os.environ.get("PYTHONPATH")]))
+
+
+def pytest_ignore_collect(collection_path: Path) -> bool | None:
+    """Split `make test` in two: one tenth of the files with their long tests, and all others without."""
+    if rotation.TENTH is None or not collection_path.match("test_*.py"):
+        return None
+    is_chosen = rotation.find_tenth(collection_path) == rotation.TENTH
+    return True if is_chosen != LONG else None
+
+
+def is_left_out(item: pytest.Item) -> bool:
+    """Test whether a test is too long for this run. Only `make long` has those that state their minutes."""
+    marks = list(item.iter_markers("long"))
+    if not LONG:
+        return bool(marks)
+    return rotation.TENTH is not None and any("minutes" in mark.kwargs for mark in marks)
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Leave the tests marked `long` to `make long`, and skip the tests of real data where there are none.
+    """Leave out long tests, and skip the tests of real data where there are none.
 
     Files with a test marked `long(minutes=...)` come first, so that no such test runs alone at the end. Files of mostly
     slow tests follow: browsers, hubs and installers wait a lot, while others compute.
     """
-    if not LONG:
-        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("long")])
-        items[:] = [item for item in items if not item.get_closest_marker("long")]
+    config.hook.pytest_deselected(items=[item for item in items if is_left_out(item)])
+    items[:] = [item for item in items if not is_left_out(item)]
     quick = Counter(item.path for item in items if not item.get_closest_marker("slow"))
     minutes = Counter[Path]()
     for item in items:

@@ -89,11 +89,11 @@ def test_a_changed_file_is_reported_and_kept(serve, tmp_path, capsys):
     assert (tmp_path / "data/b/cube/0.0").read_bytes() == b"edited"
 
 
-def test_the_check_of_ci_fails_until_every_set_is_there(serve, tmp_path):
-    for path, content in CONTENT.items():
+def test_the_check_of_ci_asks_for_every_set_that_can_be_made_and_for_no_other(serve, tmp_path):
+    for path in (path for path in CONTENT if not path.startswith("c")):
         assert real_data.main(["--check"], tmp_path / "data") == 1
         (tmp_path / "data" / path).parent.mkdir(parents=True, exist_ok=True)
-        (tmp_path / "data" / path).write_bytes(content)
+        (tmp_path / "data" / path).write_bytes(CONTENT[path])
     assert real_data.main(["--check"], tmp_path / "data") == 0
     assert not serve.requests
 

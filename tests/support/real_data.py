@@ -198,7 +198,9 @@ def _install(data_set: DataSet, made: Path, folder: Path) -> None:
 def main(arguments: Sequence[str], folder: Path = DATA) -> int:
     """Fetch or check the data, print what is still missing, and return the exit status."""
     parser = argparse.ArgumentParser(description="Download and convert the real test data into OGIVE_DATA.")
-    parser.add_argument("--check", action="store_true", help="download nothing, and fail if any set is missing")
+    parser.add_argument(
+        "--check", action="store_true", help="download nothing; fail if a download is missing"
+    )
     only_check = parser.parse_args(arguments).check
     failures = [] if only_check else fetch(folder)
     missing = find_missing(folder)
@@ -207,7 +209,7 @@ def main(arguments: Sequence[str], folder: Path = DATA) -> int:
         lines.append(f"Missing: {', '.join(names)}. Fix: run `make data`, or set OGIVE_DATA to their folder.")
     lines += [f"{each.name} cannot be made. {each.instead}" for each in missing if each.instead]
     sys.stdout.write("\n".join([*failures, *lines]) + "\n")
-    return int(bool(missing if only_check else failures))
+    return int(bool(names if only_check else failures))
 
 
 if __name__ == "__main__":

@@ -11,10 +11,10 @@ from . import LONG
 _MAX_FILES = 3
 
 
-def describe_skips(report: Path) -> str:
+def describe_skips(*reports: Path) -> str:
     """List each reason for a skip with its number of tests and their files, the most frequent first."""
     modules: dict[str, list[str]] = defaultdict(list)
-    for case in ET.parse(report).iter("testcase"):
+    for case in (case for report in reports for case in ET.parse(report).iter("testcase")):
         skip = case.find("skipped")
         if skip is None or skip.get("type") == "pytest.xfail":
             continue
@@ -27,8 +27,8 @@ def describe_skips(report: Path) -> str:
         files = sorted(set(names))
         more = f" and {len(files) - _MAX_FILES} more files" if len(files) > _MAX_FILES else ""
         lines.append(f"{len(names):5}  {reason} ({', '.join(files[:_MAX_FILES])}{more})")
-    return "\n".join(lines if LONG else [*lines, "The tests marked `long` were left to `make long`."])
+    return "\n".join(lines if LONG else [*lines, "Most tests marked `long` were left to `make long`."])
 
 
 if __name__ == "__main__":
-    sys.stdout.write(describe_skips(Path(sys.argv[1])) + "\n")
+    sys.stdout.write(describe_skips(*map(Path, sys.argv[1:])) + "\n")
