@@ -164,6 +164,7 @@ def try_tile(seen: Watched) -> None:
 def look(seen: Watched) -> None:
     page = seen.page
     says(seen, ".ogive-legend", r"ice without a value \(\d\.\d %")  # a run opens on its mean map
+    assert page.get_by_role("checkbox", name="mean", exact=True).is_checked()
     page.get_by_label("Result", exact=True).select_option(label="time series")
     says(seen, ".ogive-legend", r"no value \(\d+\.\d %")
     before = drawn(seen, ".ogive-look-picture")
@@ -378,7 +379,7 @@ def test_from_a_folder_of_real_pictures_to_downloaded_charts(data: Path, tmp_pat
         go_on(seen, "The result", ".ogive-map")
 
         drawn(seen, ".ogive-look-picture")
-        says(seen, ".ogive-map-title", r"uncorrected\s*$")
+        says(seen, ".ogive-map-title", r"no stable ground\s*$")
         assert page.locator(".ogive-map .leaflet-image-layer").first.evaluate("i => i.naturalWidth") > 1000
         page.get_by_role("slider", name="Opacity").press("ArrowLeft")
         page.locator(".ogive-map .leaflet-image-layer[style*='opacity: 0.65']").first.wait_for()
@@ -386,7 +387,7 @@ def test_from_a_folder_of_real_pictures_to_downloaded_charts(data: Path, tmp_pat
         assert [download_chart(seen, "pdf")[:4] for _ in range(2)] == [b"%PDF"] * 2
         go_on(seen, "", ".ogive-areas-map")
 
-        says(seen, ".ogive-areas .ogive-map-title", "uncorrected")
+        says(seen, ".ogive-areas .ogive-map-title", "no stable ground")
         draw(seen, "polygon", [(60, -30), (110, -50), (130, -10), (80, 10), (60, -30)])
         says(seen, ".ogive-areas-table", "polygon 1")
         before = drawn(seen, ".ogive-areas-picture")

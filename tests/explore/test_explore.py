@@ -327,8 +327,8 @@ def test_two_images_years_apart_give_a_map_without_a_setting(tmp_path: Path) -> 
     assert app.errors == []
     assert set(app.session.stores) == {"matches", "velocity", "mean"}
     assert "no time series" in app.running.notice.text
-    assert "uncorrected" in app.running.notice.text
-    assert "uncorrected" in og.view.explore(tmp_path / "result").steps["look"].map.title.value
+    assert "no stable ground" in app.running.notice.text
+    assert "no stable ground" in og.view.explore(tmp_path / "result").steps["look"].map.title.value
 
 
 @pytest.mark.long

@@ -13,7 +13,7 @@ from ogive.view import layers
 from support import LONG
 from support.coasts import GLACIER, VALLEY, mask_of, matches, scatter
 
-LABELS = {"none": "uncorrected", "some": "2 of 6 pairs uncorrected", "all": "", "unknown": ""}
+LABELS = {"none": "no stable ground", "some": "no stable ground in 2 of 6 pairs", "all": "", "unknown": ""}
 COUNTS = {"none": "6 of 6", "some": "2 of 6", "all": "0 of 6", "unknown": None}
 
 
@@ -56,7 +56,7 @@ def test_pairs_without_any_vector_are_not_counted(tmp_path):
     stored = og.open_velocity(tmp_path / "velocity.zarr")
     assert correction(stored) == correction(og.mosaic(stored)) == ("some", 1, 4)
     assert [correction(stored, k).state for k in (0, 2, 3)] == ["none", "none", "all"]
-    assert correction(stored.isel(mid_date=[0, 1, 2])).label == "uncorrected"
+    assert correction(stored.isel(mid_date=[0, 1, 2])).label == "no stable ground"
     assert correction(stored.isel(mid_date=[0, 1, 3])).state == "all"
     # Earlier releases stored a shift of 0 for such pairs.
     assert correction(stored.assign(vx_stable_shift=stored["vx_stable_shift"].fillna(0))) == ("some", 3, 6)
@@ -65,7 +65,7 @@ def test_pairs_without_any_vector_are_not_counted(tmp_path):
 def test_products_of_others_are_not_called_uncorrected():
     theirs = velocity_of("unknown")
     assert correction(og.fuse([velocity_of("all"), theirs])).label == ""
-    assert correction(og.fuse([velocity_of("none"), theirs])).label == "6 of 12 pairs uncorrected"
+    assert correction(og.fuse([velocity_of("none"), theirs])).label == "no stable ground in 6 of 12 pairs"
     assert correction(velocity_of("some").assign_coords(source=("mid_date", ["ITS_LIVE"] * 6))).state == "unknown"
     assert correction(theirs.assign_attrs(provenance="made by hand")).state == "unknown"
 
@@ -102,4 +102,4 @@ def test_figures_say_it_in_their_titles(state, tmp_path):
     assert [figure.axes[0].get_title().partition("\n")[2] for figure in figures] == [LABELS[state]] * 6
     assert layers.layer(velocity).note == LABELS[state]
     last = og.view.speed_animation(velocity.isel(mid_date=[0, 5]), tmp_path / "film.gif")
-    assert ("uncorrected" in last.axes[0].get_title()) == (state == "none")
+    assert ("no stable ground" in last.axes[0].get_title()) == (state == "none")

@@ -265,5 +265,5 @@ def test_pairs_that_are_corrected_after_a_fusion_are_not_called_uncorrected(movi
     matches = og.track(cube, og.make_pairs(cube), og.NCC(chip=16, search=3, step=8)).compute()
     fused = og.fuse([matches.isel(mid_date=[0]), matches.isel(mid_date=[1])])
     corrected = og.correct.stable_ground(fused, xr.ones_like(fused["vx"][0], bool))
-    assert provenance.correction(fused).label == "uncorrected"
+    assert provenance.correction(fused).label == "no stable ground"
     assert provenance.correction(corrected[["vx", "vy"]].mean("mid_date", keep_attrs=True)).label == ""

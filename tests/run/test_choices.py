@@ -260,7 +260,7 @@ def test_uncorrected_pairs_are_named_everywhere(tmp_path: Path, caplog: pytest.L
             result = measure(tmp_path, stable={"find": False})
     page = result.report.read_text()
     for text in (caplog.text, titles[0], page, repr(result)):
-        assert "uncorrected" in text
+        assert "no stable ground" in text
     assert all(words in page for words in ("What was chosen", "multipass", "no time series"))
     assert "data:image/png" in result._repr_html_()
 

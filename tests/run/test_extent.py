@@ -129,7 +129,7 @@ def test_a_download_of_glims_gives_the_glacier_of_the_nearest_survey(tmp_path, a
     assert listed["id"].tolist() == ["G1", "G2"][: 1 + (area == "file")]
     assert (listed["outline_year"] == 2016).all()
     assert listed["v"][0] == pytest.approx(190, rel=0.1)
-    assert "of 2016, which is nearer to the images than 2 other surveys (1850, 2003)" in result.summary["Ice"]
+    assert "of 2016, which is nearer to the images than 2 other versions (1850, 2003)" in result.summary["Ice"]
 
 
 def test_a_pin_beside_the_outline_changes_nothing(tmp_path):

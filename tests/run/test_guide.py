@@ -69,7 +69,7 @@ def test_every_warning_of_a_run_has_a_link(monkeypatch):
     page = _render_page("Run", [], [], provenance={}, alerts=[("Warning", doubt) for doubt in warnings])
     for topic, section in WARNINGS.items():
         assert follow_links(page, notes[topic]) == [section.title]
-    assert follow_links(page, "pairs are uncorrected") == [guide.OFFSETS.title]
+    assert follow_links(page, "pairs have no stable ground") == [guide.OFFSETS.title]
     assert follow_links(page, "fronts are missing") == [guide.MISSING_PARTS.title]
 
 

@@ -57,7 +57,7 @@ def test_step_by_step_work_is_described_as_it_was_done(moving, tmp_path):
     for part in ("3 image pairs from 3 scenes", "1 July 2021 and 21 July 2021", "10 to 20 days", "threshold of 2.5"):
         assert part in result.text
     assert "offsets were not corrected" in result.text
-    assert "precision of an uncorrected pair is assumed" in result.text
+    assert "precision of a pair without stable ground is assumed" in result.text
     assert not re.search("removed|stable ground|inverted|TICOI", result.text)
     assert "1 image pair from 2 scenes" in methods(velocity.isel(mid_date=0)).text
     cited = ",".join(re.findall(r"\\citep\{(.*?)\}", result.latex)).split(",")

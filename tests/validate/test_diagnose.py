@@ -9,7 +9,7 @@ import xarray as xr
 from affine import Affine
 from odc.geo.geobox import GeoBox
 
-from ogive import flags, grid
+from ogive import flags, grid, mean_map
 from ogive.errors import GridError, ParameterError
 from ogive.invert import AdaptiveOptions, AnnualOptions, Screening, invert, screen
 from ogive.testing.velocity_cubes import velocity_cube
@@ -402,3 +402,13 @@ def test_closure_of_the_real_cube_with_its_repeated_pairs(data):
     assert (table["three"] > table["one"]).all()
     # matches on whole 120 m cells of 10-15 m images: metres, not tens of metres
     assert 0.5 < float(np.nanmedian(closed["x_nmad"].values[good])) < 15
+
+
+def test_why_says_that_an_empty_place_lies_outside_the_outlines(cube):
+    pairs, ice = cube.copy(deep=True), xr.ones_like(cube["vx"][0], bool)
+    pairs["vx"][1:, :, :3] = np.nan
+    ice[:, 0] = False
+    mean = mean_map(pairs, ice=ice)
+    mean["flag"][:, :2], mean["v"][:, :2] = flags.TOO_FEW_PAIRS, np.nan
+    assert "outside the outlines" in why(mean, *place(mean, 1, 0))
+    assert "outside the outlines" not in why(mean, *place(mean, 1, 1))

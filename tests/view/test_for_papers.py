@@ -141,7 +141,7 @@ def test_print_has_its_width_editable_text_and_warnings_but_no_hints(tmp_path):
     svg = (tmp_path / "a.svg").read_text(encoding="utf-8")
     assert float(re.search(r'width="([\d.]+)pt"', svg)[1]) == pytest.approx(85 / 25.4 * 72, abs=0.1)
     words = re.findall(r">([^<]+)</text>", svg)
-    assert {"Surface speed (m/yr)", "uncorrected", "no data"} <= set(words)
+    assert {"Surface speed (m/yr)", "no stable ground", "no data"} <= set(words)
     assert not re.search("%|flow direction|2018", " ".join(words))
     view.speed_map(series, arrows=False).savefig(tmp_path / "a.pdf")
     pdf = (tmp_path / "a.pdf").read_bytes()

@@ -18,6 +18,7 @@ from ..core._affine import apply_affine
 from ..core._attrs import IMAGE_DATES, TIME
 from ..core._datasets import standard_input
 from ..core._velocity import not_asked
+from ..core._velocity.correction_column import label_rows
 from ..core._velocity.median_map import time_dimension
 from ..core.grid import geobox_of
 from ..cube._inventory import select_surveys
@@ -487,7 +488,7 @@ def _add_sizes_and_notes(
         if cells is not None:
             if cells.weights.sum() < 0.999:
                 remarks.append(f"partly {OUTSIDE}")
-            if area < 0.999 * source.correlation.chip**2:
+            if area < 0.999 * source.chip**2:
                 unit = "cell" if area < source.cell[0] * source.cell[1] else "chip"
                 remarks.append(f"smaller than a {unit}")
             remarks.append(reason)
@@ -503,7 +504,7 @@ def rows_of(frame: gpd.GeoDataFrame, columns: dict[str, Any], attrs: dict[Any, A
     places = frame.iloc[np.repeat(np.arange(len(frame)), rows_per_place)].reset_index(drop=True)
     sizes = [name for name in ("area", "length") if frame[name].notna().any()]
     rows = pd.concat([places[["name"]], pd.DataFrame(columns), places[[*sizes, "note"]]], axis=1)
-    if label := provenance.correction(xr.Dataset(attrs=attrs)).label:
+    if label := label_rows(xr.Dataset(attrs=attrs)):
         rows["correction"] = label
     rows = gpd.GeoDataFrame(rows, geometry=places.geometry)
     rows.attrs = {name: attrs[name] for name in ("error_note", "before", "after") if name in attrs}

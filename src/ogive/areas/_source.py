@@ -212,6 +212,8 @@ class AreaInput:
     times : Times
     geobox : GeoBox
     correlation : Correlation
+    chip : float
+        Width of the smallest chip [m]. The errors of a mean map are correlated further.
     cell : (float, float)
         Height and width of a cell [m].
     note : str
@@ -222,6 +224,7 @@ class AreaInput:
     times: Times
     geobox: GeoBox
     correlation: Correlation
+    chip: float
     cell: tuple[float, float]
     note: str
 
@@ -330,11 +333,11 @@ def source_of(dataset: xr.Dataset, *, by_cell: bool = False, quiet: bool = False
             log.warning("areas: %s", sentence)
     unit = ground.metres_per_unit(geobox)
     cell = (abs(geobox.affine.e) * unit, abs(geobox.affine.a) * unit)
-    correlation = correlation or assume_correlation(scales_of(dataset), cell[1])
+    assumed = assume_correlation(scales_of(dataset), cell[1])
+    correlation = correlation or assumed
     times = Times(kind, tuple(layers), spans, registration, since, baselines_of(dataset), current)
-    return AreaInput(
-        [_order_axes(layer.variable, time) for layer in layers.values()], times, geobox, correlation, cell, note
-    )
+    arrays = [_order_axes(layer.variable, time) for layer in layers.values()]
+    return AreaInput(arrays, times, geobox, correlation, min(assumed.chip, correlation.chip), cell, note)
 
 
 def _describe_region(mosaic: xr.Dataset) -> dict[str, xr.DataArray]:

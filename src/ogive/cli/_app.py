@@ -112,7 +112,7 @@ def sample(
     as_json: Json = False,
     verbose: Verbose = False,
 ) -> None:
-    """Start here: a map, a time series and a report of a small synthetic glacier, in a minute; needs no network."""
+    """Start here: map, series and report of a synthetic glacier, offline. The first run compiles for minutes."""
     with show_steps("loading ogive", not as_json), show_answer_early(as_json) as shown:
         from ..run.sample import sample as make_sample
 
@@ -354,7 +354,7 @@ def invert(
     method: Annotated[str, typer.Option(help="adaptive, annual or ticoi.")] = "adaptive",
     overwrite: Annotated[bool, typer.Option("--overwrite", help="Replace an existing series store.")] = False,
 ) -> None:
-    """Invert the pairs of a run, or any store as it is (uncorrected), to a regular time series."""
+    """Invert the pairs of a store to a regular time series. It adds no corrections: a run's pairs have theirs."""
     from .. import store
     from ..invert import invert as solve
 

@@ -157,9 +157,9 @@ class Correction(NamedTuple):
 
     @property
     def label(self) -> str:
-        """A few words for a title; "" unless pairs are known to be uncorrected."""
+        """A few words for a title; "" unless pairs are known to lack stable ground."""
         some = f"{self.uncorrected} of {self.pairs}" if self.pairs else "some"
-        return {"none": "uncorrected", "some": f"{some} pairs uncorrected"}.get(self.state, "")
+        return {"none": "no stable ground", "some": f"no stable ground in {some} pairs"}.get(self.state, "")
 
     @property
     def sentence(self) -> str:
@@ -176,7 +176,7 @@ class _CorrectionByMap(Correction):
     def sentence(self) -> str:
         """The label and its consequence, for a log or a report."""
         doubt = "the offsets between the scenes were estimated from the ice, so a steady drift of them looks like flow"
-        return self.label and f"{self.label} by stable ground: {doubt}"
+        return self.label and f"{self.label}: {doubt}"
 
 
 def has_map_offsets(ds: xr.Dataset) -> bool:
@@ -199,7 +199,7 @@ def correction(ds: xr.Dataset, when: int | None = None) -> Correction:
     >>> matches = xr.Dataset(attrs={"provenance": '{"kernel": {"name": "ncc"}}'})
     >>> corrected = record(matches, "correct.stable_ground").assign(stable_shift_flag=("mid_date", [1, 0, 1]))
     >>> correction(matches).label, correction(corrected).label, correction(corrected, 0).state
-    ('uncorrected', '1 of 3 pairs uncorrected', 'all')
+    ('no stable ground', 'no stable ground in 1 of 3 pairs', 'all')
     >>> correction(xr.Dataset()).state
     'unknown'
     """

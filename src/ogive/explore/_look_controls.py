@@ -161,7 +161,9 @@ class Controls:
         with self._silently():
             self.layer.options = list(layers)
             self.layer.value = chosen if chosen in dict(layers).values() else layers[0][1]
-        self.scale.disabled, self.median.description = is_further, "best date" if is_further else "median"
+        self.scale.disabled = is_further
+        average = "mean" if self.store.value == "mean" else "median"
+        self.median.description = "best date" if is_further else average
         for control in (self.median, self.date, self.time, self.play):
             control.disabled = is_further and not self._has_dates()
         self.store.layout.display = self.arrows.layout.display = "none" if is_further else None

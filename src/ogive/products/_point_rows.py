@@ -8,9 +8,10 @@ import pandas as pd
 import xarray as xr
 
 from .. import flags
-from ..core import grid, ground, provenance
+from ..core import grid, ground
 from ..core._crs import get_transformer
 from ..core._tables.table import escape_formula
+from ..core._velocity.correction_column import label_rows
 from ..formats._own_rasters import PERIOD
 from ..formats._point_tables import describe_table
 from ._netcdf import spans
@@ -56,7 +57,7 @@ def _tabulate(block: xr.Dataset, whole: xr.Dataset, *, valid_only: bool) -> pd.D
         lon, lat = get_transformer(str(geobox.crs), 4326).transform(table["x"].to_numpy(), table["y"].to_numpy())
         table["lon"] = np.round(lon, 7)
         table["lat"] = np.round(lat, 7)
-    if label := provenance.correction(whole).label:
+    if label := label_rows(whole):
         if "stable_shift_flag" in table:
             table["correction"] = np.where(table["stable_shift_flag"] == 0, "uncorrected", "corrected")
         else:

@@ -96,7 +96,7 @@ BEND = Section(
 OFFSETS = Section(
     "Shifted images",
     looks="The whole map drifts one way, rock included.",
-    flags="The title “uncorrected”, or a warning that ground off the outlines moves or drifts.",
+    flags="The title “no stable ground”, or a warning that ground off the outlines moves or drifts.",
     remedy="Include rock in the area, and name all ice in `stable.ice`.",
 )
 SEARCH = Section(

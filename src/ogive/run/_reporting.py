@@ -247,7 +247,7 @@ def open_results(output: str | Path) -> tuple[RunConfig, xr.Dataset, xr.Dataset 
 def _read_config(output: AnyPath) -> RunConfig:
     """Read the settings that a run has saved, with the outlines and the defaults that it began with."""
     if is_region(output):
-        fix = f"{command('ogive', 'update', output)} renews its report; its velocities are in mosaic.zarr"
+        fix = f"{command('ogive', 'update', output)} writes its report again; its velocities are in mosaic.zarr"
         raise ParameterError(str(output), rule="holds a region, not the run of one area", fix=fix)
     config = read_saved_config(output)
     if config is None:

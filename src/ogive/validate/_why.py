@@ -19,6 +19,7 @@ from ..core._inputs.off_map import suggest_coordinate_fix
 from ..core._runtime.words import format_count
 from ..core._velocity import not_asked
 from ..core._velocity.baselines import baselines_of, find_decorrelated_pairs
+from ..core._velocity.corrections import GLACIER
 from ..cube.places import read_point
 from ..errors import ParameterError
 from ..invert import screening
@@ -49,7 +50,7 @@ _MEAN_MAP_VARIABLES = ("v", "v_error", "flag", "count", "stuck_count", "quality"
 _REQUIRED_OF_SERIES = ("time_bnds", "flag", "count", "n_pairs", "n_screened")
 _SERIES_VARIABLES = ("v", "v_error", "count", "n_pairs", "n_screened", "n_rejected", "dt_max", "kappa", "residual")
 _PAIR_VARIABLES = ("screened", "stack_count", "date_dt", "acquisition_date_img1", "acquisition_date_img2")
-_CELL_VARIABLES = ("vx", "vy", "time_bnds", *_SERIES_VARIABLES, *_PAIR_VARIABLES, *_MEAN_MAP_VARIABLES)
+_CELL_VARIABLES = ("vx", "vy", GLACIER, "time_bnds", *_SERIES_VARIABLES, *_PAIR_VARIABLES, *_MEAN_MAP_VARIABLES)
 
 
 class _CellStates(NamedTuple):
@@ -115,6 +116,8 @@ def why(
     cell = _read_cell(data, x, y)
     if "flag" in cell and not_asked.find_in_flags(np.atleast_1d(cell["flag"].values)):
         return f"No velocity: the place lies in {not_asked.CELLS}. Name it in points, or {not_asked.FIX}."
+    if "mid_date" not in data.dims and _is_empty_off_ice(cell):
+        return "No velocity: the place lies outside the outlines of the ice, and too few pairs matched there."
     if is_mean_map:
         return _describe_mean(cell)
     if "mid_date" in data.dims:
@@ -251,6 +254,13 @@ def _read_cell(data: xr.Dataset, x: float, y: float) -> xr.Dataset:
     if baselines is not None:
         cell = cell.assign(decorrelated=find_decorrelated_pairs(all_variables, baselines))
     return cell.compute()
+
+
+def _is_empty_off_ice(cell: xr.Dataset) -> bool:
+    """Test whether a cell of a map or a series lies outside the outlines, and is empty for lack of pairs alone."""
+    if GLACIER not in cell or "flag" not in cell or cell[GLACIER] != 0:
+        return False
+    return bool((cell["flag"] == flags.TOO_FEW_PAIRS).all())
 
 
 def _describe_pairs(cell: xr.Dataset, when: np.datetime64 | None) -> str:

@@ -91,6 +91,20 @@ def save(figure: Figure, path: str | Path | BinaryIO | None, width_mm: float | N
     return figure
 
 
+def fit_legends(figure: Figure, width: float) -> None:
+    """Give the legends below a figure fewer columns until they fit a width [inch]."""
+    for legend in list(figure.legends):
+        handles: list[Any] = list(legend.legend_handles)
+        labels = [text.get_text() for text in legend.get_texts()]
+        for columns in range(min(len(labels), 6) - 1, 0, -1):
+            if legend.get_window_extent().width / figure.dpi <= width:
+                break
+            legend.remove()
+            legend = figure.legend(
+                handles, labels, loc="outside lower center", ncols=columns, fontsize=8, frameon=False
+            )
+
+
 def _fit_width(figure: Figure, width_mm: Any) -> Bbox:
     """Lay a finished figure out for a width; return the part of the page to save [inch]."""
     if not isinstance(width_mm, Real) or not 50 <= float(width_mm) <= 1000:
@@ -98,13 +112,7 @@ def _fit_width(figure: Figure, width_mm: Any) -> Bbox:
         raise ParameterError("width_mm", rule="must be 50 to 1000 millimetres", value=width_mm, fix=fix)
     width = float(width_mm) / _MM_PER_INCH
     (old_width, old_height) = figure.get_size_inches()
-    for legend in list(figure.legends):
-        if (excess := legend.get_window_extent().width / figure.dpi / width) > 1:
-            handles: list[Any] = list(legend.legend_handles)
-            labels = [text.get_text() for text in legend.get_texts()]
-            legend.remove()
-            columns = max(1, int(min(len(labels), 6) / excess))
-            figure.legend(handles, labels, loc="outside lower center", ncols=columns, fontsize=8, frameon=False)
+    fit_legends(figure, width)
     if float(width_mm) < _NARROW_MM:
         for text in figure.findobj(Text):
             text.set_fontsize(max(_SMALLEST_PT, _NARROW_SCALE * float(text.get_fontsize())))

@@ -1,4 +1,4 @@
-"""Titles of figures: the dates shown, and whether their pairs are uncorrected."""
+"""Titles of figures: the dates shown, and whether their pairs lack stable ground."""
 
 import numpy as np
 import xarray as xr
@@ -48,13 +48,13 @@ def period_text(dataset: xr.Dataset, when: int | None = None) -> str:
 
 
 def title_text(dataset: xr.Dataset, when: int | None, title: str | None = None) -> str:
-    """Return a title, by default `time_text`, with a second line where pairs are uncorrected.
+    """Return a title, by default `time_text`, with a second line where pairs lack stable ground.
 
     Examples
     --------
     >>> matches = xr.Dataset(attrs={"provenance": '{"kernel": {"name": "ncc"}}'})
     >>> title_text(matches, None, "Yahtse").splitlines(), title_text(xr.Dataset(), None, "ITS_LIVE")
-    (['Yahtse', 'uncorrected'], 'ITS_LIVE')
+    (['Yahtse', 'no stable ground'], 'ITS_LIVE')
     """
     text = time_text(dataset, when) if title is None else str(title)
     if note := describe_cells(dataset):

@@ -67,7 +67,7 @@ class Layer:
     vectors : tuple of arrays (y, x), optional
         `vx`, `vy` for arrows.
     note : str
-        To be shown with the map: "uncorrected", or how many pairs are; else empty.
+        To be shown with the map: "no stable ground", perhaps with a count of pairs; else empty.
     veiled : bool array (y, x), optional
         The cells of a change that are not significant, and are dotted.
     errors : array (y, x), optional

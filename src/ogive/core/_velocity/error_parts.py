@@ -181,7 +181,7 @@ STUCK = ErrorPart(
 )
 PACE = ErrorPart(
     "Pace",
-    "The [change of speed that a glacier's cells share](mean-map.md#the-pace) is uncertain",
+    "The [change of speed that a glacier's cells share](mean-map.md#the-relative-speed) is uncertain",
     Sharing.OUTLINE,
     {"series": _MAPS["series"]},
     "v_pace_error",

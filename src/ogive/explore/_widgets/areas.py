@@ -214,11 +214,14 @@ class Picture:
 
     def fill(self, figure: "Figure") -> None:
         """Show a figure in the shape of its room. Its type shrinks only where the panels would not fit otherwise."""
+        from ...view._page import fit_legends
+
         width, height = self._room
         grid = figure.axes[0].get_gridspec()
         least_inches = min(1.4 + 1.2 * (grid.nrows if grid else 1), 4.8)
         pixels_per_inch = min(_DPI, height / least_inches)
         figure.set_size_inches(width / pixels_per_inch, height / pixels_per_inch)
+        fit_legends(figure, width / pixels_per_inch)
         self.show(figure, tight=False)
         self._filling = figure
 

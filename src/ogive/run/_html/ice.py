@@ -124,9 +124,9 @@ def _describe_survey(inventory: Inventory, glaciers: gpd.GeoDataFrame) -> str:
     unused_years = sorted(set(other_years) - set(years))
     if not unused_years:
         return f"{text}."
-    surveys = format_count(len(unused_years), "other survey")
+    versions = format_count(len(unused_years), "other version")
     listed = ", ".join(f"{year:.0f}" for year in unused_years)
-    return f"{text}, which is nearer to the images than {surveys} ({listed})."
+    return f"{text}, which is nearer to the images than {versions} ({listed})."
 
 
 def _describe_water(config: RunConfig, mean: xr.Dataset) -> str:

@@ -142,7 +142,7 @@ def _describe_pairs(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str
     longest = max(span.longest for span in choices.rungs if span.longest < ANNUAL.shortest)
     annual = _describe_annual_pairs(choices, days.max())
     return (
-        f"{text}. A quick survey of {format_count(survey.pairs, 'pair')} saw {seen}. So each "
+        f"{text}. A trial match of {format_count(survey.pairs, 'pair')} saw {seen}. So each "
         f"scene is paired with a few others up to {longest:.0f} days later. {annual}"
     )
 
@@ -151,12 +151,12 @@ def _describe_annual_pairs(choices: Choices, max_days: float) -> str:
     """Say why the run has pairs of a year, or why it has none; `max_days` is its longest baseline."""
     if choices.rungs[-1].longest < ANNUAL.shortest:
         if choices.survey.slow_ice is False:
-            return "Pairs of a year were left out: the survey saw no slow ice."
+            return "Pairs of a year were left out: the trial match saw no slow ice."
         return "Pairs of a year were left out: the ice would leave the search range."
     if max_days < ANNUAL.shortest - 1:
         return "No scenes lie a year apart."
     if choices.survey.slow_ice:
-        return "Pairs of a year were added, because the survey also saw slow ice."
+        return "Pairs of a year were added, because the trial match also saw slow ice."
     return "Pairs of a year were added, in case some ice is slow."
 
 
@@ -166,7 +166,7 @@ def stable_ground(config: RunConfig, velocity: xr.Dataset) -> str:
     mask = load_ground(config, velocity)
     if mask is not None and "reason" not in mask.attrs:
         if not mask.any():
-            return "The pairs are uncorrected, because no stable ground passed the test: their offsets look like flow."
+            return "The pairs have no stable ground, because none passed the test. Their offsets can look like flow."
         outlined = "outside the outlines of the ice" if config.stable.rock is None else "in the outlines of the rock"
         limit = ", except where it moves" if mask.attrs.get("doubt") else ""
         return f"It is the ground {outlined}{limit}. {remarks}".strip()
@@ -174,7 +174,7 @@ def stable_ground(config: RunConfig, velocity: xr.Dataset) -> str:
         return f"{mask.attrs['reason']} {remarks}".strip()
     remedy = "take more rock into the area" if config.stable.named else "name outlines in stable.ice or stable.rock"
     why = "The run does not look for stable ground (stable.find)." if mask is None else mask.attrs["reason"]
-    return f"The pairs are uncorrected: the offset between two images looks like flow. {why} To correct them, {remedy}."
+    return f"The pairs have no stable ground, so their offsets can look like flow. {why} To get some, {remedy}."
 
 
 def _describe_drift(velocity: xr.Dataset) -> str:
@@ -191,7 +191,7 @@ def _describe_uncorrected_pairs(velocity: xr.Dataset) -> str:
     pairs = "All pairs"
     if correction.state == "some":
         pairs = f"{correction.uncorrected} of {correction.pairs} pairs" if correction.pairs else "Some pairs"
-    return f"{pairs} stay uncorrected, because too little of it was matched. Their offsets can look like flow."
+    return f"{pairs} have too few vectors on it for a correction. Their offsets can look like flow."
 
 
 def describe_moving_ground(config: RunConfig, velocity: xr.Dataset) -> str:

@@ -28,11 +28,11 @@ ERRORS = (
     "equals the standard deviation for normal errors. Components x and y follow the axes of the map."
 )
 UNCORRECTED = (
-    "The pairs are uncorrected: without stable ground, co-registration offsets remain in the velocities. The stated "
+    "The pairs have no stable ground, so co-registration offsets remain in the velocities. The stated "
     "errors allow for them, and the precision of a pair is assumed, not measured."
 )
 _CORRECTED_BY_MAP = (
-    "The pairs are uncorrected: no stable ground showed how far the images are offset. The offsets were estimated "
+    "The pairs have no stable ground to show how far the images are offset. The offsets were estimated "
     "from the ice instead, and removed. An offset that grows steadily still looks like flow; the errors allow for that."
 )
 _SHARES = {

@@ -16,7 +16,7 @@ MAP_FITTED = (
     "neighbours."
 )
 _UNCALIBRATED = "The matching errors of pairs without stable ground were not calibrated."
-_ASSUMED = "The precision of an uncorrected pair is assumed, not measured."
+_ASSUMED = "The precision of a pair without stable ground is assumed, not measured."
 _SOURCES = {
     RegistrationSource.ICE: "estimated from the ice itself",
     RegistrationSource.OTHER_PAIRS: "taken from the offsets of the other pairs",

@@ -219,7 +219,7 @@ def _judge_motion(motion: xr.DataArray, inside: NDArray[np.bool_]) -> AreaChoice
     if moving_within > _MAJORITY and moving_around < 1 - _MAJORITY:
         return AreaChoice(is_ice=True, reason="it moves and the ground around it does not")
     if moving_within < 1 - _MAJORITY:
-        return AreaChoice(is_ice=False, reason="a quick survey saw no flow in most of it")
+        return AreaChoice(is_ice=False, reason="a trial match saw no flow in most of it")
     if moving_around > _MAJORITY:
         return AreaChoice(is_ice=False, reason="the ground around it moves, too")
     return None
