@@ -1,5 +1,7 @@
 """Known flow in real outlines: a part of the range that `benchmarks/regions/region_widths.py` scores."""
 
+from dataclasses import replace
+
 import geopandas as gpd
 import numpy as np
 import pytest
@@ -10,9 +12,10 @@ from ogive.products.regional._table import UNRESOLVED
 from ogive.testing.ranges import RangeSpec, make_range, scores
 from support import DATA
 
-pytestmark = [pytest.mark.real, pytest.mark.slow, pytest.mark.long]
+pytestmark = [pytest.mark.real, pytest.mark.slow]
 
 
+@pytest.mark.long
 def test_small_glaciers_have_the_right_mean_or_a_reason(tmp_path):
     inventory = gpd.read_file(DATA / "outlines/rgi7_alps_montblanc/Alpes_RGI7.shp")
     truth = make_range(tmp_path / "range", RangeSpec.mont_blanc(tile_size=4800.0), inventory=inventory)
@@ -25,3 +28,13 @@ def test_small_glaciers_have_the_right_mean_or_a_reason(tmp_path):
     assert (result.glaciers["v_mean"].isna() == (result.glaciers["reason"] != "")).all()
     assert UNRESOLVED in (tmp_path / "out/report.html").read_text(encoding="utf-8")
     assert (result.open_mosaic()["flag"] == flags.TOO_NARROW).any()
+
+
+def test_rock_stays_stable_ground_although_the_scenes_are_tilted(tmp_path):
+    """The ends of this tile lie as far apart in a pair as those of a tile twice as wide usually do."""
+    inventory = gpd.read_file(DATA / "outlines/rgi7_alps_montblanc/Alpes_RGI7.shp")
+    spec = replace(RangeSpec.mont_blanc(tile_size=4800.0), tilt=3.0)
+    truth = make_range(tmp_path / "range", spec, inventory=inventory)
+    result = og.measure_region(truth.outlines, 2022, source=truth.source, output=tmp_path / "out", progress=False)
+    assert "moves" not in result.notes["Registration"]
+    assert np.nanmedian(result.glaciers["v_whole_error"]) < 7

@@ -20,7 +20,7 @@ from ....core._storage import storage_of
 from ....core._velocity.vector_errors import sensor_error
 from ....cube import masks
 from .._matches import Matches, open_matches
-from .table import COMPONENTS, COVARIANCE, GRADIENT, ROCK, ShiftSource, write_table
+from .table import COMPONENTS, COVARIANCE, GRADIENT, ROCK, ShiftSource, evaluate_planes, write_table
 
 Float = NDArray[np.float64]
 Cells = tuple[NDArray[np.int64], NDArray[np.int64]]
@@ -47,13 +47,14 @@ def measure_rock(
     is_stable = np.ones(rock[0].size, np.bool_)
     doubt = ""
     speed = 0.0
-    if rock[0].size >= MIN_COUNT and not is_named:
-        is_stable, doubt = _test_ground(matches, rock)
+    limits = largest_offsets(pairs, pixel, max_offset)
+    if rock[0].size >= MIN_COUNT:
+        fitted = _fit_planes(matches, rock, limits)
+        if not is_named:
+            is_stable, doubt = _test_ground(matches, rock, fitted)
     if is_stable.sum() >= MIN_COUNT:
-        rock = rock[0][is_stable], rock[1][is_stable]
-        limits = largest_offsets(pairs, pixel, max_offset)
-        fits = [_fit_batch(matches, number, rows, rock, limits[rows]) for number, rows in matches.batches()]
-        fitted = pd.concat(fits, ignore_index=True)
+        if not is_stable.all():
+            fitted = _fit_planes(matches, (rock[0][is_stable], rock[1][is_stable]), limits)
         drift = measure_rock_drift(fitted.join(table[["t1", "t2"]]), pixel)
         if drift.is_motion:
             speed = round(abs(drift.to_velocity(pixel)), 1)
@@ -67,10 +68,17 @@ def measure_rock(
     return {"checksum": checksum, **counts, "moving": moving, "drift": speed, "doubt": doubt}
 
 
-def _test_ground(matches: Matches, rock: Cells) -> tuple[NDArray[np.bool_], str]:
+def _fit_planes(matches: Matches, rock: Cells, limits: Float) -> pd.DataFrame:
+    """Register all pairs, and return their rows of the table."""
+    fits = [_fit_batch(matches, number, rows, rock, limits[rows]) for number, rows in matches.batches()]
+    return pd.concat(fits, ignore_index=True)
+
+
+def _test_ground(matches: Matches, rock: Cells, planes: pd.DataFrame) -> tuple[NDArray[np.bool_], str]:
     """Return which cells of rock stand still, and the doubt of `check_outlined_ground`.
 
-    The cells lie in patches. Without the rows and columns between these, they make a small map.
+    The cells lie in patches. Without the rows and columns between these, they make a small map. The tilts of
+    the `planes` are taken out, or the far ends of a tile would seem to move against each other.
     """
     at = np.unique(rock[0], return_inverse=True)[1], np.unique(rock[1], return_inverse=True)[1]
     is_rock = np.zeros((at[0].max() + 2, at[1].max() + 2), np.bool_)
@@ -79,9 +87,11 @@ def _test_ground(matches: Matches, rock: Cells) -> tuple[NDArray[np.bool_], str]
     cells = matches.read_all_cells(*rock)
     georeference = grids.georeference(GeoBox(is_rock.shape, matches.grid.affine, matches.grid.crs))
     sample = matches.pairs.isel(mid_date=chosen).drop_dims(["y", "x"]).assign_coords(georeference)
-    for name in COMPONENTS:
+    tilts = planes.iloc[chosen].fillna(0).assign(vx_shift=0.0, vy_shift=0.0, sensor_error=0.0)
+    *tilted, _ = evaluate_planes(tilts, matches.pairs["x"].values[rock[1]], matches.pairs["y"].values[rock[0]])
+    for name, tilt in zip(COMPONENTS, tilted, strict=True):
         sample[name] = ("mid_date", "y", "x"), np.full((chosen.size, *is_rock.shape), np.nan, np.float32)
-        sample[name].values[:, *at] = cells[name][chosen]
+        sample[name].values[:, *at] = cells[name][chosen] - tilt
     checked = check_outlined_ground(sample, is_rock, np.zeros_like(is_rock))
     return checked.stable[at], checked.doubt
 
