@@ -5,7 +5,7 @@ is that of `ogive.run._guide`, which reports show too; the captions are here. Th
 the results.
 """
 
-import os
+import runpy
 import sys
 import textwrap
 from collections.abc import Sequence
@@ -28,7 +28,7 @@ from ogive.invert._mean_fit.passes import Remark
 from ogive.run import _guide as guide
 
 DOCS = Path(__file__).resolve().parent
-DATA = Path(os.environ.get("OGIVE_DATA", DOCS.parents[1] / "shared/data"))
+DATA = runpy.run_path(str(DOCS.parent / "tests/support/__init__.py"))["DATA"]
 WIDTH_PX = 1300
 MARK = "#d55e00"
 
@@ -217,7 +217,8 @@ def draw_outlet() -> None:
     """Compare the map of a default run with one that has only two of its shortest pairs."""
     spot = Spot(550_500, 7_680_700, (547_000, 7_677_500, 556_000, 7_685_000), (0.58, 0.89))
     result = og.measure(source=DATA / "outlets/jakobshavn_2011/images", output="jakobshavn", invert=None, workers=1)
-    pairs = result.open_velocity()
+    # A selection of corrected pairs would still lack the stuck vectors that all pairs have revealed.
+    pairs = og.filters.local_median(og.open_velocity(result.matches))
     days = pairs["date_dt"].values
     chosen = np.union1d(np.flatnonzero(days < 12)[2:4], np.flatnonzero(days > 30))
     stuck = draw_map(og.mean_map(pairs.isel(mid_date=chosen)), spot, 6000, "Two pairs under a month")

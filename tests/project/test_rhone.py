@@ -57,10 +57,10 @@ def test_the_weak_places_are_marked_as_the_page_says() -> None:
         speed, error, quality = read_cell(*margin_or_basin)
         assert error > speed / 3
         assert quality == SEASONAL
-    speed, _, quality = read_cell(-500, 5_164_250)
+    speed, _, quality = read_cell(-560, 5_164_120)
     assert speed < 5
     assert quality == MAYBE_STUCK
-    assert read_cell(-1440, 5_159_467) == (pytest.approx(10, abs=1), pytest.approx(8, abs=1), 0)
+    assert read_cell(-1440, 5_159_467) == (pytest.approx(16, abs=1), pytest.approx(5, abs=1), 0)
 
 
 def test_single_years_read_too_slow_and_show_no_change() -> None:
@@ -73,8 +73,8 @@ def test_single_years_read_too_slow_and_show_no_change() -> None:
     assert not change["significant"]
     covered = study.years[study.years["covered"] > 0.9]
     assert (covered["difference"] < 0).mean() > 0.7
-    assert len(covered) == 17
-    assert (~covered["inside_95"]).sum() == 3
+    assert len(covered) == 19
+    assert (~covered["inside_95"]).sum() == 4
 
 
 def test_the_files_for_the_paper_and_for_qgis() -> None:

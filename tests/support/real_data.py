@@ -198,9 +198,7 @@ def _install(data_set: DataSet, made: Path, folder: Path) -> None:
 def main(arguments: Sequence[str], folder: Path = DATA) -> int:
     """Fetch or check the data, print what is still missing, and return the exit status."""
     parser = argparse.ArgumentParser(description="Download and convert the real test data into OGIVE_DATA.")
-    parser.add_argument(
-        "--check", action="store_true", help="download nothing; fail if a download is missing"
-    )
+    parser.add_argument("--check", action="store_true", help="download nothing; fail if a download is missing")
     only_check = parser.parse_args(arguments).check
     failures = [] if only_check else fetch(folder)
     missing = find_missing(folder)
