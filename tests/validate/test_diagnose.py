@@ -410,5 +410,5 @@ def test_why_says_that_an_empty_place_lies_outside_the_outlines(cube):
     ice[:, 0] = False
     mean = mean_map(pairs, ice=ice)
     mean["flag"][:, :2], mean["v"][:, :2] = flags.TOO_FEW_PAIRS, np.nan
-    assert "outside the outlines" in why(mean, *place(mean, 1, 0))
-    assert "outside the outlines" not in why(mean, *place(mean, 1, 1))
+    assert "outside the outlines" in why(mean, **place(mean, 1, 0))
+    assert "outside the outlines" not in why(mean, **place(mean, 1, 1))
