@@ -48,6 +48,7 @@ class Scratch(NamedTuple):
 
 
 def allocate_scratch(width: int, line: int) -> Scratch:
+    """Allocate the working arrays for chips of this width [px]."""
     columns = allocate_padded((len(LAGS), 3, line + 2 * WIDTH))
     spare = allocate_padded((len(SIDEWAYS), WIDTH))
     return Scratch(icgn.planes(width), columns, spare, np.zeros((len(LAGS), 4)), np.zeros((7, 6)))

@@ -43,7 +43,7 @@ class Bends(NamedTuple):
     """The striped bends of a pair, in the cells of the output."""
 
     is_unresolved: Cells
-    """Without its stripes, the chip has no match."""
+    """Without its stripes, the chip has no match. One across the outline does not count: it holds too little ice."""
     tangent: Field
     """The unit vector (y, x) along the stripes."""
 
@@ -98,7 +98,8 @@ def match_bends(job: Job, rigid: Field, answers: Displacements) -> Bends | None:
     for name, values in results.items():
         answers[name][is_replaced] = values[job.output][is_replaced]
     answers["flag"][is_replaced] = 0
-    return Bends((is_wanted & ~is_matched)[job.output], stripes.tangent[:, *job.output])
+    is_unresolved = is_wanted & ~is_matched & ~outlined.crossed[chip]
+    return Bends(is_unresolved[job.output], stripes.tangent[:, *job.output])
 
 
 def find_locked(bends: Bends, answers: Displacements) -> Cells:
