@@ -100,7 +100,7 @@ test: $(VENV)/.installed  ## run what CI runs: style, types, docs, doctests, the
 	# Checks, compiling and downloads wait for different things, so they share the time.
 	$(MAKE) --jobs 4 --output-sync=target compiled style proxy azurite readers bytecode
 	rm -f build/tests*.xml
-	$(MAKE) --jobs 2 --output-sync=target $(if $(OGIVE_LONG),,OGIVE_TENTH=$(TENTH) tenth) suite types
+	$(MAKE) --jobs 2 $(if $(OGIVE_LONG),,OGIVE_TENTH=$(TENTH) tenth) suite types
 	@PYTHONPATH=tests $(BIN)/python -m support.skips build/tests*.xml
 
 quick: $(VENV)/.quick  ## run the tests that need seconds, without hub, browser, moto and PyTorch

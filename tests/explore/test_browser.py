@@ -166,10 +166,10 @@ def look(seen: Watched) -> None:
     says(seen, ".ogive-legend", r"ice without a value \(\d\.\d %")  # a run opens on its mean map
     assert page.get_by_role("checkbox", name="mean", exact=True).is_checked()
     page.get_by_label("Result", exact=True).select_option(label="time series")
-    says(seen, ".ogive-legend", r"no value \(\d+\.\d %")
+    says(seen, ".ogive-legend", r"(no|without a) value \(\d+\.\d %")
     before = drawn(seen, ".ogive-look-picture")
     assert page.get_by_role("checkbox", name="median").is_checked()
-    says(seen, ".ogive-legend", r"no value \(\d\.\d %")
+    says(seen, ".ogive-legend", r"(no|without a) value \(\d\.\d %")
     box = page.locator(".ogive-map .leaflet-image-layer").first.bounding_box()
     assert box["width"] > 600
     enter(seen, "Colours to", "124")

@@ -129,7 +129,7 @@ def test_slow_ice_gets_pairs_of_a_year_and_its_speed(tmp_path: Path) -> None:
     assert (days >= 300).mean() >= 0.5
     assert days.min() == 10
     assert speed_of(result.open_series()) == pytest.approx(20, abs=1)
-    assert "the survey also saw slow ice" in result.notes["Pairs"]
+    assert "the trial match also saw slow ice" in result.notes["Pairs"]
 
 
 @pytest.mark.slow

@@ -58,7 +58,7 @@ def test_step_by_step_work_is_described_as_it_was_done(moving, tmp_path):
         assert part in result.text
     assert "offsets were not corrected" in result.text
     assert "precision of a pair without stable ground is assumed" in result.text
-    assert not re.search("removed|stable ground|inverted|TICOI", result.text)
+    assert not re.search("removed|on stable ground|inverted|TICOI", result.text)
     assert "1 image pair from 2 scenes" in methods(velocity.isel(mid_date=0)).text
     cited = ",".join(re.findall(r"\\citep\{(.*?)\}", result.latex)).split(",")
     assert set(cited) == set(re.findall(r"^@\w+\{(\w+),", result.bibtex, re.MULTILINE)) >= {"ogive", "westerweel2005"}

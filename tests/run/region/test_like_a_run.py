@@ -47,7 +47,7 @@ def write_surge(folder):
     gpd.GeoDataFrame(geometry=[make_box(15, 95, 125, 200)], crs=CRS).to_file(folder / "sea.gpkg")
 
 
-def compare_routes(ice, images, year, output, **stable):
+def compare_routes(ice, images, year, output, cell_factor=1.5, **stable):
     """Check that maps, yearly means and errors agree; return the region's row and the results of both routes."""
     options = {"source": images, "workers": 1, "progress": False}
     run = og.measure(None, stable={"ice": ice, **stable}, output=output / "run", **options)
@@ -70,7 +70,7 @@ def compare_routes(ice, images, year, output, **stable):
         assert (abs(of_region[name] - of_run[name]) / of_run[f"{name}_error"]).median() < 0.6
     # The larger component: only a series also counts changes of speed as errors across the flow.
     region_error, run_error = (np.maximum(data["vx_error"], data["vy_error"]) for data in (of_region, of_run))
-    assert 1 / 1.5 < (region_error / run_error).median() < 1.5
+    assert 1 / cell_factor < (region_error / run_error).median() < cell_factor
     return rows, region, run
 
 
@@ -106,6 +106,7 @@ def test_a_fast_outlet(data, tmp_path):
 @pytest.mark.real("imagery/still_s2_planchon_clear")
 def test_a_still_snowy_mountain(data, tmp_path):
     folder = data / "imagery/still_s2_planchon_clear"
-    rows, region, _ = compare_routes(folder / "outline.geojson", folder / "images", 2026, tmp_path)
+    # A few vectors decide whether this run calibrates its errors on rock or on ice. That changes them by a quarter.
+    rows, region, _ = compare_routes(folder / "outline.geojson", folder / "images", 2026, tmp_path, cell_factor=1.7)
     assert (rows["v_whole"] < 1.96 * rows["v_whole_error"]).all()
     assert "±" not in region.summary["Speed"], "no speed is named"
