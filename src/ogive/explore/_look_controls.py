@@ -23,8 +23,8 @@ VELOCITY = ("velocity", "velocity")
 _FURTHER_LAYERS = (("value", "value"), ("error", "error"), ("gaps", "flag"))
 _LAYERS = (("speed", "speed"), ("error", "error"), ("gaps", "flag"), ("pairs used", "count"))
 NO_DIFFERENCE = ("no subtraction", "nothing")
-_AROUND_MAP, _AROUND_CHART = 236, 310
-"""Height of the controls and words in each column [pixel]."""
+_AROUND_MAP, _AROUND_CHART = 254, 310
+"""Height of the controls and words in each column [pixel]. The legend may take two lines."""
 
 
 class Controls:
