@@ -274,7 +274,7 @@ def test_the_command_maps_two_images_and_says_what_is_missing(tmp_path: Path) ->
     assert done.exit_code == 0
     said = " ".join(done.output.split())
     assert "one pair gives one map" in said
-    assert "no pair is corrected on stable ground" in said
+    assert "the pairs have no stable ground" in said
     assert "cells have a series" not in said
 
     with pytest.raises(StoreError, match="pass overwrite=True"):

@@ -163,4 +163,4 @@ def test_ice_without_any_rock_runs_with_its_outline_as_without_it(tmp_path):
         float(plain.open_map()["v"].compute().median()), rel=0.02
     )
     assert outlined.tables["Speed"]["v"].item() == pytest.approx(200, rel=0.05)
-    assert "no pair is corrected on stable ground" in outlined.summary["Take care"]
+    assert "the pairs have no stable ground" in outlined.summary["Take care"]

@@ -213,7 +213,7 @@ def list_doubts(notes: dict[str, str], velocity: xr.Dataset) -> list[str]:
         "ground off the outlines moves": MOVING_GROUND in notes,
         "the stable ground drifts, as snowy rock and slow ice do": bool(measure_removed_drift(velocity).velocity),
         "the outlines are not those of the matches": CHANGED_OUTLINES in notes,
-        "no pair is corrected on stable ground": provenance.correction(velocity).state == "none",
+        "the pairs have no stable ground": provenance.correction(velocity).state == "none",
     }
     return [doubt for doubt, applies in doubts.items() if applies]
 
