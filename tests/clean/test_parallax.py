@@ -268,8 +268,9 @@ def test_an_update_corrects_old_pairs_and_their_series_anew(items, tmp_path):
         assert (updated.velocity / "zarr.json").stat().st_mtime_ns == written
     assert first.notes["Parallax"].startswith("6 of 6 pairs across orbits are corrected")
     assert updated.notes["Parallax"].startswith("9 of 9")
-    expected = run.correct_and_filter(config, og.open_velocity(updated.matches)).compute()
-    np.testing.assert_array_equal(og.open_velocity(updated.velocity)["vx"], expected["vx"])
+    expected = run.correct_and_filter(config, og.open_velocity(updated.matches)).compute().sortby("mid_date")
+    stored = og.open_velocity(updated.velocity)
+    np.testing.assert_array_equal(stored["vx"], expected["vx"])
     series = og.open_velocity(updated.series)["vx"].compute()
-    np.testing.assert_array_equal(series, og.invert(expected, every="10D")["vx"])
+    np.testing.assert_array_equal(series, og.invert(stored, every="10D")["vx"])
     assert float(series.isel(ON_ICE).median()) == pytest.approx(SPEED, abs=1)
