@@ -16,7 +16,7 @@ from ..clean._geometry import list_jumps, read_geometries
 from ..core._chunks import split_spatial_chunks
 from ..core._columns import read_in_columns
 from ..core._datasets import standard_input
-from ..core._runtime.cores import map_cells, use_cores
+from ..core._runtime.cores import PART_VECTORS, map_cells, use_cores
 from ..core._velocity.baselines import Baselines, baselines_of
 from ..core.blocks import BlockCost, BlockJob, JobContext, get_output
 from ..core.provenance import without_versions
@@ -50,6 +50,8 @@ from .ticoi import TICOI
 
 METHODS: dict[str, Method] = {"adaptive": ADAPTIVE, "annual": ANNUAL, "ticoi": TICOI}
 """The estimators by name."""
+_WORK_BYTES = 75
+"""Temporary memory for each vector of the part of a block that is being fitted."""
 _VECTORS = ("vx", "vy", "ex", "ey")
 _GUIDE = ("kappa", "season")
 _SMOOTHING = ("vx_smoothing_error", "vy_smoothing_error", "vx_smoothing_estimate", "vy_smoothing_estimate")
@@ -317,8 +319,11 @@ class InversionJob(BlockJob):
             vector_bytes -= 2
         pixel_bytes = self.setup.n_pairs * vector_bytes
         cells = max(rows) * max(columns) if {"y", "x"} <= chunks.keys() else self.block_cells
+        part_vectors = min(cells * self.setup.n_pairs, 2 * PART_VECTORS)  # `map_cells` makes no larger part
+        while_fitting = 2 * cells * pixel_bytes + part_vectors * _WORK_BYTES
+        while_writing = cells * memory(self.setup, pixel_bytes)
         return BlockCost(
-            memory_bytes=cells * memory(self.setup, pixel_bytes),
+            memory_bytes=max(while_fitting, while_writing),
             read_bytes=sum(rows) * sum(columns) * pixel_bytes,
             blocks=context.array.npartitions,
             pairs=self.setup.n_pairs,

@@ -26,7 +26,7 @@ _PARTS_PER_THREAD = 8
 """Threads then end within an eighth of their work of each other."""
 _MIN_CELLS = 128
 """Cells with data in a part. With fewer, the Python around the compiled fits would take more than a tenth."""
-_PART_VECTORS = 2**17
+PART_VECTORS = 2**17
 """Vectors in a part of a large block. That bounds its memory, and Ctrl-C waits only a second or two for it."""
 _EMPTY_SHARE = 0.05
 """Work for a cell without data, over that for the cell with the most."""
@@ -93,7 +93,7 @@ def cut_cells(n_vectors: NDArray[Any], threads: int) -> list[slice]:
     [(0, 642), (642, 1000)]
     """
     n_parts = min(_PARTS_PER_THREAD * threads, int(np.count_nonzero(n_vectors)) // _MIN_CELLS)
-    n_parts = max(n_parts if threads > 1 else 1, int(n_vectors.sum()) // _PART_VECTORS)
+    n_parts = max(n_parts if threads > 1 else 1, int(n_vectors.sum()) // PART_VECTORS)
     if n_parts < 2:
         return [slice(0, len(n_vectors))]
     work = np.cumsum(n_vectors + _EMPTY_SHARE * n_vectors.max())
