@@ -172,7 +172,7 @@ def test_a_unit_opens_for_a_time_series(mapped):
 
 
 @pytest.mark.long
-def test_units_without_rock_take_their_shift_from_a_neighbour_or_slow_ice(tmp_path):
+def test_units_without_rock_take_their_shift_from_a_neighbour_or_the_ice(tmp_path):
     truth = make_range(tmp_path / "sheet", RangeSpec.ice_sheet(years=(2021,)))
     result = og.measure_region(truth.glaciers, 2021, source=truth.items, output=tmp_path / "out", progress=False)
     mosaic, sources, errors = result.open_mosaic().compute(), [], []
@@ -187,4 +187,4 @@ def test_units_without_rock_take_their_shift_from_a_neighbour_or_slow_ice(tmp_pa
         errors.append(score["width"])
     assert sources == [{1}, {3}, {2}]
     assert min(errors[1:]) > errors[0]
-    assert "on the slowest ice" in result.notes["Registration"]
+    assert "6 on the ice" in result.notes["Registration"]

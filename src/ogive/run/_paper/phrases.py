@@ -79,7 +79,7 @@ STEPS = {
     "{corrected}, and errors were scaled to the scatter there.",
     "correct.stable_ground.planes": "To co-register the images, a plane fitted to stable ground was subtracted from "
     "each pair, and errors were scaled to the scatter there. Pairs without stable ground took the plane of a "
-    "neighbouring tile or the offset of the slowest ice, where possible.",
+    "neighbouring tile or offsets estimated on the ice, where possible.",
     "correct.add_registration_error": "The errors allow for the co-registration offsets.",
     "correct.sunlight": "The apparent displacement that follows the height of the sun was estimated from the motion "
     "across the flow, and subtracted on ice.",
