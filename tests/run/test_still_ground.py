@@ -67,7 +67,11 @@ def test_a_snowy_mountain_gets_no_glacier(data, tmp_path, name):
     assert "Change" not in result.summary
     assert "Moving ground" not in result.notes
     assert "on stable ground the map scatters by" in result.summary["Errors"]
-    assert result.open_velocity()["stable_shift_flag"].mean() > 0.8
+    pairs = result.open_velocity()
+    on_rock = og.open_velocity(result.matches)["vx"].where(pairs["stable_ground"]).count(["y", "x"])
+    sees_rock = (on_rock >= 50).compute()
+    assert sees_rock.sum() > 40
+    assert pairs["stable_shift_flag"].sel(mid_date=sees_rock["mid_date"][sees_rock]).all()
     for text in (result.report.read_text("utf-8"), og.methods(result).text):
         assert "the mean map had a root mean square speed" in text
         assert "the time series had a root mean square speed" in text

@@ -295,8 +295,8 @@ def test_filters_sunlight_and_invert_renew_just_what_depends_on_them(project, cl
     def rerun(settings):
         run_file.write_text(text + settings)
         before, result = project.times(), project.run()
-        changed = [name for name, time in project.times().items() if before.get(name) != time]
-        return result, {part for part in parts for name in changed if f"{part}." in name and "stac/" not in name}
+        changed = [f"/{name}" for name, time in project.times().items() if before.get(name) != time]
+        return result, {part for part in parts for name in changed if f"/{part}." in name and "stac/" not in name}
 
     settings = "filters: {correlation: {minimum: 0.3}, speed_limit: {maximum: 120}, fill: , median: {window: 3}}\n"
     result, changed = rerun(settings)
@@ -318,7 +318,13 @@ def test_filters_sunlight_and_invert_renew_just_what_depends_on_them(project, cl
     series = og.open_store(project.output / "units" / WEST / "series.zarr")
     assert changed == {"series"}
     assert series["v"].count() > 100
-    np.testing.assert_array_equal(series["v"], og.invert(result.open_unit(WEST).compute(), every="20D")["v"])
+    pairs = result.open_unit(WEST).compute()
+    corrected = og.apply_mean_map(pairs, og.mean_map(pairs, ice=project.config.region.outlines))
+    by_hand = og.invert(corrected, every="20D")
+    # Not the same bits: the unit's mean map also takes the rim of the outlines.
+    sigmas = (abs(series["v"] - by_hand["v"]) / by_hand["v_error"]).compute()
+    assert sigmas.quantile(0.9) < 0.1
+    assert sigmas.max() < 1
 
     result, changed = rerun(settings := settings + "correct: sunlight\n")
     assert changed == {"sunlight", "mosaic", "series"}
