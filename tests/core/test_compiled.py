@@ -98,7 +98,7 @@ def test_fresh_and_cached_code_give_the_same_bits(copied: Path) -> None:
     """Where the compiler may fuse products and sums, it can do so differently in each copy of a function."""
     fresh, cached = (printed(copied, MATCHES, timeout=900) for _ in range(2))
     assert fresh.stdout.count("'dx'") == 2, fresh.stderr
-    assert list(copied.rglob("refine.*.nbc"))
+    assert list(copied.rglob("*.register_chips-*.nbc"))
     assert cached.stdout == fresh.stdout
 
 
