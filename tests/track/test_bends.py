@@ -66,6 +66,16 @@ def test_a_striped_bend_has_its_speed(radius, shift):
     assert score(match(images, ice, bends=False), truth)[1] > 0.1
 
 
+@pytest.mark.parametrize(("radius", "shift"), [(90, 3), (90, 5), (150, 7)])
+def test_the_middle_of_a_bend_keeps_its_speed(radius, shift):
+    """Whole chips alone average over the profile, and read 2 % or more too slow there."""
+    images, ice, truth = paint(radius, shift, noise=0)
+    result = match(images, ice)
+    is_middle = abs(truth) > 0.9 * shift
+    ratio = np.hypot(result["dx"], result["dy"])[is_middle] / abs(truth[is_middle])
+    assert np.nanmedian(ratio) == pytest.approx(1, abs=0.012)
+
+
 def test_a_bend_that_has_lost_its_spots_is_less_often_stagnant():
     images, ice, truth = paint(stripes=4, noise=3)
     assert score(match(images, ice), truth)[1] < 0.7 * score(match(images, ice, bends=False), truth)[1]

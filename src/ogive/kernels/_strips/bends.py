@@ -11,6 +11,7 @@ import numpy as np
 from ... import flags
 from .._contract import Displacements
 from .._multipass.deform import dilate
+from .._multipass.half_chip import estimate_bias, pool_bias, sharpen
 from .._multipass.job import Job
 from .._multipass.lattice import Cells, Field, Image, Matches, Refiner, Search, Searcher
 from .._multipass.patches import in_patches
@@ -75,16 +76,19 @@ def match_bends(job: Job, rigid: Field, answers: Displacements) -> Bends | None:
     if not is_wanted.any():
         return None
 
-    # 2. Their matches without the stripes.
+    # 2. Their matches without the stripes. As elsewhere, half chips restore the speed that a whole one averages away.
     pair = (first.unstriped, second.unstriped)
     is_searched = is_ice & dilate(is_bend, plan.stride) & dilate(is_wanted, radius)
     peaks = _search(job, pair, is_searched, stripes.tangent)
     chips = np.full(job.lattice.shape, chip)
-    refined = Refiner(pair, job.lattice, peaks.field, chips).refine(peaks.field, chips, is_wanted, peaks.valid)
+    refiner = Refiner(pair, job.lattice, peaks.field, chips)
+    whole = refiner.refine(peaks.field, chips, is_wanted, peaks.valid)
+    bias = pool_bias(estimate_bias(peaks.field, plan), plan)
+    refined, half_weight = sharpen(refiner, plan, peaks.field, whole, bias)
     is_matched = is_wanted & np.isfinite(refined.error).all(0)
 
     # 3. The results.
-    rigid[:, is_matched] = refined.field[:, is_matched]
+    rigid[:, is_matched] = whole.field[:, is_matched]
     is_replaced = is_matched[job.output] & (answers["flag"] & (flags.NO_DATA | flags.FLAT) == 0)
     results = {
         "dy": refined.field[0],
@@ -93,7 +97,7 @@ def match_bends(job: Job, rigid: Field, answers: Displacements) -> Bends | None:
         "dx_error": refined.error[1],
         "corr": refined.corr,
         "peak_ratio": peaks.peak_ratio,
-        "chip": chips,
+        "chip": np.where(half_weight > 0.5, plan.middle, chips),
     }
     for name, values in results.items():
         answers[name][is_replaced] = values[job.output][is_replaced]
