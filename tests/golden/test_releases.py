@@ -25,15 +25,20 @@ from support import GOLDEN, long
 from support.runs import answer_only, blank_pictures, correct_as_in_version_0_3, plain_report
 
 RELEASES = {path.name.split(".")[0].removeprefix("results-"): path for path in sorted(GOLDEN.glob("results-*.zip*"))}
-"""c441b2e7 also stands for 448ace55: they have the same names and interface, and differ in one error of clusters."""
+"""c441b2e7 also stands for 448ace55: they have the same names and interface, and differ in one error of clusters.
+8094aa52 is 0.4.0."""
 PLAIN = {path.name.split(".")[0]: path for path in sorted(GOLDEN.glob("plain-*.zip.xz"))}
 """Runs of plain images without outlines, which store `alignment.json` and the rock that they have found."""
-CONTINUED = [release for release in RELEASES if release != "e7a85f43"] + list(long("e7a85f43"))
+BETWEEN = ("e7a85f43", "2770afcc")
+"""The releases between the oldest and the two newest."""
+CONTINUED = [release for release in RELEASES if release not in BETWEEN] + list(long(*BETWEEN))
 """The releases whose work is continued. `make test` tries the oldest and the two newest."""
 WITH_ERRORS = [release for release in CONTINUED if release != "3243ade"]
 """Those of them that also froze their fusions, area means and discharges."""
 WITH_MEAN_MAP = [release for release in RELEASES if release not in ("3243ade", "e7a85f43")]
 """The releases whose runs have a mean map, and that also froze a run without rock."""
+WITHOUT_LEVEL = ("2770afcc", "c441b2e7")
+"""Those of them whose series did not take its level from the mean map."""
 JOBS = [*product(CONTINUED, ["run", "region"]), *product(PLAIN, ["run"])]
 MATCHES = {"vx": 0.05, "vy": 0.05, "corr": 1e-4, "flag": 0}
 """What must not change, with its tolerance: 0.05 m/yr is 0.00014 px in the shortest pair. Errors may be corrected."""
@@ -113,12 +118,13 @@ def test_run_files_take_their_released_keys(interface, make) -> None:
 
 
 @pytest.fixture(params=CONTINUED)
-def results(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Work in a copy of the folder that a release left."""
+def results(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
+    """Work in a copy of the folder that a release left, and return the name of that release."""
     path = (RELEASES | PLAIN)[request.param]
     with zipfile.ZipFile(io.BytesIO(lzma.decompress(path.read_bytes())) if path.suffix == ".xz" else path) as archive:
         archive.extractall(tmp_path)
     monkeypatch.chdir(tmp_path)
+    return request.param
 
 
 def list_matches(output: str) -> list[Path]:
@@ -292,9 +298,12 @@ def test_a_mean_map_opens_unchanged_and_gives_its_series(results, output: str) -
         # From 0.3.0 on, the pairs of a run open with the map applied.
         assert_same_series(og.invert(pairs).compute(), expected)
         pairs = og.open_store(f"{output}/velocity.zarr")
+    levelled = og.invert(pairs, mean=mean).compute()
+    if results not in WITHOUT_LEVEL:
+        assert_same(levelled, expected, VECTORS)
+        return
     # A map without its common errors gives no level, as in these releases.
     assert_same_series(og.invert(pairs, mean=mean.drop_vars("vy_common_error")).compute(), expected)
-    levelled = og.invert(pairs, mean=mean).compute()
     assert not (abs(levelled["vx"] - expected["vx"]) > 3 * expected["vx_error"]).any()
     np.testing.assert_allclose(levelled["vx"].diff("time"), expected["vx"].diff("time"), atol=0.02)
 
