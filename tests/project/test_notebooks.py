@@ -364,8 +364,7 @@ def test_the_table_of_speeds_follows_its_rule() -> None:
 def test_spring_speed_is_right(executed: Callable[[str], Any]) -> None:
     """Every April against the exact mean of that April, in published years and in the own one."""
     line = r"{}: RMSE ([\d.]+) m/yr, bias ([+-][\d.]+)%.* (\d+)% inside"
-    # All cells share the bias of one April. From one random world to the next, it scatters by 1 % of the speed.
-    for source, worst, fewest in (("ITS_LIVE", 6, 75), ("ogive", 4, 90)):
+    for source, worst, fewest in (("ITS_LIVE", 6, 75), ("ogive", 3, 90)):
         rmse, bias, inside = numbers(executed("spring_speed"), "RMSE", line.format(source))
         assert rmse < 8
         assert abs(bias) < worst
