@@ -14,6 +14,7 @@ from pathlib import Path
 from benchmarks import default_runs, report
 from benchmarks.cost import wait_archive, wait_call
 from benchmarks.report import Row, Table
+from support import DATA
 
 report.FORMATS.update(dict.fromkeys(("GB", "peak GB"), ".2f"))
 report.FORMATS.update(dict.fromkeys(("wall s", "CPU s", "requests", "round trips"), ",.0f"))
@@ -25,7 +26,7 @@ def main() -> None:
     about = f"Delay {wait_call.LATENCY_S} s, {wait_call.BANDWIDTH * 8 / 1e6:.0f} Mbit/s."
     subprocess.run([sys.executable, "-m", "ogive.precompile"], check=True)
     with default_runs.runs_folder(keep) as folder, tempfile.TemporaryDirectory() as scratch:
-        wait_archive.write_archive(folder / "archive", default_runs.DATA)
+        wait_archive.write_archive(folder / "archive", DATA)
         for name, until in (("first call", ""), ("resumed", "matching")):
             call = wait_call.measure_call(folder / "archive", Path(scratch, "run"), until)
             rows = [Row(step, figures) for step, figures in call["steps"].items()]
