@@ -5,6 +5,7 @@ import re
 from html.parser import HTMLParser
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import numpy as np
 import pytest
@@ -31,7 +32,10 @@ SPEC = WorldSpec(
 
 @pytest.fixture(scope="module")
 def result(tmp_path_factory: pytest.TempPathFactory) -> run.RunResult:
-    return demo(tmp_path_factory.mktemp("demo"), spec=SPEC, progress=False)
+    with mock.patch.object(summary, "write", wraps=summary.write) as write_report:
+        result = demo(tmp_path_factory.mktemp("demo"), spec=SPEC, progress=False)
+    assert write_report.call_count == 1
+    return result
 
 
 def files(folder: Path) -> dict[str, bytes]:

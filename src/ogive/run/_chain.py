@@ -9,6 +9,7 @@ from contextlib import ExitStack
 from functools import cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+import pandas as pd
 import pystac
 
 from ..core._advice import advise_in
@@ -79,9 +80,13 @@ def run_area(
     overwrite: bool,
     items: pystac.ItemCollection | None = None,
     kernel: UserKernel | None = None,
+    tabulate_extra: Callable[[], dict[str, pd.DataFrame]] = dict,
     **options: Any,
 ) -> RunResult:
-    """Run the job of one area; see `run` for the parameters. The options are `progress` and `watch`."""
+    """Run the job of one area; see `run` for the parameters. The options are `progress` and `watch`.
+
+    `tabulate_extra` is called when the stores are written, and returns further tables for the report.
+    """
     check_output(config)
     with ExitStack() as stack:
         # Preparing already matches a few pairs, to learn the speed of the ice.
@@ -94,4 +99,4 @@ def run_area(
         matches = match_pairs(prepared, overwrite=overwrite, **write_options)
         variables = {"matches": matches, "analyses": prepared.analyses}
         stores = execute(STEPS_AFTER_MATCHING, prepared.config, variables, write_options)
-        return report_run(as_path(config.output), matches, stores["velocity"], stores["series"])
+        return report_run(as_path(config.output), matches, stores["velocity"], stores["series"], tabulate_extra())

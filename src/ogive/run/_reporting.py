@@ -90,9 +90,15 @@ def report(output: str | Path, *, extra: dict[str, pd.DataFrame] | None = None) 
     return _report_stores(config, raw, velocity, series, extra=extra)
 
 
-def report_run(output: AnyPath, raw: xr.Dataset, velocity: xr.Dataset, series: xr.Dataset | None) -> RunResult:
+def report_run(
+    output: AnyPath,
+    raw: xr.Dataset,
+    velocity: xr.Dataset,
+    series: xr.Dataset | None,
+    extra: dict[str, pd.DataFrame] | None = None,
+) -> RunResult:
     """Write the report from a run's open stores and saved settings; show the summary before drawing the figures."""
-    return _report_stores(_read_config(output), raw, velocity, series, get_receiver())
+    return _report_stores(_read_config(output), raw, velocity, series, get_receiver(), extra=extra)
 
 
 def _report_stores(

@@ -7,6 +7,7 @@ and the archive. Then, because the truth is known, it scores the map, every pair
 from collections.abc import Iterable, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -27,8 +28,9 @@ from ..testing.glacier import Glacier
 from ..testing.plan import WorldSpec
 from ..testing.scenes import World, make_world
 from ._answer import FASTEST_SHARE
+from ._chain import run_area
 from ._display import get_receiver, send_answer_to
-from .config import MAP
+from .config import MAP, SERIES, VELOCITY
 
 if TYPE_CHECKING:
     from distributed import Client
@@ -79,9 +81,10 @@ def demo(
         is_outdated = path.is_file() and path.read_text(encoding="utf-8") != text  # the demo of another version
         write_file(path, text)
         config = runs.load(path)
+        score = partial(_score_stores, world, Path(config.output))
         with _show_truth(world, config):
-            result = runs.run(config, client=client, progress=progress, overwrite=is_outdated)
-        result = _add_scores(world, config, result)
+            result = run_area(config, client=client, progress=progress, overwrite=is_outdated, tabulate_extra=score)
+        _draw_true_series(world, Path(config.output))
         return add_truth(world, result)
 
 
@@ -116,21 +119,23 @@ def _insert_truth(world: Known, mean: xr.Dataset, answer: Mapping[str, str]) -> 
     return dict(rows)
 
 
-def _add_scores(world: World, config: runs.RunConfig, result: runs.RunResult) -> runs.RunResult:
-    """Rewrite the report with tables of scores, draw the true speed into `series.png`, and return the new result."""
+def _score_stores(world: World, output: Path) -> dict[str, pd.DataFrame]:
+    """Return the report's tables that compare the stores of a run with the truth."""
     begin_step("comparing with the true motion")
-    corrected = store.open_velocity(result.velocity).compute()
-    assert result.series is not None
-    series = store.open_velocity(result.series).compute()
-    scores = {
-        "Pairs against truth": pair_scores(world, corrected),
-        "Series against truth": series_scores(world, series, corrected, result.open_map().compute()),
+    pairs, series, mean = (store.open_velocity(output / name).compute() for name in (VELOCITY, SERIES, MAP))
+    return {
+        "Pairs against truth": pair_scores(world, pairs),
+        "Series against truth": series_scores(world, series, pairs, mean),
     }
-    result = runs.report(config.output, extra=scores)
+
+
+def _draw_true_series(world: World, output: Path) -> None:
+    """Replace the run's `series.png` by one that also shows the true speed."""
+    pairs = store.open_velocity(output / VELOCITY)
+    series = store.open_velocity(output / SERIES)
     where = {"centre line": _centre(world)}
     truth = {"centre line": _true_speed(world, series, where["centre line"])}
-    view.plot_series(series, where, pairs=corrected, truth=truth, path=Path(config.output) / "series.png")
-    return result
+    view.plot_series(series, where, pairs=pairs, truth=truth, path=output / "series.png")
 
 
 def run_file(world: World) -> str:
