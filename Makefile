@@ -4,9 +4,9 @@ VENV := .venv
 BIN := $(VENV)/bin
 PYTHON ?= python3
 # uv resolves in seconds what takes pip minutes; where it finds no index, as behind a mirror that only pip knows, pip does it.
-project = -c deploy/versions.txt -e ".$(if $(EXTRAS),[$(EXTRAS)])"
-install = $(BIN)/uv pip install --quiet --python $(BIN)/python $(if $(BYTECODE),--compile-bytecode) $(project) || \
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check $(if $(BYTECODE),--compile,--no-compile) $(project)
+project = -c deploy/versions.txt -e ".[$(EXTRAS)]"
+install = $(BIN)/uv pip install --quiet --python $(BIN)/python $(project) || \
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile $(project)
 
 # The folder of real data: OGIVE_DATA, or else the default of tests/support.
 DATA = $$(PYTHONPATH=tests $(BIN)/python -c 'import support; print(support.DATA)')
@@ -14,7 +14,7 @@ DATA = $$(PYTHONPATH=tests $(BIN)/python -c 'import support; print(support.DATA)
 CUDA ?= cuda12
 
 # Bytecode is written by the first process that needs it: else each begins by compiling 1600 files. The installers would
-# compile all 24,000; they do so only in the small environment of the demo.
+# compile all 24,000.
 unexport PYTHONDONTWRITEBYTECODE
 
 # Of JupyterHub; a program of Node.js, which comes with the Python packages.
@@ -26,41 +26,22 @@ READERS := .readers
 PYENV_ROOT ?= $(HOME)/.pyenv
 npm = PATH="$(CURDIR)/$(BIN):$$PATH" npm install --no-audit --no-fund --loglevel error
 
-# The parts of the suite. A name stands for a folder of tests and for the doctests of the package of that name.
-folders = $(wildcard $(addprefix tests/,$(1)) $(addprefix src/ogive/,$(1)))
-SCIENCE := $(call folders,kernels track clean invert products areas validate elevation structure radar testing)
-IO := $(call folders,scenes cube formats core store catalog faults)
-APPS := $(call folders,run view explore learn cli _compat *.py)
-RELEASE := $(call folders,project cluster support golden)
-# Files that `make quick` leaves out: they cannot be imported without PyTorch, Voila, moto or the packages of a hub.
-NOT_QUICK := tests/kernels/test_flow_net.py tests/kernels/test_raft.py tests/learn/test_finetune.py \
-	tests/learn/test_front_training.py tests/project/test_reference.py \
-	tests/cluster/test_gateway.py tests/cluster/test_gateway_s3.py tests/cluster/test_glacier_on_workers.py \
-	tests/project/test_deploy.py tests/project/test_hub.py \
-	src/ogive/kernels/_networks/layers.py src/ogive/kernels/_networks/torch_net.py src/ogive/explore/_app/voila.py \
-	$(patsubst %,src/ogive/learn/%.py,_optimiser card files finetune fronts judge losses progress raft raft_files train)
-# A test that hangs ends the run, and is named in its last lines.
+# One process for each core, but four at most: each takes up to 3 GB. A test that hangs ends the run, and is named.
 TEST_TIMEOUT_S = $(if $(OGIVE_LONG),7500,900)
-pytest = $(BIN)/python -m pytest -n 3 --dist loadfile --no-loadscope-reorder --max-worker-restart 0 \
-	-o faulthandler_timeout=$(TEST_TIMEOUT_S) -o faulthandler_exit_on_timeout=true
+pytest = $(BIN)/python -m pytest -q -n logical --maxprocesses 4 --dist loadfile --no-loadscope-reorder --max-worker-restart 0 \
+	-o faulthandler_timeout=$(TEST_TIMEOUT_S) -o faulthandler_exit_on_timeout=true --junitxml build/$@.xml $(ARGS)
 
-# One environment grows with the targets that are run; a stamp file for each set of extras records what it has.
+# One environment grows with the targets that are run: `make demo` and `make test` need the small one, all others the whole.
 # The versions are those that CI has tested, in deploy/versions.txt: those of the image, too.
-$(VENV)/.installed: EXTRAS := test,docs,interop
-$(VENV)/.quick: EXTRAS := quick
-$(VENV)/.science: EXTRAS := test-science,interop
-$(VENV)/.io: EXTRAS := test-io
-$(VENV)/.apps: EXTRAS := test-apps
-$(VENV)/.demo: EXTRAS :=
-$(VENV)/.demo: BYTECODE := yes
-$(addprefix $(VENV)/,.installed .quick .science .io .apps .demo): pyproject.toml deploy/versions.txt
+$(VENV)/.small: EXTRAS := test
+$(VENV)/.installed: EXTRAS := dev
+$(VENV)/.small $(VENV)/.installed: pyproject.toml deploy/versions.txt
 	$(BIN)/python -m pip --version >/dev/null 2>&1 || $(PYTHON) -m venv $(VENV)
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check uv
 	$(install)
 	touch $@
 
-# What PyTorch, Azurite and compiling wait for. The parts of the suite pass their own stamp.
-STAMP := $(VENV)/.installed
+$(VENV)/.installed: | $(VENV)/.small
 
 # `make help` prints each line "##@ Subject", and each target with the text after its "##".
 .DEFAULT_GOAL := help
@@ -72,8 +53,7 @@ help:  ## list the targets by subject
 	@awk '/^##@ / { printf "%s%s\n", gap, substr($$0, 5); gap = "\n" } \
 	  /^[a-z-]+:.*  ## / { name = $$1; sub(/:.*/, "", name); sub(/.*  ## /, ""); printf "  %-16s %s\n", name, $$0 }' Makefile
 
-# The environment of the tests serves the demo too.
-demo: $(or $(wildcard $(VENV)/.installed),$(VENV)/.demo)  ## run ogive on a synthetic glacier, into ogive-demo/; takes a few minutes
+demo: $(VENV)/.small  ## run ogive on a synthetic glacier, into ogive-demo/; takes a few minutes
 	$(BIN)/ogive demo ogive-demo
 
 yahtse: $(VENV)/.installed  ## track a real pair of Landsat 8 scenes, as in docs/examples.md; needs OGIVE_DATA
@@ -87,60 +67,29 @@ hub: $(VENV)/.installed $(PROXY)  ## start JupyterHub with Dask Gateway and a sc
 	$(BIN)/python -m ogive.testing.hub --folder .hub/users $(if $(PORT),--port $(PORT))
 
 ##@ Tests
-.PHONY: test quick test-science test-io test-apps test-release suite tenth data data-check
+.PHONY: test slow long data data-check
 
 # Several processes share the cores here, and threads of BLAS and OpenMP that wait for work would burn them.
-test test-science test-io test-apps test-release quick tenth compiled: export OPENBLAS_NUM_THREADS := 1
-test test-science test-io test-apps test-release quick tenth compiled: export OMP_WAIT_POLICY := passive
+test slow compiled: export OPENBLAS_NUM_THREADS := 1
+test slow compiled: export OMP_WAIT_POLICY := passive
 
-# `make test` tries one tenth of the test files with their long tests. The commit chooses it.
-TENTH = $$(PYTHONPATH=tests $(BIN)/python -m support.rotation)
+test: lint compiled  ## run the linter and the default tests, in a small environment; ARGS go to pytest
+	$(pytest)
 
-test: $(VENV)/.installed  ## run what CI runs: style, types, docs, doctests, the main paths, a tenth of the long tests
-	# Checks, compiling and downloads wait for different things, so they share the time.
-	$(MAKE) --jobs 4 --output-sync=target compiled style proxy azurite readers bytecode
-	rm -f build/tests*.xml
-	$(MAKE) --jobs 2 $(if $(OGIVE_LONG),,OGIVE_TENTH=$(TENTH) tenth) suite types
-	@PYTHONPATH=tests $(BIN)/python -m support.skips build/tests*.xml
+slow: compiled torch proxy  ## install all packages, and run the default and the slow tests; takes 20 minutes
+	$(pytest) --slow --durations 20
 
-quick: $(VENV)/.quick  ## run the tests that need seconds, without hub, browser, moto and PyTorch
-	@echo "Left to make test: the tests marked slow, and $(NOT_QUICK)"
-	$(BIN)/python -m pytest -n 2 -m "not slow" $(addprefix --ignore=,$(NOT_QUICK))
+long: azurite readers  ## run all tests with all their cases; takes two hours
+	OGIVE_LONG=1 $(MAKE) slow
 
-test-science: $(VENV)/.science  ## test matching, cleaning, inversion and products
-	$(MAKE) STAMP=$< compiled torch
-	$(pytest) $(SCIENCE)
-
-test-io: $(VENV)/.io  ## test searching, reading and writing
-	$(MAKE) STAMP=$< compiled $(if $(OGIVE_LONG),azurite)
-	$(pytest) $(IO)
-
-test-apps: $(VENV)/.apps  ## test runs, command line, figures, explorer, training, and the modules that all parts share
-	$(MAKE) STAMP=$< compiled torch
-	$(pytest) $(APPS)
-
-test-release: $(VENV)/.installed  ## test documentation, notebooks, wheel, clusters and hub
-	$(MAKE) compiled torch proxy $(if $(OGIVE_LONG),readers)
-	$(pytest) $(RELEASE)
-
-suite: $(VENV)/.torch  ## run the tests and doctests of `make test` alone, without its checks and its long tests
-	$(pytest) --durations 20 --junitxml build/tests.xml
-
-tenth: $(VENV)/.torch $(AZURITE) $(READERS)/.installed  ## run the commit's tenth of the test files with their long tests; TENTH names another
-	@echo "Long tests of TENTH=$(or $(OGIVE_TENTH),$(TENTH))"
-	OGIVE_LONG=1 OGIVE_TENTH=$(or $(OGIVE_TENTH),$(TENTH)) $(pytest) -n 1 -o faulthandler_timeout=2700 --durations 10 --junitxml build/tests-tenth.xml tests
-
-data: $(VENV)/.installed  ## download and convert the real test data into OGIVE_DATA, and verify them
+data: $(VENV)/.small  ## download and convert the real test data into OGIVE_DATA, and verify them
 	PYTHONPATH=tests $(BIN)/python -m support.real_data
 
-data-check: $(VENV)/.installed  ## fail if a set that `make data` makes is missing; downloads no data
+data-check: $(VENV)/.small  ## fail if a set that `make data` makes is missing; downloads no data
 	PYTHONPATH=tests $(BIN)/python -m support.real_data --check
 
 ##@ Tests before a release, and on other systems
-.PHONY: long chaos versions windows gpu
-
-long:  ## run `make test` with all tests and all their cases; takes two hours
-	OGIVE_LONG=1 $(MAKE) test
+.PHONY: chaos versions windows gpu
 
 chaos: $(VENV)/.installed  ## inject every kind of fault by the hundred; takes under two hours
 	NUMBA_NUM_THREADS=1 $(BIN)/python -m ogive.testing.chaos
@@ -167,13 +116,15 @@ gpu: $(VENV)/.installed  ## test on an NVIDIA card, and time the card beside the
 	$(BIN)/python -m benchmarks.matching.gpu --json gpu.json
 
 ##@ Style, types and documentation
-.PHONY: check style types fix docs reference
+.PHONY: check lint style types fix docs reference
 
 check: style types  ## run `make style` and `make types`
 
-style: $(VENV)/.torch  ## check style, the order of imports, the docs, and known faults of packages
+lint: $(VENV)/.small  ## check the code and its layout with ruff
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
+
+style: lint $(VENV)/.torch  ## also check the order of imports, the docs, and known faults of packages
 	$(BIN)/lint-imports --no-cache
 	NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict
 	$(BIN)/python .ci/audit.py
@@ -181,7 +132,7 @@ style: $(VENV)/.torch  ## check style, the order of imports, the docs, and known
 types: $(VENV)/.torch  ## check types with mypy
 	$(BIN)/mypy
 
-fix: $(VENV)/.installed  ## format the code, and mend what ruff can mend
+fix: $(VENV)/.small  ## format the code, and mend what ruff can mend
 	$(BIN)/ruff check --fix .
 	$(BIN)/ruff format .
 
@@ -277,25 +228,21 @@ wheel: $(VENV)/.installed  ## build a wheel with compiled code in dist/; PYTHONS
 
 lock:  ## write deploy/versions.txt anew, after a change of pyproject.toml; keeps versions that fit
 	$(BIN)/uv pip compile --quiet --universal --python-version 3.11 --no-annotate --custom-compile-command "make lock" \
-	  --extra test --extra docs --extra interop --extra notebook --extra cuda12 -o deploy/versions.txt pyproject.toml
+	  --extra dev --extra cuda12 -o deploy/versions.txt pyproject.toml
 
 clean:  ## remove the environment, caches and results that these targets made
 	rm -rf $(VENV) $(READERS) .hub .windows site dist build ogive-demo yahtse .pytest_cache .mypy_cache .ruff_cache .hypothesis
 
 ##@ Preparations, which the targets above make when they need them
-.PHONY: compiled bytecode torch proxy azurite readers
+.PHONY: compiled torch proxy azurite readers
 
-compiled: $(STAMP)  ## compile the numba functions, which tests and first runs would otherwise wait for
+compiled: $(VENV)/.small  ## compile the numba functions, which tests and first runs would otherwise wait for
 	$(BIN)/python -m ogive.precompile
-
-# A failure is ignored here: the suite says what is wrong with a test.
-bytecode: $(VENV)/.torch  ## write the bytecode of the tests, so that the processes of the suite need not
-	-$(BIN)/python -m pytest --collect-only -qq >/dev/null
 
 torch: $(VENV)/.torch  ## install PyTorch, for the tests of training
 
 # PyTorch, for tests of training only: large where the index has no build for the CPU alone, which pip prefers if it has.
-$(VENV)/.torch: $(STAMP)
+$(VENV)/.torch: $(VENV)/.installed
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile -c deploy/versions.txt "torch==2.13.0"
 	touch $@
 
@@ -306,7 +253,7 @@ $(PROXY): $(VENV)/.installed
 
 azurite: $(AZURITE)  ## install the emulator of Azure's storage from npm
 
-$(AZURITE): $(STAMP)
+$(AZURITE): $(VENV)/.installed
 	$(npm) --prefix .hub/azurite --ignore-scripts azurite@3.37.0
 
 readers: $(READERS)/.installed  ## install the programs of others that must open what ogive writes

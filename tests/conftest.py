@@ -5,9 +5,8 @@ import itertools
 import logging
 import os
 import sys
-from collections import Counter
 from collections.abc import Callable, Iterator
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -22,7 +21,8 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive.testing.fakes.readers import FakeReader
-from support import DATA, LONG, ROOT, once, programs, real_data, rotation
+from support import DATA, ROOT, once, programs, real_data
+from support.errors import MissingError
 from support.items import GRID, make_item
 
 # The same examples in every run: a failure that comes and goes is no failure one can mend.
@@ -45,42 +45,28 @@ dask.config.refresh()
 os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [str(ROOT / "tests"), os.environ.get("PYTHONPATH")]))
 
 
-def pytest_ignore_collect(collection_path: Path) -> bool | None:
-    """Split `make test` in two: one tenth of the files with their long tests, and all others without."""
-    if rotation.TENTH is None or not collection_path.match("test_*.py"):
-        return None
-    is_chosen = rotation.find_tenth(collection_path) == rotation.TENTH
-    return True if is_chosen != LONG else None
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Check the real data that a test names, before any of its fixtures reads them."""
+    for mark in item.iter_markers("real"):
+        require_data(*mark.args)
 
 
-def is_left_out(item: pytest.Item) -> bool:
-    """Test whether a test is too long for this run. Only `make long` has those that state their minutes."""
-    marks = list(item.iter_markers("long"))
-    if not LONG:
-        return bool(marks)
-    return rotation.TENTH is not None and any("minutes" in mark.kwargs for mark in marks)
+def require_data(*names: str) -> None:
+    """Raise unless the folder of real data is there, with these sets. Skip for a set that nobody can download."""
+    fix = "run `make data`, or set OGIVE_DATA to their folder"
+    if not DATA.is_dir():
+        raise MissingError("real data", rule=f"not found in {DATA}", fix=fix)
+    absent = [data_set for data_set in list_missing_sets() if data_set.name in names]
+    for data_set in absent:
+        if not data_set.instead:
+            raise MissingError(data_set.name, rule="not found among the real data", fix=fix)
+    if absent:
+        pytest.skip(f"{absent[0].name} cannot be downloaded; see CONTRIBUTING.md")
 
 
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Leave out long tests, and skip the tests of real data where there are none.
-
-    Files with a test marked `long(minutes=...)` come first, so that no such test runs alone at the end. Files of mostly
-    slow tests follow: browsers, hubs and installers wait a lot, while others compute.
-    """
-    config.hook.pytest_deselected(items=[item for item in items if is_left_out(item)])
-    items[:] = [item for item in items if not is_left_out(item)]
-    quick = Counter(item.path for item in items if not item.get_closest_marker("slow"))
-    minutes = Counter[Path]()
-    for item in items:
-        minutes[item.path] += sum(mark.kwargs.get("minutes", 0) for mark in item.iter_markers("long"))
-    items.sort(key=lambda item: (-minutes[item.path], quick[item.path] > 3))
-    missing = {data_set.name for data_set in real_data.find_missing(DATA)}
-    for item in items:
-        marks = list(item.iter_markers("real"))
-        if marks and not DATA.is_dir():
-            item.add_marker(pytest.mark.skip(reason=f"no real data at {DATA}; `make data` fetches them"))
-        elif absent := sorted(missing.intersection(name for mark in marks for name in mark.args)):
-            item.add_marker(pytest.mark.skip(reason=f"needs {', '.join(absent)}; run `make data`"))
+@cache
+def list_missing_sets() -> list[real_data.DataSet]:
+    return real_data.find_missing(DATA)
 
 
 def pytest_collection_finish() -> None:
@@ -106,8 +92,7 @@ def no_client_left_behind() -> Iterator[None]:
 @pytest.fixture(scope="session", autouse=True)
 def quick_workers(request: pytest.FixtureRequest) -> Iterator[None]:
     """Workers of clusters that start here are copies of a process that has loaded everything."""
-    slow = [item for item in request.session.items if item.get_closest_marker("slow")]
-    if len(slow) > 20:  # of a few most likely none needs it; the first that does waits for it
+    if len(request.session.items) > 100:  # of a few most likely none needs it; the first that does waits for it
         programs.prepare()
     with dask.config.set({"distributed.worker.multiprocessing-method": programs.START}):
         yield
@@ -138,7 +123,8 @@ def common_folder(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempP
 
 @pytest.fixture(scope="session")
 def data() -> Path:
-    """The folder of real data."""
+    """The folder of real data. Without it, the test is skipped."""
+    require_data()
     return DATA
 
 

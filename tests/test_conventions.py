@@ -342,7 +342,6 @@ def test_a_wrong_mask_image_is_refused(inputs, pictures, tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.real
 def test_white_paint_over_a_real_picture_is_a_mask_and_a_picture_is_none(data):
     folder = data / "imagery" / "perito_moreno"
     cube = og.open_cube(og.local_items(folder, pixel_size=10))

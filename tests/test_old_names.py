@@ -24,6 +24,7 @@ from ogive.cube._io.loaders import OdcReader
 from ogive.errors import StoreError
 from ogive.testing.fakes.readers import FakeReader
 from support import GOLDEN
+from support.missing import resolve_installed
 from support.runs import READER
 
 
@@ -33,20 +34,21 @@ def test_all_modules_and_their_names_are_found(listing: Path) -> None:
     released = dict(line.split(":") for line in listing.read_text(encoding="utf-8").splitlines())
     assert sum(len(names.split()) for names in released.values()) > 300
     # Two modules that replaced parts of numba's compiler are gone. They defined nothing for programs or tasks.
-    modules = {name: importlib.import_module(name) for name in released.keys() - {"ogive._linked", "ogive._lowering"}}
-    names = [(name, part) for name in modules for part in released[name].split()]
-    assert [f"{name}.{part}" for name, part in names if not hasattr(modules[name], part)] == []
+    for name, module in resolve_installed(released.keys() - {"ogive._linked", "ogive._lowering"}):
+        assert [part for part in released[name].split() if not hasattr(module, part)] == [], name
 
 
 @pytest.mark.slow
-def test_every_row_leads_to_the_same_object_as_the_new_name() -> None:
-    for old, new in hook.MODULES.items():
-        module = importlib.import_module(old)
-        assert module is importlib.import_module(new), old
+def test_every_old_module_is_the_same_object_as_the_new_one() -> None:
+    for old, module in resolve_installed(hook.MODULES):
+        assert module is importlib.import_module(hook.MODULES[old]), old
         assert module.__spec__.name == module.__name__ != old
-    assert all(map(inspect.isfunction, (og.search, og.track, og.mosaic)))
-    for name, rows in hook.ATTRIBUTES.items():
-        for old, new in rows.items():
+        assert all(map(inspect.isfunction, (og.search, og.track, og.mosaic))), old
+
+
+def test_every_old_attribute_is_the_same_object_as_the_new_one() -> None:
+    for name, _ in resolve_installed(hook.ATTRIBUTES):
+        for old, new in hook.ATTRIBUTES[name].items():
             owner, dot, _ = old.rpartition(".")
             expected = resolve_name(new if ":" in new else f"{name}:{owner}{dot}{new}")
             assert resolve_name(f"{name}:{old}") == expected, (name, old)
@@ -138,7 +140,8 @@ assert sys.modules["ogive.search"].search is og.search
 files = [module.__file__ for name, module in sys.modules.items() if name.startswith("ogive.explore")]
 assert len(files) == len(set(files))
 """
-    pytest.importorskip("torch")
+    import torch  # noqa: F401
+
     subprocess.run([sys.executable, "-W", "ignore", "-c", program], check=True)
 
 

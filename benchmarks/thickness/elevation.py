@@ -12,7 +12,7 @@ Rates are in m/yr. `coverage` is the fraction inside the 95 % interval, and `wid
 For Nevados de Chillán it takes the 12 outlines of 2000 that the surveys touch; the preprint counts 11 glaciers. No
 default was fitted to its figures. The rules that remove clouds were tuned on synthetic change at Exploradores, whose
 RMSE comes mostly from a few pixels with large stated errors.
-`OGIVE_LONG=1 pytest -s -m real tests/elevation/test_coregistration.py` scores the coregistration.
+`OGIVE_LONG=1 pytest -s -k known_shift tests/elevation/test_coregistration.py` scores the coregistration.
 """
 
 import argparse

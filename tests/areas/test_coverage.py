@@ -18,7 +18,6 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.mark.long
-@pytest.mark.real
 @pytest.mark.parametrize(("site", "widest"), [("Yahtse", 0.4), ("Berlin", 0.6), ("Kaiserberg", 3.0)])
 def test_blocks_of_withheld_stable_ground(data, tmp_path, site, widest):
     scores = area_errors.ground(tmp_path, (site,), most=40).loc[f"{site}, all"]

@@ -26,7 +26,7 @@ from ogive.scenes._sources import _read_json
 from ogive.testing.fakes.stores import lazy_velocity
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import make_world
-from support import DATA, ROOT
+from support import ROOT
 from support.servers import remote_range_server
 
 
@@ -39,8 +39,8 @@ def make(
     return item
 
 
-def real(name, number=0):
-    return _read_json(DATA / "stac" / name, strict=True)[number]
+def read_item(data, name):
+    return _read_json(data / "stac" / name, strict=True)[0]
 
 
 EARTH_SEARCH = "eodag_provider_responses/earth_search_search.json"
@@ -77,12 +77,11 @@ REAL = {
 }
 
 
-@pytest.mark.real
 @pytest.mark.parametrize(("source", "expected"), REAL.items(), ids=REAL)
-def test_real_items_of_every_provider(source, expected):
+def test_real_items_of_every_provider(data, source, expected):
     level, platform, band, scale, offset, epsg, pixel, orbit, codes, baseline, mask = expected.split()
     mask = None if mask == "None" else mask
-    item = real(source)
+    item = read_item(data, source)
     assert catalog.product_of(item).name == level
     assert catalog.product_of(item) in catalog.sensor_of(item).products
     assert catalog.platform_of(item) == platform
@@ -105,9 +104,9 @@ def test_real_items_of_every_provider(source, expected):
 
 @pytest.mark.slow
 @pytest.mark.real("stac/cdse")
-def test_every_item_of_every_recording_is_understood():
+def test_every_item_of_every_recording_is_understood(data):
     count = 0
-    for path in sorted((DATA / "stac").glob("*/*.json")):
+    for path in sorted((data / "stac").glob("*/*.json")):
         # A collection, an answer that is no STAC, and elevations are no scenes.
         if path.name in ("sentinel-2-l2a.collection.json", "cop_dataspace_search.json") or path.parent.name == "dem":
             continue
@@ -120,9 +119,8 @@ def test_every_item_of_every_recording_is_understood():
     assert count == 93 + 148 + 12 + 20 + 1 + 5 + 5
 
 
-@pytest.mark.real
-def test_odata_answer_of_cdse_has_everything_but_bands():
-    item = real("eodag_provider_responses/cop_dataspace_search.json")
+def test_odata_answer_of_cdse_has_everything_but_bands(data):
+    item = read_item(data, "eodag_provider_responses/cop_dataspace_search.json")
     assert catalog.sensor_of(item).name == "sentinel-2"
     assert catalog.product_of(item).name == "sentinel-2-l1c"
     assert item.properties["s2:mgrs_tile"] == "54PXA"
@@ -135,9 +133,8 @@ def test_odata_answer_of_cdse_has_everything_but_bands():
         catalog.band_asset(item)
 
 
-@pytest.mark.real
-def test_pan_grid_is_that_of_the_asset_not_of_the_item():
-    item = real(USGS)
+def test_pan_grid_is_that_of_the_asset_not_of_the_item(data):
+    item = read_item(data, USGS)
     assert catalog.scene_geobox(item, "pan") == GeoBox(
         (15341, 15061), Affine(15, 0, 673192.5, 0, -15, 3152107.5), "EPSG:32645"
     )
@@ -149,9 +146,8 @@ def test_pan_grid_is_that_of_the_asset_not_of_the_item():
         catalog.scene_geobox(item, "pan")
 
 
-@pytest.mark.real
-def test_sun_of_planetary_computer_comes_from_the_zenith():
-    azimuth, elevation = catalog.sun_angles(real("planetary_computer/sentinel-2-l2a-pc.json"))
+def test_sun_of_planetary_computer_comes_from_the_zenith(data):
+    azimuth, elevation = catalog.sun_angles(read_item(data, "planetary_computer/sentinel-2-l2a-pc.json"))
     assert azimuth == pytest.approx(247.347, abs=1e-3)
     assert elevation == pytest.approx(90 - 75.16447, abs=1e-4)
 
@@ -300,9 +296,8 @@ def test_shipped_catalogs_open():
         catalog.open_catalog("stak")
 
 
-@pytest.mark.real
-def test_products_catalog_reads_the_outlines_it_is_pointed_at():
-    path = str(DATA / "outlines/rgi7_hintereisferner/rgi7g_hef.shp")
+def test_products_catalog_reads_the_outlines_it_is_pointed_at(data):
+    path = str(data / "outlines/rgi7_hintereisferner/rgi7g_hef.shp")
     frame = og.catalog("products", rgi70_path=path)["rgi70"].read()
     assert frame["rgi_id"].tolist() == ["RGI2000-v7.0-G-11-03116"]
 
@@ -432,9 +427,8 @@ def test_a_mosaic_is_read_by_region_and_year(tmp_path, is_remote, monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.real
-def test_cubes_of_itslive_over_a_place_are_found_in_their_table():
-    table = DATA / "cubes/itslive_catalog/catalog_v02_rgi.geojson"
+def test_cubes_of_itslive_over_a_place_are_found_in_their_table(data):
+    table = data / "cubes/itslive_catalog/catalog_v02_rgi.geojson"
     columbia = og.itslive_cubes((-146.99, 61.1, -146.9, 61.2), table=table)
     assert columbia["epsg"].tolist() == [3413]
     assert columbia["share"].tolist() == pytest.approx([1.0])
@@ -457,9 +451,8 @@ def test_a_table_of_cubes_that_is_none_is_refused(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.real
-def test_a_cube_of_itslive_is_opened_by_its_address():
-    path = DATA / "cubes/itslive_v2_single_glacier_se_tibet.zarr"
+def test_a_cube_of_itslive_is_opened_by_its_address(data):
+    path = data / "cubes/itslive_v2_single_glacier_se_tibet.zarr"
     cube = og.catalog("products", itslive_cube=path)["itslive-cube"].read()
     assert cube.sizes == og.open_velocity(path).sizes
     assert set(cube["source"].values) == set(og.open_velocity(path)["source"].values)

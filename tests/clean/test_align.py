@@ -16,7 +16,6 @@ from ogive.clean.align import find_common_shift
 from ogive.errors import ParameterError
 from ogive.run import RunConfig, prepare
 from ogive.scenes.local import local_items
-from support import DATA
 
 SIZE = (260, 300)
 GRID = Affine(2, 0, 600000, 0, -2, 5200000)
@@ -103,11 +102,10 @@ def test_images_that_share_nothing_stay_where_they_are(tmp_path, caplog):
 
 
 @pytest.mark.long
-@pytest.mark.real
 @pytest.mark.slow
-def test_orthophotos_of_a_rock_glacier_over_seventy_years():
+def test_orthophotos_of_a_rock_glacier_over_seventy_years(data):
     """Stable ground stands still to 0.3 px."""
-    folder = DATA / "truth/kaiserberg_rock_glacier"
+    folder = data / "truth/kaiserberg_rock_glacier"
     dates = {"1953": "1953-09-02", "1970": "1970-09-02", "2003": "2003-09-05", "2023": "2023-09-05"}
     items = list(local_items(folder, dates=dates))
     rock = {"rock": folder / "Area_outside_rock_glacier_adjusted.shp", "crs": "EPSG:31254"}

@@ -13,7 +13,6 @@ from ogive.clean.correct import stable_ground, stable_statistics
 from ogive.core._velocity.pair_error import modelled_error
 from ogive.errors import GridError, MaskError, ParameterError
 from ogive.testing.velocity_cubes import velocity_cube
-from support import DATA
 from support.velocities import coordinates
 
 DAYS = np.array([16.0, 32.0, 365.0, 5.0])
@@ -188,10 +187,9 @@ def test_modelled_error():
         modelled_error([3.0], -10.0)
 
 
-@pytest.mark.real
-def test_real_bedrock_around_kaskawulsh_glacier():
+def test_real_bedrock_around_kaskawulsh_glacier(data):
     """Landsat-8 velocities of 32 days; a kernel density of bedrock peaks at (-0.0195, -0.0245) m/day."""
-    folder = DATA / "velocity/kaskawulsh_glaft"
+    folder = data / "velocity/kaskawulsh_glaft"
     fields = {}
     for name in ("vx", "vy"):
         with rasterio.open(folder / f"20180304-20180405_velo-raw_{name}.tif") as f:

@@ -134,7 +134,6 @@ def test_a_large_grid_is_thinned(monkeypatch):
 
 
 @pytest.mark.long
-@pytest.mark.real
 @pytest.mark.slow
 def test_the_mountains_around_yahtse_glacier_give_the_shift_of_its_rock_outlines(data, caplog):
     cube = og.open_cube(og.local_items(data / "imagery/yahtse_landsat8_2016"))

@@ -34,7 +34,6 @@ def test_withheld_cells_come_back_within_their_error(error):
 
 
 @pytest.mark.long
-@pytest.mark.real
 @pytest.mark.slow
 def test_cells_withheld_from_yahtse_glacier_come_back_within_their_error(data):
     cube = og.open_cube(local_items(data / "imagery/yahtse_landsat8_2016"))

@@ -77,7 +77,6 @@ def test_a_small_glacier_is_no_reason_for_doubt():
     assert not check(np.hypot(ROW - 30, COLUMN - 50) < 8, 0.1, scatter(4)).doubt
 
 
-@pytest.mark.real
 @pytest.mark.slow
 def test_real_rock_passes_and_the_glaciers_that_an_outline_lacks_are_found(data, request):
     cube = og.open_cube(og.local_items(data / "imagery/yahtse_landsat8_2016"))

@@ -208,7 +208,6 @@ def test_the_steps_of_a_run_against_gnss(data, sunlight, largest_rmse, largest_w
 
 @pytest.mark.long
 @pytest.mark.slow
-@pytest.mark.real
 def test_another_glacier_and_matcher_show_the_same_sun(data):
     """Optical pairs of a glacier in Tibet drift north as the sun climbs, those of Landsat more than Sentinel-2's."""
     velocity = og.open_velocity(data / "cubes/itslive_v2_single_glacier_se_tibet.zarr").isel(

@@ -27,7 +27,7 @@ from ogive.errors import ClusterError, StoreError
 from ogive.testing.fakes.stores import contents
 from support.gateway import GatewayServer, gateway_server
 
-# `make test` computes on a Gateway in its walk through the hub.
+# `make slow` computes on a Gateway in its walk through the hub.
 pytestmark = pytest.mark.long
 
 WAIT = 240.0

@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import dask
+import icechunk
 import numpy as np
 import pytest
 import xarray as xr
@@ -25,7 +26,6 @@ from ogive.testing.fakes.stores import COMPUTED, contents, lazy_velocity
 from support.buckets import bucket_server
 from support.programs import Program
 
-icechunk = pytest.importorskip("icechunk")
 ALL = {"blocks": 8, "done": 8, "failed": 0}
 
 

@@ -16,7 +16,6 @@ from ogive.cube import _clip
 from ogive.cube.places import read_frame
 from ogive.errors import GridError, MaskError, ParameterError
 from ogive.scenes.aoi import project_area, resolve_aoi
-from support import DATA
 
 BOX = GeoBox((40, 50), Affine(10, 0, 600000, 0, -10, 5000400), "EPSG:32632")
 SQUARE = shapely.box(600100, 5000100, 600300, 5000300)
@@ -101,11 +100,10 @@ def test_masks_that_cannot_be_used(tmp_path):
         masks.outlines(series(SQUARE), xr.Dataset(coords={"x": [1.0, 2.0], "y": [2.0, 1.0]}))
 
 
-@pytest.mark.real
-def test_real_rock_on_the_yahtse_scene():
+def test_real_rock_on_the_yahtse_scene(data):
     """2 102 rock rings of the St. Elias Mountains, without a coordinate system in the file."""
-    box = image_grid(DATA / "imagery/yahtse_landsat8_2016/LC80630182016200LGN00_B8_yahtse.TIF")
-    rock = DATA / "outlines/st_elias_rock/StEliasMtn_utm7v_rock.gmt"
+    box = image_grid(data / "imagery/yahtse_landsat8_2016/LC80630182016200LGN00_B8_yahtse.TIF")
+    rock = data / "outlines/st_elias_rock/StEliasMtn_utm7v_rock.gmt"
     with pytest.raises(MaskError, match=r"no coordinate system.*crs="):
         masks.stable(box, rock=rock)
     mask = masks.stable(box, rock=rock, crs="EPSG:32607")
@@ -114,10 +112,9 @@ def test_real_rock_on_the_yahtse_scene():
     assert float(mask.mean()) == pytest.approx(0.04812, abs=1e-4)
 
 
-@pytest.mark.real
-def test_real_glaciers_around_everest():
-    box = image_grid(DATA / "imagery/everest_landsat7_20001030/LE71400412000304SGS00_B4.tif")
-    file = DATA / "outlines/rgi60_15_everest/15_rgi60_glacier_outlines.gpkg"
+def test_real_glaciers_around_everest(data):
+    box = image_grid(data / "imagery/everest_landsat7_20001030/LE71400412000304SGS00_B4.tif")
+    file = data / "outlines/rgi60_15_everest/15_rgi60_glacier_outlines.gpkg"
     glaciers = gpd.read_file(file)
     ice = masks.ice(file, box)
     # the scene is smaller than the set of outlines: exact share of the clipped polygons

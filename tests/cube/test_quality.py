@@ -57,7 +57,6 @@ def test_attributes_name_each_bit_once() -> None:
     assert np.bitwise_or.reduce(masks) == masks.sum() == 127
 
 
-@pytest.mark.real
 def test_landsat_over_greenland(data) -> None:
     folder = data / "masks" / "landsat_c2_greenland_005009"
     with rasterio.open(folder / "LC08_L2SP_005009_20150710_20200908_02_T2_QA_PIXEL.TIF") as file:
@@ -93,7 +92,6 @@ def test_landsat_over_greenland(data) -> None:
     assert int(quality.usable(mask).sum()) == 52484 + 1310
 
 
-@pytest.mark.real
 def test_sentinel_2_scene(data) -> None:
     with rasterio.open(data / "masks" / "s2_l2a_29RKH_cog" / "SCL.tif") as file:
         scl = file.read(1)

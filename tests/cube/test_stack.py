@@ -310,7 +310,6 @@ def test_map_windows_takes_a_stack(thinning: Path, tmp_path: Path) -> None:
     assert np.isnan(east[..., [0, -1]]).all()
 
 
-@pytest.mark.real
 def test_dems_of_hooker_island_give_the_published_rate(data: Path) -> None:
     folder = data / "truth" / "hooker_dem_series"
     stack = og.open_stack(folder / "*_warped.tif", dates="%y%b%d", units="m")

@@ -14,7 +14,6 @@ from ogive import elevation
 from ogive.core.grid import georeference
 from ogive.cube._dem_stack import DemStack
 from ogive.errors import ParameterError
-from support import DATA
 from support.dems import GRID, geoid_height, plane, save, slope, write_geoid
 
 FILL = np.finfo(np.float32).max
@@ -209,7 +208,6 @@ def check_coarse_map(terrain, noise=1.0, offset=0.0, chunks=None):
     return elevation.check_trend(rates.chunk(chunks) if chunks else rates, points.dropna())
 
 
-@pytest.mark.real
 @pytest.mark.parametrize("name", ["columbia", "exploradores_aster_20120318", "hintereisferner_srtm", "yahtse_srtm50m"])
 def test_a_true_map_of_real_mountains_passes_the_check(data, name):
     with rasterio.open(next((data / "dem" / name).glob("*.tif"))) as file:
@@ -248,9 +246,8 @@ def test_a_check_needs_times_and_gives_no_rate_without_repeats():
     assert np.isnan(scores.loc["rate", "bias"])
 
 
-@pytest.mark.real
-def test_icesat_on_hooker_island():
-    folder = DATA / "truth" / "hooker_dem_series"
+def test_icesat_on_hooker_island(data):
+    folder = data / "truth" / "hooker_dem_series"
     points = elevation.read_altimetry(folder / "grdtrack_output.txt", columns=["x", "y", "elevation"], crs=32640)
     differences = elevation.sample_heights(elevation.open_dems(folder), points) - points["elevation"].to_numpy()
     assert differences.count("point").min() >= 41

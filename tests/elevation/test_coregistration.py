@@ -424,7 +424,6 @@ def test_a_large_grid_is_only_sampled(aligned):
 
 
 @pytest.mark.long
-@pytest.mark.real
 def test_srtm_known_shift(data):
     files = [data / "truth/srtm_known_shift" / f"srtm_{name}.tif" for name in ("ref", "blurred_and_shifted")]
     dems = elevation.open_dems(files, dates=["2000-02-11", "2000-02-12"])
@@ -439,7 +438,6 @@ def test_srtm_known_shift(data):
     assert row["nmad_after"] < 5
 
 
-@pytest.mark.real
 @pytest.mark.parametrize("stacks", [2, *long(20)])
 def test_errors_cover_known_shifts_of_real_terrain(data, stacks):
     with rasterio.open(data / "dem/columbia/dem_Columbia.tif") as file:

@@ -14,9 +14,9 @@ import ogive as og
 from ogive import elevation
 from ogive.elevation import datums
 from ogive.errors import ItemError, ParameterError, SearchError, StoreError
-from support import DATA
 from support.dems import GRID, centres, geoid_height, plane, save, write_geoid
 from support.error_fields import raises_with
+from support.errors import MissingError
 from support.servers import range_server, stac_server
 
 STRIP = "SETSM_s2s041_WV01_20230805_10200100DB043A00_10200100DD5FE400_2m_seg1"
@@ -77,7 +77,7 @@ def test_egm96_has_its_published_heights():
     try:
         files = datums.find_geoids({"EGM96"})
     except ParameterError:
-        pytest.skip("needs PROJ's grid of EGM96 (Debian: proj-data)")
+        raise MissingError("PROJ's grid of EGM96", rule="must be installed", fix="apt-get install proj-data") from None
     # Check points of the NGA.
     lat, lon = np.array([38.6281550, -14.6212170, 46.8743190]), np.array([269.7791550, 305.0211140, 102.4487290])
     shift = datums.datum_shift(lon, lat, "EGM96", "ellipsoid", files)
@@ -342,16 +342,15 @@ def test_a_search_finds_dems_in_an_api(tmp_path):
         ("usgs_3dep13", "2020-10-10", "NAVD88"),
     ],
 )
-def test_recorded_items(name, day, datum):
-    dems = elevation.open_dems(pystac.Item.from_file(DATA / "stac" / "dem" / f"{name}_item.json"))
+def test_recorded_items(data, name, day, datum):
+    dems = elevation.open_dems(pystac.Item.from_file(data / "stac" / "dem" / f"{name}_item.json"))
     assert (days(dems), datums.datum_of(dems)) == ([day], datum)
     assert np.isnan(dems["dem_error"]).all()
 
 
-@pytest.mark.real
-def test_real_folders():
-    hooker = elevation.open_dems(DATA / "truth" / "hooker_dem_series")
+def test_real_folders(data):
+    hooker = elevation.open_dems(data / "truth" / "hooker_dem_series")
     assert days(hooker) == ["2011-08-16", "2012-07-20", "2013-04-18", "2013-04-19", "2014-04-02"]
     np.testing.assert_allclose(hooker["dem_error"], [0.529, 0.516, 0.477, 0.369, 0.395], atol=1e-3)
-    assert days(elevation.open_dems(DATA / "dem" / "exploradores_aster_20120318")) == ["2012-03-18"]
-    assert days(elevation.open_dems(DATA / "truth" / "srtm_known_shift")) == ["2000-02-16"] * 2
+    assert days(elevation.open_dems(data / "dem" / "exploradores_aster_20120318")) == ["2012-03-18"]
+    assert days(elevation.open_dems(data / "truth" / "srtm_known_shift")) == ["2000-02-16"] * 2

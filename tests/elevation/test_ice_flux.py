@@ -17,7 +17,6 @@ from ogive.core import grid
 from ogive.errors import GridError, MaskError, ParameterError
 from ogive.testing.mass import GlacierMass
 from ogive.testing.velocity_cubes import velocity_cube
-from support import DATA
 
 X0, Y0 = 500_000.0, 5_004_000.0
 BOX = GeoBox((40, 60), Affine(100, 0, X0, 0, -100, Y0), "EPSG:32632")
@@ -29,7 +28,7 @@ GATE = [(X0 + 3000, Y0 - 3900), (X0 + 3000, Y0 - 100)]
 GT = 917e-12 * 100 * (SPEED * DEPTH)[:, 0].sum()
 PACE = np.array([0.8, 1.2, 1.1, 0.9])
 EXACT = {"depth_factor": 1.0, "depth_factor_error": 0.0}
-BEDMACHINE = DATA / "truth/helheim_mass_conservation/subdomain_bed.nc"
+BEDMACHINE = "truth/helheim_mass_conservation/subdomain_bed.nc"
 
 
 def make_map(values, units="m", box=BOX, **attrs):
@@ -125,24 +124,23 @@ def test_floating_ice_is_not_surface_minus_bed():
     assert meanings(unsure["flag"]) == {"may_float"}
 
 
-@pytest.mark.real
 @pytest.mark.slow
-def test_bedmachine_is_read_and_converted_with_its_geoid():
-    with xr.open_dataset(BEDMACHINE) as file:
+def test_bedmachine_is_read_and_converted_with_its_geoid(data):
+    with xr.open_dataset(data / BEDMACHINE) as file:
         raw = file.load()
-    read = elevation.read_thickness(BEDMACHINE).compute()
+    read = elevation.read_thickness(data / BEDMACHINE).compute()
     ice = raw["mask"].values == 2
     assert np.array_equal(read["thickness"].values[ice], raw["thickness"].values[ice])
     assert np.array_equal(read["thickness_error"].values[ice], raw["errbed"].values[ice])
     surface = (read["surface"] + read["geoid"]).drop_attrs(deep=False)
-    made = elevation.thickness_from_bed(BEDMACHINE, surface, surface_datum="ellipsoid").compute()
+    made = elevation.thickness_from_bed(data / BEDMACHINE, surface, surface_datum="ellipsoid").compute()
     is_grounded = ice & (made["flag"].values == 0)
     assert is_grounded.sum() > 0.9 * ice.sum()
     assert raw["geoid"].min() > 40
     np.testing.assert_allclose(made["thickness"].values[is_grounded], raw["thickness"].values[is_grounded], atol=1)
     assert not made["thickness"].values[raw["mask"].values == 0].any()
     with pytest.raises(ParameterError, match="surface_datum="):
-        elevation.thickness_from_bed(BEDMACHINE, surface)
+        elevation.thickness_from_bed(data / BEDMACHINE, surface)
 
 
 @pytest.mark.slow
@@ -424,12 +422,11 @@ def test_helheim_carries_27_gigatonnes():
     assert not flux["flag"].any()
 
 
-@pytest.mark.real
 @pytest.mark.slow
-def test_published_gates_are_read_on_bedmachine(caplog):
-    thickness = elevation.read_thickness(BEDMACHINE)
+def test_published_gates_are_read_on_bedmachine(data, caplog):
+    thickness = elevation.read_thickness(data / BEDMACHINE)
     flow = make_flow(5000.0 * (thickness["thickness"].values > 100), box=grid.geobox_of(thickness))
-    file = DATA / "truth/greenland_flux_gates/greenland-flux-gates-all.shp"
+    file = data / "truth/greenland_flux_gates/greenland-flux-gates-all.shp"
     table = elevation.discharge_table(elevation.discharge(flow, thickness, file)).set_index("name")
     assert len(table) == 180
     # Helheim's gate alone touches the clip, and leaves it in the middle of the fjord.

@@ -52,13 +52,8 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture(scope="module", autouse=True)
 def chromium() -> None:
-    """Without a browser there is nothing to test; in CI that is a failure."""
-    try:
-        browser.chromium()
-    except og.errors.ParameterError as error:
-        if os.environ.get("CI"):
-            raise
-        pytest.skip(str(error))
+    """Look for the browser before anything is computed."""
+    browser.chromium()
 
 
 @pytest.fixture(scope="module")
@@ -349,7 +344,6 @@ def download_chart(seen: Watched, suffix: str) -> bytes:
 
 
 @pytest.mark.long
-@pytest.mark.real
 def test_from_a_folder_of_real_pictures_to_downloaded_charts(data: Path, tmp_path: Path) -> None:
     """Three clear scenes of Perito Moreno; all nine where screenshots are saved."""
     folder = tmp_path / "perito_moreno"

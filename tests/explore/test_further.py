@@ -7,15 +7,12 @@ import pytest
 import rasterio
 
 import ogive as og
-from support.mass import MASS, shared_results
-
-pytest.importorskip("ipyleaflet", reason="the explorer needs ogive[explore]")
-
 from ogive.explore._further import FurtherMap
 from ogive.explore._session import Session
 from ogive.explore.look import Look
 from ogive.explore.takeaway import TakeAway
 from ogive.view import _quantities
+from support.mass import MASS, shared_results
 
 pytestmark = pytest.mark.slow
 Y, X = map(float, MASS.glacier.centre_line(0.52))

@@ -23,12 +23,6 @@ from PIL import Image
 import ogive as og
 from ogive import grid, view
 from ogive.errors import ParameterError
-from ogive.testing.fakes.stores import lazy_velocity
-from ogive.testing.velocity_cubes import velocity_cube
-from support.places import PLACES, box_at
-
-pytest.importorskip("ipyleaflet", reason="the explorer needs ogive[explore]")
-
 from ogive.explore._session import Session
 from ogive.explore._source import ViewedStore
 from ogive.explore._widgets.grid_map import HEIGHT, WIDTH, GridMap
@@ -36,8 +30,11 @@ from ogive.explore.look import HERE, Look
 from ogive.explore.takeaway import TakeAway
 from ogive.run.config import RunConfig
 from ogive.run.script import script
+from ogive.testing.fakes.stores import lazy_velocity
+from ogive.testing.velocity_cubes import velocity_cube
 from ogive.view import layers, style
 from support import long
+from support.places import PLACES, box_at
 
 
 @pytest.fixture(scope="module")

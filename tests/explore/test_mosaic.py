@@ -20,7 +20,6 @@ from support import long, mosaics
 from support.mosaics import EAST, GLACIERS, GRID, WEST, centre_of
 from support.servers import range_server
 
-pytest.importorskip("ipyleaflet", reason="the explorer needs ogive[explore]")
 pytestmark = pytest.mark.slow
 TOP = 5
 ROW, COLUMN, _ = GLACIERS[WEST]

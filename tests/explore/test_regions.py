@@ -16,8 +16,6 @@ from shapely.geometry import LineString, box, mapping
 import ogive as og
 from ogive.testing.velocity_cubes import velocity_cube
 
-pytest.importorskip("ipyleaflet", reason="the explorer needs ogive[explore]")
-
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:

@@ -97,7 +97,6 @@ def test_files_of_both_lengths_are_not_stacked(twins, tmp_path):
         og.open_velocity(paths, dates=[DATES, DATES], units="m/yr")
 
 
-@pytest.mark.real
 @pytest.mark.parametrize(
     ("pattern", "lengths"),
     [

@@ -22,17 +22,18 @@ import ogive as og
 from ogive import run
 from ogive.core._storage import ledger
 from support import GOLDEN, long
+from support.missing import resolve_installed
 from support.runs import answer_only, blank_pictures, correct_as_in_version_0_3, plain_report
 
 RELEASES = {path.name.split(".")[0].removeprefix("results-"): path for path in sorted(GOLDEN.glob("results-*.zip*"))}
 """c441b2e7 also stands for 448ace55: they have the same names and interface, and differ in one error of clusters.
-8094aa52 is 0.4.0."""
+8094aa52 is 0.4.0, and also stands for 00fac4bc, which has the same source."""
 PLAIN = {path.name.split(".")[0]: path for path in sorted(GOLDEN.glob("plain-*.zip.xz"))}
 """Runs of plain images without outlines, which store `alignment.json` and the rock that they have found."""
 BETWEEN = ("e7a85f43", "2770afcc")
 """The releases between the oldest and the two newest."""
 CONTINUED = [release for release in RELEASES if release not in BETWEEN] + list(long(*BETWEEN))
-"""The releases whose work is continued. `make test` tries the oldest and the two newest."""
+"""The releases whose work is continued. `make slow` tries the oldest and the two newest."""
 WITH_ERRORS = [release for release in CONTINUED if release != "3243ade"]
 """Those of them that also froze their fusions, area means and discharges."""
 WITH_MEAN_MAP = [release for release in RELEASES if release not in ("3243ade", "e7a85f43")]
@@ -86,9 +87,9 @@ def test_only_additions_and_other_defaults_are_compatible() -> None:
 
 def test_names_take_their_released_arguments(interface) -> None:
     released = interface["signatures"]
-    today = {name: resolve_name(name) for name in released}
-    assert len(today) > 500
-    assert {name: text for name, text in released.items() if text is not None and not accepts(today[name], text)} == {}
+    assert len(released) > 500
+    for name, function in resolve_installed(released):
+        assert released[name] is None or accepts(function, released[name]), name
 
 
 def test_commands_take_their_released_flags(interface, make) -> None:

@@ -11,7 +11,6 @@ from ogive.invert import AdaptiveOptions, Observations, invert
 from ogive.invert.adaptive import adaptive
 from ogive.testing.fronts import Front
 from ogive.testing.velocity_cubes import CUBES, velocity_cube
-from support import DATA
 
 WIDEST = 2.5
 """The cubes have neither shading nor short events, and the errors allow for both. `test_model.py` has a world that has
@@ -255,10 +254,9 @@ def test_sources_are_brought_to_their_own_scatter():
     assert difference(known) < 0.35 * difference(unknown)
 
 
-@pytest.mark.real
-def test_real_held_out_pairs_at_columbia_glacier():
+def test_real_held_out_pairs_at_columbia_glacier(data):
     """A fifth of the pairs predicted from the others: median difference, short baselines only on both sides."""
-    table = pd.read_csv(DATA / "timeseries/itslive_v2_point_columbia_61.1804_-146.9751.csv")
+    table = pd.read_csv(data / "timeseries/itslive_v2_point_columbia_61.1804_-146.9751.csv")
     middle = pd.to_datetime(table["mid_date"])
     table = table[((middle >= "2013-01-01") & (table["date_dt [days]"] >= 3)).to_numpy()]
     dt = table["date_dt [days]"].to_numpy(float)

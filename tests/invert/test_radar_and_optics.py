@@ -88,7 +88,6 @@ def test_fusion_keeps_the_errors_of_single_vectors():
     np.testing.assert_allclose([turned[f"v{c}_error_px"][0].mean() for c in "xy"], [40, 10], rtol=0.01)
 
 
-@pytest.mark.real
 def test_real_sentinel1_pairs_of_itslive(data):
     cube = og.open_velocity(data / "cubes/itslive_v2_single_glacier_se_tibet.zarr")
     cube = cube.drop_vars(["image_id1", "image_id2"]).isel(y=slice(10, 20), x=slice(10, 20))

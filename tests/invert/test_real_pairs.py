@@ -5,14 +5,13 @@ import pytest
 from benchmarks.series import real_noise
 
 import ogive as og
-from support import DATA
 
 pytestmark = [pytest.mark.slow, pytest.mark.real]
 
 
 @pytest.fixture(scope="module")
-def cube():
-    return real_noise.read_cube(DATA)
+def cube(data):
+    return real_noise.read_cube(data)
 
 
 @pytest.mark.parametrize(

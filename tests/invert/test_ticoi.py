@@ -1,7 +1,6 @@
 """The estimator of TICOI: against dense least squares, against the published program, and for its known defects."""
 
 import dataclasses
-import importlib.util
 import itertools
 
 import numpy as np
@@ -370,7 +369,6 @@ CASES = [(size, *setting) for setting in SETTINGS for size in SIZES]
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(importlib.util.find_spec("ticoi") is None, reason="needs ticoi (extra interop)")
 @pytest.mark.filterwarnings("ignore")
 @pytest.mark.parametrize(("name", "regu", "delete_outliers"), CASES if LONG else CASES[:1])
 def test_agrees_with_the_published_program(name, regu, delete_outliers, tmp_path, monkeypatch):

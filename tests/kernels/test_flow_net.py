@@ -14,9 +14,11 @@ from typing import Any
 
 import numpy as np
 import pytest
+import torch
 from typer.testing import CliRunner
 
 import ogive as og
+import ogive.learn.train as learn
 from ogive import cli, flags
 from ogive.errors import OgiveError, ParameterError
 from ogive.kernels import FlowNet, HornSchunck
@@ -27,8 +29,6 @@ from ogive.testing.textures import fractal_scene
 from support.matching import match_all as match
 from support.matching import moved, share_of_same_tiles
 
-torch = pytest.importorskip("torch", reason="PyTorch comes with make, and with the extra train")
-learn = pytest.importorskip("ogive.learn.train")
 F = np.float32
 
 

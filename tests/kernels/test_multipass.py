@@ -15,7 +15,7 @@ from ogive.kernels import NCC, Multipass
 from ogive.kernels._multipass.plan import Plan
 from ogive.kernels._strips.texture import Outline, add_texture
 from ogive.testing.pairs import truth_pair
-from support import DATA, long
+from support import long
 from support.cuda import Cpu
 
 pytestmark = pytest.mark.slow
@@ -93,9 +93,8 @@ def test_unrelated_images_give_no_vector(sigma, kernel) -> None:
     assert np.isnan(answers["dx"]).all()
 
 
-@pytest.mark.real
-def test_unrelated_real_images_give_no_vector() -> None:
-    with rasterio.open(DATA / "imagery/yahtse_landsat8_2016/LC80630182016200LGN00_B8_yahtse.TIF") as file:
+def test_unrelated_real_images_give_no_vector(data) -> None:
+    with rasterio.open(data / "imagery/yahtse_landsat8_2016/LC80630182016200LGN00_B8_yahtse.TIF") as file:
         image = file.read(1)
     answers = match(image[:1000, :800], image[:1000, 800:1600])
     assert np.isfinite(answers["corr"]).mean() > 0.9

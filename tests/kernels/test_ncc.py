@@ -149,7 +149,6 @@ def surfaces(data: Path) -> dict[str, tuple[dict[str, Any], dict[str, NDArray[An
 
 
 @pytest.mark.long
-@pytest.mark.real
 @pytest.mark.slow
 def test_numba_finds_the_peaks_of_surfaces_made_with_opencv(data) -> None:
     """The same 27, through a whole match; OpenCV's windows lack the last row and column of displacements."""
@@ -211,7 +210,6 @@ def _reference_surface(chip: bytes, search: bytes, *widths: int) -> NDArray[np.f
 
 @pytest.mark.long
 @pytest.mark.slow
-@pytest.mark.real
 @pytest.mark.parametrize("surface", [numba_surface, reference_surface])
 def test_both_backends_reproduce_surfaces_made_with_opencv(data, surface) -> None:
     """63 of the 72: those with the mean taken out as they are, those with it by the mean put back. The other nine are
@@ -237,7 +235,6 @@ def test_both_backends_reproduce_surfaces_made_with_opencv(data, surface) -> Non
     assert tried == {"ncc": 36, "zncc": 27}
 
 
-@pytest.mark.real
 def test_low_contrast_has_a_full_peak_where_opencv_gives_none(data) -> None:
     about, arrays = surfaces(data)["zncc_c32_r6_float32_lowcontrast"]
     chip, search = arrays["chip"], arrays["search"]
@@ -247,7 +244,6 @@ def test_low_contrast_has_a_full_peak_where_opencv_gives_none(data) -> None:
     assert got.max() == pytest.approx(1, abs=1e-6)
 
 
-@pytest.mark.real
 def test_ties_go_to_the_first_in_row_order(data) -> None:
     folders = sorted((data / FIXTURES / "peak").iterdir())
     assert len(folders) == 5

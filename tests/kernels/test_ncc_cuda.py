@@ -4,7 +4,7 @@ Tests that take a `device` run on a card, too, with `pytest -m gpu`.
 """
 
 import ctypes
-import importlib.util
+import importlib
 import json
 import runpy
 import sys
@@ -43,10 +43,7 @@ def nvrtc() -> ctypes.CDLL:
     """NVIDIA's run-time compiler, which needs no device."""
     if sys.platform not in NVRTC_PLATFORMS:
         pytest.skip(f"there is no nvidia-cuda-nvrtc-cu12 for {sys.platform}")
-    found = importlib.util.find_spec("nvidia") and importlib.util.find_spec("nvidia.cuda_nvrtc")
-    assert found is not None, "nvidia-cuda-nvrtc-cu12 is missing: pip install 'ogive[test]'"
-    assert found.submodule_search_locations is not None
-    folder = Path(found.submodule_search_locations[0])
+    folder = Path(importlib.import_module("nvidia.cuda_nvrtc").__path__[0])
     library = next(
         p for p in [*folder.glob("lib/libnvrtc.so.*"), *folder.glob("bin/nvrtc64_*_0.dll")] if "alt" not in p.name
     )

@@ -34,7 +34,6 @@ def test_error_on_a_winding_stream(name, chip, rmse) -> None:
     assert got.bias < 0.003
 
 
-@pytest.mark.real
 @pytest.mark.slow
 def test_error_on_alpine_texture(data) -> None:
     image = data / "imagery" / "everest_landsat7_20001030" / "LE71400412000304SGS00_B4.tif"

@@ -11,8 +11,11 @@ from typing import Any
 
 import numpy as np
 import pytest
+import torch
 from numpy.typing import NDArray
 
+import ogive.learn.raft as learn
+import ogive.learn.train as trainer
 from ogive import flags
 from ogive.errors import ParameterError
 from ogive.kernels import Raft
@@ -27,9 +30,6 @@ from support import long
 from support.matching import match_all as match
 from support.matching import share_of_same_tiles
 
-torch = pytest.importorskip("torch", reason="PyTorch comes with make, and with the extra train")
-learn = pytest.importorskip("ogive.learn.raft")
-trainer = pytest.importorskip("ogive.learn.train")
 F = np.float32
 ALONE = Raft(search=6, finish=False)
 
@@ -117,7 +117,8 @@ def test_gradients_of_all_lookups_are_gathered() -> None:
 @pytest.fixture(scope="module")
 def shipped() -> Any:
     """The shipped weights in PyTorch."""
-    safetensors = pytest.importorskip("safetensors.torch")
+    import safetensors.torch as safetensors
+
     arrays = safetensors.load_file(_flow_weights.MODELS / "raft-1.safetensors")
     names = {name.partition(".")[0] for name in arrays}
     weights = {name: (arrays[f"{name}.w"].float(), arrays[f"{name}.b"].float()) for name in names}

@@ -418,7 +418,6 @@ def test_error_on_a_winding_stream_and_the_error_told(name, chip, mode, rmse) ->
 
 
 @pytest.mark.long
-@pytest.mark.real
 @pytest.mark.parametrize(
     ("chip", "mode", "rmse", "z"),
     # Measured .0242, .0160, .0154, .0146; the translation alone has .072 and .101.

@@ -11,28 +11,26 @@ from typing import Any
 import numpy as np
 import pandas as pd
 import pytest
+import torch
 import xarray as xr
 import yaml
 from typer.testing import CliRunner
 
 import ogive as og
+import ogive.learn.finetune as tuned
 from ogive import cli, run
 from ogive.errors import GridError, OgiveError, PairError, ParameterError
 from ogive.kernels import FlowNet, HornSchunck
 from ogive.kernels._dense_flow import field
+from ogive.kernels._networks import layers as nets
 from ogive.kernels._networks import weights as _flow_weights
+from ogive.learn import files, judge, losses, scenes, train
 from ogive.run.demo import pair_scores
 from ogive.testing.flow_pairs import LEVELS, flow_pair
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import World, make_world
 from ogive.testing.textures import fractal_scene
 from ogive.track import blocks
-
-torch = pytest.importorskip("torch", reason="PyTorch comes with make, and with the extra train")
-tuned = pytest.importorskip("ogive.learn.finetune")
-
-from ogive.kernels._networks import layers as nets  # noqa: E402
-from ogive.learn import files, judge, losses, scenes, train  # noqa: E402
 
 F = np.float32
 SPEC = WorldSpec(

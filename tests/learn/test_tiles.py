@@ -383,7 +383,6 @@ def test_the_demo_glacier(world: World, tmp_path: Path) -> None:
 
 @pytest.mark.long
 @pytest.mark.slow
-@pytest.mark.real
 def test_labels_of_real_scenes_bring_their_pixels_together(data: Path, tmp_path: Path) -> None:
     """Yahtse, two Landsat scenes: image 2 moved back by the labels is more like image 1 than image 2 as it is."""
     cube = og.open_cube(local_items(data / "imagery/yahtse_landsat8_2016"))

@@ -28,7 +28,7 @@ from ogive import export, flags, grid
 from ogive.core._attrs import ATTRIBUTES
 from ogive.errors import ParameterError, StoreError
 from ogive.formats import _itslive
-from support import DATA, programs
+from support import programs
 
 # Edges off the round numbers, as in real cubes: a reader that mixes up centres and edges is caught.
 BOX = GeoBox((23, 31), Affine(120, 0, 700_072.5, 0, -120, 3_399_967.5), "EPSG:32646")
@@ -425,10 +425,9 @@ def test_itslive_rejects_codes_that_do_not_fit(velocity: xr.Dataset, tmp_path: P
 
 
 @pytest.mark.slow
-@pytest.mark.real
-def test_itslive_real_cube_round_trip(tmp_path: Path) -> None:
+def test_itslive_real_cube_round_trip(data: Path, tmp_path: Path) -> None:
     """Pairs of the public cube come out as they went in: integers, names, dates with their token."""
-    source = DATA / "cubes" / "itslive_v2_single_glacier_se_tibet.zarr"
+    source = data / "cubes" / "itslive_v2_single_glacier_se_tibet.zarr"
     cube = xr.open_zarr(source, decode_timedelta=False, chunks=None)
     counts = cube["v"].isel(mid_date=slice(20_000, 24_000)).notnull().sum(("y", "x")).values
     pick = 20_000 + np.argsort(-counts, kind="stable")[:8]

@@ -110,7 +110,6 @@ def test_bends_are_not_taken_for_noise_on_a_map_of_ice_alone() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.real
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("file", "units"),

@@ -160,7 +160,6 @@ def test_where_overviews_lie() -> None:
 
 @pytest.mark.long
 @pytest.mark.slow
-@pytest.mark.real
 def test_a_cube_of_others(data: Path, tmp_path: Path) -> None:
     """An ITS_LIVE cube: the overview of a few pairs is what numpy says of the same cells."""
     cube = og.open_velocity(data / "cubes" / "itslive_v2_single_glacier_se_tibet.zarr")

@@ -68,7 +68,8 @@ def test_a_quick_run_fills_every_table(tmp_path) -> None:
 
 @pytest.mark.slow
 def test_the_short_check_fails_only_where_a_ratio_stays_too_low() -> None:
-    pytest.importorskip("cv2")
+    import cv2  # noqa: F401
+
     text = """
 import sys
 sys.path.insert(0, sys.argv[1])

@@ -41,7 +41,7 @@ from yamllint import linter
 from yamllint.config import YamlLintConfig
 
 import ogive as og
-from support import DATA, ROOT
+from support import ROOT
 
 DEPLOY = ROOT / "deploy"
 LINT = YamlLintConfig(
@@ -156,7 +156,7 @@ def test_the_image_has_the_versions_of_these_tests() -> None:
 def test_the_lock_file_meets_the_project() -> None:
     """Every requirement that tests and image have, in one version that it allows."""
     versions = locked()
-    for requirement in asked({"test", "docs", "interop"} | extras_of_the_image()):
+    for requirement in asked({"dev"} | extras_of_the_image()):
         (line,) = versions[canonicalize_name(requirement.name)]
         (pin,) = line.specifier
         assert requirement.specifier.contains(Version(pin.version), prereleases=True), f"make lock: {requirement}"
@@ -186,9 +186,10 @@ def refused(values: Any, charts: Path) -> list[str]:
     return found
 
 
-# Where `helm pull --untar` has left the charts of daskhub: no package has them.
-CHARTS = [folder for folder in [Path(os.environ.get("OGIVE_CHARTS", DATA / "charts")).resolve()] if folder.is_dir()]
-assert CHARTS or "OGIVE_CHARTS" not in os.environ, "OGIVE_CHARTS names no folder"
+@pytest.fixture(scope="module")
+def own_charts(request: pytest.FixtureRequest) -> Path:
+    """The charts of daskhub as `helm pull --untar` leaves them, or else their schemas in the real data."""
+    return Path(os.environ.get("OGIVE_CHARTS") or request.getfixturevalue("data") / "charts").resolve()
 
 
 def small_charts(folder: Path) -> Path:
@@ -203,9 +204,9 @@ def small_charts(folder: Path) -> Path:
 
 
 @pytest.mark.parametrize("name", VALUES)
-@pytest.mark.parametrize("charts", [None, *CHARTS], ids=lambda charts: "own" if charts else "small")
-def test_charts_take_the_values(name: str, charts: Path | None, tmp_path: Path) -> None:
-    charts = charts or small_charts(tmp_path)
+@pytest.mark.parametrize("kind", ["small", "own"])
+def test_charts_take_the_values(name: str, kind: str, tmp_path: Path, request: pytest.FixtureRequest) -> None:
+    charts = small_charts(tmp_path) if kind == "small" else request.getfixturevalue("own_charts")
     assert refused(VALUES[name], charts) == []
     chart, wrong = ("dask-gateway", {"typo": 1}) if name == "gateway" else ("jupyterhub", {"jupyterhub": {"typo": 1}})
     (problem,) = refused(merged(VALUES[name], wrong), charts)
@@ -232,14 +233,14 @@ def helm(tmp_path_factory: pytest.TempPathFactory) -> str:
     return str(program)
 
 
-@pytest.mark.skipif(not CHARTS or not list(CHARTS[0].glob("*/templates")), reason="no charts with templates")
+@pytest.mark.skipif("OGIVE_CHARTS" not in os.environ, reason="OGIVE_CHARTS names no charts with templates")
 @pytest.mark.parametrize("name", VALUES)
-def test_charts_make_right_objects(name: str, helm: str, tmp_path: Path) -> None:
+def test_charts_make_right_objects(name: str, helm: str, own_charts: Path, tmp_path: Path) -> None:
     """What Helm would send to Kubernetes; with a network policy that lets notebooks reach their clusters."""
     made = []
     for chart, part in (VALUES[name] if name != "gateway" else {"dask-gateway": VALUES[name]}).items():
         copied, values = tmp_path / chart, tmp_path / f"{chart}.yaml"
-        shutil.copytree(CHARTS[0] / chart, copied)
+        shutil.copytree(own_charts / chart, copied)
         # A checkout has a word where a release has its version.
         text = re.sub(r"(?m)^version: .*set.by.chartpress$", "version: 1.0.0", (copied / "Chart.yaml").read_text())
         (copied / "Chart.yaml").write_text(text)

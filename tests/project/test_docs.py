@@ -1,9 +1,9 @@
 """The documentation is true: its Python runs, its commands exist, its links lead somewhere, its lists are complete.
 
-In `README.md` and `docs/*.md` every block tagged `python` (or `python run`) is executed, in order, in one namespace for
+In `docs/*.md` every block tagged `python` (or `python run`) is executed, in order, in one namespace for
 each page and in a folder that holds a small `ogive-demo`. The names `og`, `glacier`, `cube` and `pairs` are there, as
 in docs/tracking.md. Of blocks tagged `bash` every line that calls `ogive` must name an existing command with existing
-options. Other blocks are only read.
+options. Other blocks are only read. `test_readme.py` runs the Python of the README.
 """
 
 import ast
@@ -24,7 +24,7 @@ from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import make_world
 from support import ROOT
 from support.runs import plain_report
-from support.sample import shared_sample
+from support.sample import run_readme, shared_sample
 
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
 TEXTS = [
@@ -82,7 +82,7 @@ def test_there_is_python_to_run() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("page", [p for p in PAGES if blocks(p, "python", "python run")], ids=identifier)
+@pytest.mark.parametrize("page", [p for p in PAGES[1:] if blocks(p, "python", "python run")], ids=identifier)
 def test_python_runs_as_written(page: Path, names: dict[str, Any]) -> None:
     for line, text in blocks(page, "python", "python run"):
         if "og.sample()" in text:
@@ -93,12 +93,8 @@ def test_python_runs_as_written(page: Path, names: dict[str, Any]) -> None:
         scores = og.validate.stake_scores(og.validate.stake_table(names["stakes"], names["maps"]))
         assert (scores["rel_bias"].abs() < 0.1).all()
     if page.name == "tracking.md":  # its single steps repeat the README's run
-        (_, example), *_ = blocks(ROOT / "README.md", "python")
-        exec(example, names)
-        for own, stored in (
-            (names["mean"], names["result"].open_map()),
-            (names["series"], names["result"].open_series()),
-        ):
+        result = run_readme()
+        for own, stored in ((names["mean"], result.open_map()), (names["series"], result.open_series())):
             assert own["vx"].notnull().any()
             np.testing.assert_array_equal(own["vx"], stored["vx"])
 

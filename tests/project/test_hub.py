@@ -38,7 +38,7 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture(scope="module")
 def proxy() -> Path:
-    """The hub's proxy, which `make test` has installed."""
+    """The hub's proxy, which `make slow` has installed."""
     return hubs.proxy_command()
 
 

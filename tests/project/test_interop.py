@@ -41,7 +41,8 @@ def store(velocity: xr.Dataset, tmp_path_factory: pytest.TempPathFactory) -> Pat
 
 
 def ticoi(path: Path) -> Any:
-    module = pytest.importorskip("ticoi.cube_data_classxr")
+    import ticoi.cube_data_classxr as module
+
     cube = module.CubeDataClass()
     cube.load(str(path))
     return cube
@@ -85,7 +86,8 @@ def test_ticoi_opens_its_generic_layout(velocity: xr.Dataset, tmp_path: Path, su
 @pytest.mark.slow
 def test_ticoi_inverts_what_we_export(velocity: xr.Dataset, tmp_path: Path) -> None:
     """One pixel through both chains: the same glacier comes out."""
-    core = pytest.importorskip("ticoi.core")
+    import ticoi.core as core
+
     cube = ticoi(export.to_ticoi(velocity, tmp_path / "cube.nc"))
     x, y = float(velocity["x"][6]), float(velocity["y"][6])
     prior, _ = cube.filter_cube_before_inversion(
@@ -122,13 +124,13 @@ def test_ticoi_opens_a_series(velocity: xr.Dataset, tmp_path: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("suffix", [".zarr", ".nc"])
 def test_ticoi_opens_ours_as_an_itslive_cube(suffix: str, store: Path, velocity: xr.Dataset, tmp_path: Path) -> None:
-    module = pytest.importorskip("ticoi.cube_data_classxr")
+    import ticoi.cube_data_classxr as module
+
     module.CubeDataClass.register_loader("ogive", "_loader_itslive")
     path = store if suffix == ".zarr" else export.to_netcdf(og.open_velocity(store), tmp_path / "velocity.nc")
     assert_same_pairs(ticoi(path), velocity, atol=0)
 
 
-@pytest.mark.real
 @pytest.mark.slow
 def test_errors_of_speed_are_those_of_itslive(data: Path) -> None:
     """Theirs are whole metres a year, and of rounded components, which shows where hardly anything moves."""
@@ -160,7 +162,8 @@ def test_published_code_for_itslive_cubes_runs_on_a_store(store: Path, velocity:
 def test_itslive_exports_our_cube(
     layout: str, store: Path, velocity: xr.Dataset, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cubes = pytest.importorskip("itslive.velocity_cubes._cubes")
+    import itslive.velocity_cubes._cubes as cubes
+
     path = store if layout == "store" else export.to_itslive(velocity, tmp_path / "cube.zarr")
     found = [{"properties": {"zarr_url": str(path), "epsg": "32645"}}]
     monkeypatch.setattr(cubes, "find_by_point", lambda lon, lat: found)
@@ -230,7 +233,6 @@ def test_chunks_that_were_never_written_are_missing(velocity: xr.Dataset, tmp_pa
 
 @pytest.mark.long
 @pytest.mark.slow
-@pytest.mark.real
 def test_real_clip_opens_in_ticoi_after_us(data: Path, tmp_path: Path) -> None:
     """The re-written mapping of the real clip stops TICOI; through ogive it opens."""
     source = data / "cubes" / "itslive_v2_single_glacier_se_tibet.zarr"

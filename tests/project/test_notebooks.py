@@ -43,7 +43,7 @@ ON_CLUSTERS = ("scaling_out", "whole_range")
 ON_REAL_DATA = ("spring_speed", "crevasses")
 """They fetch the files of the tutorial, here from a mirror of the folder OGIVE_DATA."""
 ON_THE_SAMPLE = ("quickstart", REAL)
-"""`make test` runs these and the study, `make long` all."""
+"""`make slow` runs these and the study, `make long` all."""
 STUDY = "rhone"
 """It warns, as its text says, and has a test of its own. It finds the download and the matches of its page."""
 ANNOUNCED = {"spring_speed": ["invert: no mean map has corrected these pairs"], "crevasses": ["If the glacier calves"]}
@@ -403,7 +403,6 @@ def test_a_mean_of_pairs_is_worse_than_the_inversion(executed: Callable[[str], A
 
 
 @pytest.mark.slow
-@pytest.mark.real
 def test_spring_speed_finds_the_slowdown_of_jakobshavn(data: Path) -> None:
     """Published by others, too: the glacier slowed by about a third between 2016 and 2018."""
     (table,) = data.glob("timeseries/itslive_v2_point_[jJ]ak*.csv")

@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 
 from support import ROOT, files_cf
+from support.errors import MissingError
 
 pytestmark = pytest.mark.long
 
@@ -16,7 +17,8 @@ READERS = ROOT / ".readers"
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    assert (READERS / ".installed").exists(), "run make readers"
+    if not (READERS / ".installed").exists():
+        raise MissingError("the readers of others", rule="must be installed", fix="run `make readers`")
     place = tmp_path_factory.mktemp("readers")
     files_cf.write(place)
     return place

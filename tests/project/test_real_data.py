@@ -2,11 +2,8 @@
 
 import csv
 import hashlib
-import os
 import re
 import shutil
-import subprocess
-import sys
 
 import pytest
 import yaml
@@ -15,7 +12,6 @@ import ogive as og
 from support import ROOT, real_data
 from support.conversions.content import hash_content
 from support.servers import range_server
-from support.skips import describe_skips
 
 CONTENT = {"a/one file.tif": b"first", "b/cube/.zarray": b"second", "b/cube/0.0": b"third", "c/made.nc": b"fourth"}
 ORIGINS = {"a/one file.tif": "x/y/1/other name.tif", "b/cube/.zarray": "x/z/2/.zarray", "b/cube/0.0": "x/z/2/0.0"}
@@ -205,30 +201,7 @@ def test_every_set_states_its_source_licence_credit_and_checksums():
 
 
 @pytest.mark.long
-@pytest.mark.real
 def test_the_data_have_their_checksums(data):
     files = [(file, each) for each in real_data.read_sets() for file in each.files if (data / file.path).exists()]
     assert files
     assert [file.path for file, each in files if not real_data.is_intact(data / file.path, file, each)] == []
-
-
-@pytest.mark.slow
-def test_skips_are_reported_with_their_reasons(tmp_path):
-    (tmp_path / "test_a.py").write_text(
-        "import pytest\n"
-        "@pytest.mark.parametrize('k', range(2))\n"
-        "def test_skipped(k): pytest.skip('needs a GPU')\n"
-        "def test_expected(): pytest.xfail('known fault')\n"
-        "def test_passed(): pass\n",
-        encoding="utf-8",
-    )
-    whole = "import pytest\npytest.importorskip('absent_package', reason='needs an extra')\n"
-    (tmp_path / "test_b.py").write_text(whole, encoding="utf-8")
-    command = [sys.executable, "-m", "pytest", "--junitxml", "tests.xml"]
-    variables = os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
-    subprocess.run(command, cwd=tmp_path, env=variables, check=True, capture_output=True)
-    assert describe_skips(tmp_path / "tests.xml").splitlines()[:3] == [
-        "Skipped tests: 3",
-        "    2  needs a GPU (test_a)",
-        "    1  needs an extra (test_b)",
-    ]

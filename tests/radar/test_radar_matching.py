@@ -111,7 +111,6 @@ def test_the_run_file_of_init_takes_radar_and_its_step_is_no_flow(world, tmp_pat
         og.update(config.model_copy(update={"stack": "none"}))
 
 
-@pytest.mark.real
 def test_daugaard_jensen_has_moved_3_rows_and_8_columns(data):
     folder = data / "truth" / "daugaard_jensen_s1"
     images = [np.asarray(Image.open(folder / f"DJ_{name}.tiff"))[400:1000, 400:1000] for name in ("before", "after")]

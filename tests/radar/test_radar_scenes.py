@@ -258,7 +258,6 @@ def test_pairs_across_the_onset_of_melt_are_left_out(tmp_path):
         without_melt(cube.load(), pairs[1:2], ice)
 
 
-@pytest.mark.real
 def test_recorded_items(data):
     items = [pystac.Item.from_file(path) for path in sorted((data / "radar" / "stac").glob("*S1A_*.json"))]
     assert len(items) == 4

@@ -76,7 +76,6 @@ def test_no_check_comes_with_a_reason():
 
 
 @pytest.mark.slow
-@pytest.mark.real
 def test_the_errors_of_the_matcher_alone_fail_on_perito_moreno(data, tmp_path):
     """All pairs of the nine scenes, on the trunk. Their triangles close, although the images lie 0.5 px apart."""
     for path in sorted((data / "imagery/perito_moreno").glob("2020*.jpg")):

@@ -160,7 +160,6 @@ def test_an_update_finds_the_neighbour_that_one_short_pair_could_not_show(tmp_pa
     assert "Moving ground" in update(tmp_path / "out", progress=False).notes
 
 
-@pytest.mark.real
 @pytest.mark.long
 def test_the_real_pair_gives_one_map_for_each_way_to_pass_its_outline(data, tmp_path, request):
     file = request.config.rootpath / "docs/yahtse_trunk.geojson"

@@ -153,7 +153,6 @@ def test_a_run_with_a_former_box_resumes_and_updates_with_the_speed_of_its_trunk
     assert "melange" in result.summary["Take care"]
 
 
-@pytest.mark.real
 def test_the_point_of_jakobshavn_is_behind_all_its_fronts(data):
     fronts = gpd.read_file(data / "truth/jakobshavn_termini/jakobshavn_tp_2018_2023.shp")
     point = gpd.GeoSeries([JAKOBSHAVN.point], crs=4326).to_crs(fronts.crs).iloc[0]

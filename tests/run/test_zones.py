@@ -45,7 +45,6 @@ def test_the_zone_that_covers_the_area_is_taken(names, tmp_path):
         assert set(cube.encoding["left_out"].values()) == {"a tile in the UTM zone of the run shows the same"}
 
 
-@pytest.mark.real
 @pytest.mark.parametrize("every", [pytest.param(1, marks=pytest.mark.long), 12])
 def test_the_glaciers_of_mont_blanc_need_no_resampling(data, every, tmp_path):
     glaciers = gpd.read_file(data / "outlines/rgi7_alps_montblanc/Alpes_RGI7.shp").to_crs(4326)

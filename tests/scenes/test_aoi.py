@@ -14,9 +14,8 @@ from hypothesis import strategies as st
 from ogive import limits
 from ogive.errors import OgiveError, SearchError
 from ogive.scenes.aoi import read_aoi, resolve_aoi
-from support import DATA
 
-OUTLINES = DATA / "outlines"
+OUTLINES = "outlines"
 BOX = (10.7, 46.7, 10.9, 46.9)
 SQUARE = shapely.box(*BOX)
 
@@ -251,7 +250,6 @@ def test_bounds_are_kept(west, south, width, height, form):
     assert resolve_aoi(aoi).bounds == pytest.approx(box)
 
 
-@pytest.mark.real
 @pytest.mark.parametrize(
     ("rgi_id", "path"),
     [
@@ -264,11 +262,11 @@ def test_bounds_are_kept(west, south, width, height, form):
         ("RGI2000-v7.0-G-11-00630", "."),
     ],
 )
-def test_real_rgi_outline(rgi_id, path):
-    found = resolve_aoi(rgi_id, OUTLINES / path)
+def test_real_rgi_outline(data, rgi_id, path):
+    found = resolve_aoi(rgi_id, data / OUTLINES / path)
     assert found.is_valid
     # Area from the outline in an equal-area projection against the area that the inventory states.
-    file = next(f for f in _files(OUTLINES / path) if rgi_id in _ids(f))
+    file = next(f for f in _files(data / OUTLINES / path) if rgi_id in _ids(f))
     row = gpd.read_file(file).set_index(_column(file)).loc[rgi_id]
     stated = row["Area"] if "Area" in row else row["area_km2"]
     centre = found.representative_point()
@@ -292,32 +290,28 @@ def _ids(file):
     return set(gpd.read_file(file)[_column(file)])
 
 
-@pytest.mark.real
-def test_rgi_id_in_a_table():
-    frame = gpd.read_file(OUTLINES / "rgi60_15_everest/15_rgi60_glacier_outlines.gpkg")
+def test_rgi_id_in_a_table(data):
+    frame = gpd.read_file(data / OUTLINES / "rgi60_15_everest/15_rgi60_glacier_outlines.gpkg")
     assert resolve_aoi("RGI60-15.03410", frame).equals(frame.set_index("RGIId").loc["RGI60-15.03410"].geometry)
     with pytest.raises(SearchError, match="need the column 'rgi_id'"):
         resolve_aoi("RGI2000-v7.0-G-15-00001", frame)
 
 
-@pytest.mark.real
-def test_unknown_rgi_id_names_file_count_and_neighbour():
-    path = OUTLINES / "rgi7_alps_montblanc" / "Alpes_RGI7.shp"
+def test_unknown_rgi_id_names_file_count_and_neighbour(data):
+    path = data / OUTLINES / "rgi7_alps_montblanc" / "Alpes_RGI7.shp"
     with pytest.raises(SearchError) as caught:
         resolve_aoi("RGI2000-v7.0-G-11-00639", path)
     assert re.search(r"162 outlines.*Alpes_RGI7\.shp", caught.value.rule)
     assert re.search(r"RGI2000-v7\.0-G-11-0063\d", caught.value.value)
 
 
-@pytest.mark.real
-def test_outlines_of_the_other_version_or_missing():
+def test_outlines_of_the_other_version_or_missing(data):
     with pytest.raises(SearchError, match=r"column 'RGIId' of RGI 6\.0"):
-        resolve_aoi("RGI60-11.00001", OUTLINES / "rgi7_alps_montblanc")
+        resolve_aoi("RGI60-11.00001", data / OUTLINES / "rgi7_alps_montblanc")
     with pytest.raises(SearchError, match="ogive fetch outlines 11"):
         resolve_aoi("RGI60-11.00001", "/nowhere/rgi.gpkg")
 
 
-@pytest.mark.real
-def test_real_file_without_crs():
+def test_real_file_without_crs(data):
     with pytest.raises(SearchError, match="needs a coordinate system"):
-        resolve_aoi(OUTLINES / "st_elias_rock" / "StEliasMtn_utm7v_rock.gmt")
+        resolve_aoi(data / OUTLINES / "st_elias_rock" / "StEliasMtn_utm7v_rock.gmt")

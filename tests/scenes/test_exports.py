@@ -87,7 +87,6 @@ def test_a_hillshade_is_not_matched_with_photographs(tmp_path):
     assert "in a folder without other images" in "".join(items.extra_fields[LEFT_OUT].values())
 
 
-@pytest.mark.real
 def test_real_hillshades_keep_their_names(data):
     items = local_items(data / "imagery/khumbu_hillshades/images")
     assert (len(items), f"{items[0].datetime:%Y-%m-%d %H:%M}") == (27, "2003-05-07 04:45")

@@ -24,7 +24,6 @@ from ogive.scenes._places.names import (
     list_names,
 )
 from ogive.scenes.aoi import read_aoi, resolve_aoi
-from support import DATA
 from support.mirror import empty_home, make_inventory
 
 ROWS = """\
@@ -267,24 +266,25 @@ def test_the_table_is_consistent() -> None:
     assert max(ids.values()) == 1, ids.most_common(3)
 
 
-REAL = [
-    *sorted(
-        path for path in DATA.glob("outlines/rgi*/*") if path.suffix in (".shp", ".gpkg") and "7c" not in path.name
-    ),
-    *DATA.glob("imagery/rhone_as_published/outlines/*.shp"),
-    *sorted(DATA.glob("imagery/swiss_s2_*/outline.geojson")),
-]
+def list_real_outlines(data: Path) -> list[Path]:
+    inventories = [path for path in sorted(data.glob("outlines/rgi*/*")) if path.suffix in (".shp", ".gpkg")]
+    return [
+        *(path for path in inventories if "7c" not in path.name),
+        *data.glob("imagery/rhone_as_published/outlines/*.shp"),
+        *sorted(data.glob("imagery/swiss_s2_*/outline.geojson")),
+    ]
+
+
 HALVED = {"East Rongbuk Glacier"}
 """The inventory gives these names to several large outlines, so they are listed."""
 DIVIDED = {"Unterer Grindelwaldgletscher", "Vadret da Tschierva"}
 """The Swiss inventory has each of these in pieces, of which none may be taken for the whole."""
 
 
-@pytest.mark.real
 @pytest.mark.slow
-def test_every_name_finds_its_real_outline() -> None:
+def test_every_name_finds_its_real_outline(data: Path) -> None:
     wrong, count = [], 0
-    for path in REAL:
+    for path in list_real_outlines(data):
         outlines = gpd.read_file(path)
         for row in known.read_known():
             beneath = outlines.iloc[outlines.sindex.query(row.point, predicate="intersects")]

@@ -309,7 +309,6 @@ def test_sentinel_1_of_an_unknown_track_is_refused_and_the_advice_works(name, tm
     assert og.catalog.sensor_of(local_items(tmp_path)[0]).radar
 
 
-@pytest.mark.real
 def test_a_real_dove_has_blue_first_though_its_tiff_says_red(data):
     (path,) = (data / "products/planet_dove_2017").glob("*.tif")
     with rasterio.open(path) as file:
@@ -320,7 +319,6 @@ def test_a_real_dove_has_blue_first_though_its_tiff_says_red(data):
         assert np.nanmean(og.open_cube(items, band)["image"].values) == pytest.approx(np.nanmean(bands[number]), 0.005)
 
 
-@pytest.mark.real
 def test_real_frames_clipped_to_their_seam_cover_all_of_it(data, tmp_path):
     frames = {}
     for path in sorted((data / "products/planet_frames_2018").glob("*.json")):
@@ -338,7 +336,6 @@ def test_real_frames_clipped_to_their_seam_cover_all_of_it(data, tmp_path):
     assert np.isfinite(og.open_cube(items)["image"].values).all()
 
 
-@pytest.mark.real
 def test_the_side_files_of_a_real_order_are_passed_over(data, tmp_path):
     (document,) = (data / "products/airbus_dimap/pleiades_ortho").glob("DIM_*.XML")
     product, name = tmp_path / "order/IMG_PHR1A_PMS_001", document.stem.removeprefix("DIM_")

@@ -16,16 +16,14 @@ from ogive import catalog, limits
 from ogive.errors import ItemError, SearchError
 from ogive.scenes.local import local_items, read_mtl, write_items
 from ogive.scenes.search import scene_table, search
-from support import DATA
 from support.scene_files import collection2, image
 
-YAHTSE = DATA / "imagery/yahtse_landsat8_2016"
-BERLIN = DATA / "imagery/s2_berlin_arosics_2016"
+YAHTSE = "imagery/yahtse_landsat8_2016"
+BERLIN = "imagery/s2_berlin_arosics_2016"
 
 
-@pytest.mark.real
-def test_yahtse_pair():
-    items = local_items(YAHTSE)
+def test_yahtse_pair(data):
+    items = local_items(data / YAHTSE)
     table = scene_table(items, (-141.5, 60.15, -141.3, 60.25))
     assert table["id"].tolist() == ["LC80630182016200LGN00", "LC80630182016216LGN00"]
     assert table["datetime"].dt.strftime("%Y-%m-%d").tolist() == ["2016-07-18", "2016-08-03"]
@@ -50,9 +48,8 @@ def test_yahtse_pair():
     pystac.Item.from_dict(items[0].to_dict())
 
 
-@pytest.mark.real
-def test_berlin_pair():
-    items = local_items(BERLIN, relative_orbit=122)
+def test_berlin_pair(data):
+    items = local_items(data / BERLIN, relative_orbit=122)
     table = scene_table(items)
     assert table["datetime"].tolist() == [datetime(2016, 5, 29, 15, 36, 31), datetime(2016, 6, 8, 15, 31, 21)]
     assert table["platform"].tolist() == ["sentinel-2a", "sentinel-2a"]
@@ -62,27 +59,25 @@ def test_berlin_pair():
     assert [tuple(grid.shape) for grid in grids] == [(3152, 2074), (3200, 2400)]
     assert all(grid.resolution.x == 10 for grid in grids)
     assert [item.properties["grid:code"] for item in items] == ["MGRS-33UUU"] * 2
-    assert scene_table(local_items(BERLIN))["relative_orbit"].tolist() == ["", ""]
-    red = local_items(BERLIN, band="red")
+    assert scene_table(local_items(data / BERLIN))["relative_orbit"].tolist() == ["", ""]
+    red = local_items(data / BERLIN, band="red")
     assert list(red[0].assets) == ["red"]
     assert catalog.scale_offset(red[0], "red") == (1e-4, 0.0)
 
 
-@pytest.mark.real
-def test_written_items_are_read_back(tmp_path):
-    items = local_items(YAHTSE)
+def test_written_items_are_read_back(data, tmp_path):
+    items = local_items(data / YAHTSE)
     path = write_items(items, tmp_path / "items.json")
     assert sorted(p.name for p in tmp_path.iterdir()) == ["items.json", "items.landsat-c1-l1.json"]
-    found = search((-141.5, 60.15, -141.3, 60.25), "2016-07", source=path, sensor="landsat", files=YAHTSE)
+    found = search((-141.5, 60.15, -141.3, 60.25), "2016-07", source=path, sensor="landsat", files=data / YAHTSE)
     assert [item.id for item in found] == ["LC80630182016200LGN00"]
     assert found[0].to_dict()["assets"] == json.loads(path.read_text())["features"][0]["assets"]
     assert catalog.scene_geobox(found[0], "pan") == catalog.scene_geobox(items[0], "pan")
 
 
-@pytest.mark.real
-def test_real_folder_without_mtl():
+def test_real_folder_without_mtl(data):
     """Names of products say what is needed."""
-    (item,) = local_items(DATA / "masks/landsat_c2_greenland_005009")
+    (item,) = local_items(data / "masks/landsat_c2_greenland_005009")
     assert sorted(item.assets) == ["qa_pixel", "swir22"]
     assert item.datetime == datetime(2015, 7, 10, tzinfo=UTC)
     assert (catalog.relative_orbit(item), catalog.codes(item)) == ("005009", ("L", "8", "C"))

@@ -78,7 +78,6 @@ def rolled(text, roll):
     return re.sub(r'"(OFF)?NADIR"', '"OFFNADIR"' if abs(roll) > 1 else '"NADIR"', text)
 
 
-@pytest.mark.real
 @pytest.mark.parametrize("form", ["txt", "xml", "json"])
 def test_landsat_taken_sideways_is_paired_with_no_nadir_scene(form, data, tmp_path):
     (mtl,) = (data / "products/landsat_off_nadir").glob("*_MTL.txt")
@@ -96,7 +95,6 @@ def test_landsat_taken_sideways_is_paired_with_no_nadir_scene(form, data, tmp_pa
     assert faults(json.loads(write_items(items, tmp_path / "items.json").read_text(encoding="utf-8"))) == []
 
 
-@pytest.mark.real
 @pytest.mark.parametrize(("roll", "aside"), [(-0.001, ""), (14.9, " aside 15"), (3, " aside 3"), (-3, " aside -3")])
 def test_roll_before_the_collections(roll, aside, data, tmp_path):
     mtl = data / "imagery/yahtse_landsat8_2016/LC80630182016200LGN00_MTL.txt"
@@ -136,7 +134,6 @@ def test_an_mtl_that_hides_the_roll_gives_no_scene(form, end, said, tmp_path):
 # --- SPOT and Pléiades -----------------------------------------------------------------------------------------------
 
 
-@pytest.mark.real
 def test_pleiades_has_red_first_though_its_document_lists_blue_first(data, tmp_path):
     document = copied(data / "products/airbus_dimap/pleiades_ortho", tmp_path)
     save(tmp_path / f"IMG_{document.stem[4:]}_R1C1.JP2", [10, 20, 30, 40])
@@ -147,7 +144,6 @@ def test_pleiades_has_red_first_though_its_document_lists_blue_first(data, tmp_p
     assert levels(items, "red", "green", "blue", "nir") == [10, 20, 30, 40]
 
 
-@pytest.mark.real
 @pytest.mark.parametrize("band", [None, "red,green,blue"])
 def test_six_bands_of_pleiades_neo_in_tiles(band, data, tmp_path):
     document = copied(data / "products/airbus_dimap/neo_six_bands", tmp_path)
@@ -245,7 +241,6 @@ def assert_refused(folder):
         assert "crs=" not in str(error.value)
 
 
-@pytest.mark.real
 @pytest.mark.parametrize("with_document", [True, False])
 def test_pleiades_of_level_sensor_is_refused(with_document, data, tmp_path):
     document = copied(data / "products/airbus_dimap/pleiades_primary", tmp_path)
@@ -301,7 +296,6 @@ def test_orthorectified_images_may_keep_their_names_and_cameras(name, how, tmp_p
 # --- Planet ----------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.real
 def test_planet_with_its_json_and_mask(data, tmp_path):
     source, scene = data / "products/planet_udm2_2015", "20151119_025740_0c74"
     for name in (f"{scene}_metadata.json", f"{scene}_3B_udm2_clip.tif"):

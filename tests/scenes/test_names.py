@@ -10,7 +10,6 @@ import shapely
 from ogive.errors import SearchError
 from ogive.scenes._places.names import choose_glacier
 from ogive.scenes.aoi import resolve_aoi
-from support import DATA
 from support.mirror import empty_home, make_inventory
 
 ALPS = make_inventory(
@@ -159,7 +158,6 @@ def test_missing_or_damaged_outlines_are_named(tmp_path: Path) -> None:
     assert "neither" in refuse("Aletsch", gpd.GeoDataFrame(geometry=ALPS.geometry)).rule
 
 
-@pytest.mark.real
 @pytest.mark.parametrize(
     ("name", "rgi_id"),
     [
@@ -176,11 +174,10 @@ def test_missing_or_damaged_outlines_are_named(tmp_path: Path) -> None:
         ("Rongbuk", "RGI60-15.09991"),
     ],
 )
-def test_real_names(name: str, rgi_id: str) -> None:
-    assert choose_glacier(name, DATA / "outlines").rgi_id == rgi_id
+def test_real_names(data: Path, name: str, rgi_id: str) -> None:
+    assert choose_glacier(name, data / "outlines").rgi_id == rgi_id
 
 
-@pytest.mark.real
-def test_real_halves_of_one_name_are_listed() -> None:
-    error = refuse("East Rongbuk", DATA / "outlines" / "rgi60_15_everest")
+def test_real_halves_of_one_name_are_listed(data: Path) -> None:
+    error = refuse("East Rongbuk", data / "outlines" / "rgi60_15_everest")
     assert all(rgi_id in str(error.value) for rgi_id in ("RGI60-15.10055", "RGI60-15.10070"))

@@ -42,7 +42,6 @@ def landsat(real: list[dict[str, Any]]) -> list[tuple[str, int, int, Any]]:
     return [(name[:4], int(path), int(row), shape(f["geometry"])) for name, path, row, f in rows if path is not None]
 
 
-@pytest.mark.real
 def test_every_real_landsat_scene_is_found_at_its_centre(landsat: list[tuple[str, int, int, Any]]) -> None:
     assert len(landsat) > 110
     for platform, path, row, footprint in landsat:
@@ -52,7 +51,6 @@ def test_every_real_landsat_scene_is_found_at_its_centre(landsat: list[tuple[str
         assert f"{path:03}{row:03}" == found["name"].iloc[0]
 
 
-@pytest.mark.real
 def test_centres_of_landsat_8_and_9_agree_with_the_published_orbit(landsat: list[tuple[str, int, int, Any]]) -> None:
     along, across = [], []
     for platform, path, row, footprint in landsat:
@@ -68,7 +66,6 @@ def test_centres_of_landsat_8_and_9_agree_with_the_published_orbit(landsat: list
     assert np.abs(across).max() < 5  # the satellites keep their path within 5 km
 
 
-@pytest.mark.real
 def test_nominal_footprints_cover_real_ones(landsat: list[tuple[str, int, int, Any]]) -> None:
     shares = []
     for platform, path, row, footprint in landsat:
@@ -80,7 +77,6 @@ def test_nominal_footprints_cover_real_ones(landsat: list[tuple[str, int, int, A
 
 
 @pytest.mark.slow
-@pytest.mark.real
 def test_every_real_sentinel_2_tile_is_found_and_its_grid_is_exact(real: list[dict[str, Any]]) -> None:
     seen = set()
     for feature in real:

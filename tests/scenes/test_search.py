@@ -23,11 +23,11 @@ from ogive import catalog, limits, options
 from ogive.errors import ItemError, ParameterError, SearchError
 from ogive.scenes.local import write_items
 from ogive.scenes.search import scene_table, search
-from support import DATA, long
+from support import long
 from support.servers import range_server, stac_server
 
-S2 = DATA / "stac/itslive_monitoring_s2/S2B_19DEE_20231129_0_L1C_pages.json"
-LANDSAT = DATA / "stac/itslive_monitoring_landsat_138041/landsat_scene1_return_itemcollection.json"
+S2 = "stac/itslive_monitoring_s2/S2B_19DEE_20231129_0_L1C_pages.json"
+LANDSAT = "stac/itslive_monitoring_landsat_138041/landsat_scene1_return_itemcollection.json"
 AREA = (-67.5, -68.0, -67.0, -67.8)
 
 
@@ -47,8 +47,8 @@ def ids(items):
 
 
 @pytest.fixture(scope="module")
-def recorded():
-    items = search(None, source=S2)
+def recorded(data):
+    items = search(None, source=data / S2)
     assert len(items.items) == 148
     return items
 
@@ -95,7 +95,6 @@ def places(recorded, tmp_path_factory):
 
 
 @pytest.mark.slow
-@pytest.mark.real
 @pytest.mark.parametrize(
     "query",
     [
@@ -104,9 +103,9 @@ def places(recorded, tmp_path_factory):
         *long({"aoi": AREA}, {"aoi": None, "datetime": "2023", "sensor": "sentinel-2"}),
     ],
 )
-def test_every_source_gives_the_same_items(query, recorded, api, places):
+def test_every_source_gives_the_same_items(data, query, recorded, api, places):
     expected = search(source=recorded, **query)
-    sources = [api.url, S2, places / "items.json", places / "folder", str(places / "items.parquet")]
+    sources = [api.url, data / S2, places / "items.json", places / "folder", str(places / "items.parquet")]
     sources += [places / "static", pystac.Catalog.from_file(places / "static/catalog.json")]
     for source in [*sources, list(reversed(list(recorded)))]:
         found = search(source=source, **query)
@@ -120,7 +119,6 @@ def test_every_source_gives_the_same_items(query, recorded, api, places):
 
 
 @pytest.mark.slow
-@pytest.mark.real
 def test_static_catalog_and_items_over_http(recorded, tmp_path):
     few = list(recorded)[:5]
     static_catalog(few, tmp_path / "static")
@@ -131,22 +129,20 @@ def test_static_catalog_and_items_over_http(recorded, tmp_path):
         assert {request.status for request in server.requests} == {503, 200}
 
 
-@pytest.mark.real
-def test_landsat_recording():
-    items = search(None, "2023-12/2024-01", source=LANDSAT, sensor="landsat-c2-l1", max_cloud=40)
+def test_landsat_recording(data):
+    items = search(None, "2023-12/2024-01", source=data / LANDSAT, sensor="landsat-c2-l1", max_cloud=40)
     table = scene_table(items, (85.9, 27.8, 86.1, 28.0))
     assert len(table) > 5
     assert table["datetime"].between("2023-12-01", "2024-02-01").all()
     assert (table["cloud_cover"] <= 40).all()
     assert set(table["relative_orbit"]) == {"138041"}
     with pytest.raises(SearchError, match=r"93 candidates.* 93 by sensor"):
-        search(None, source=LANDSAT, sensor="sentinel-2")
+        search(None, source=data / LANDSAT, sensor="sentinel-2")
 
 
 # ---------------------------------------------------------------------------------------------------- the API itself
 
 
-@pytest.mark.real
 def test_pages_are_followed(recorded, api):
     before = len(api.requests)
     found = search(None, source=api.url)
@@ -155,7 +151,6 @@ def test_pages_are_followed(recorded, api):
     assert ids(found) == ids(recorded)
 
 
-@pytest.mark.real
 def test_small_pages(recorded, api, monkeypatch):
     monkeypatch.setattr("ogive.scenes._remote.stac_api.ITEMS_PER_PAGE", 25)
     before = len(api.requests)
@@ -163,7 +158,6 @@ def test_small_pages(recorded, api, monkeypatch):
     assert sum(request.path == "/search" for request in api.requests[before:]) == 6
 
 
-@pytest.mark.real
 def test_server_that_fails_twice_is_asked_again(recorded):
     few = list(recorded)[:3]
     with stac_server(few, fail_first=2) as server:
@@ -171,7 +165,6 @@ def test_server_that_fails_twice_is_asked_again(recorded):
         assert server.statuses("/search") == [503, 503, 200]
 
 
-@pytest.mark.real
 def test_server_that_keeps_failing(recorded):
     with stac_server(list(recorded)[:3], fail_first=1000) as server:
         with options.using(patience=0.2), pytest.raises(SearchError, match=r"busy.*503.*later"):
@@ -424,7 +417,6 @@ def test_overlap_far_away_and_of_a_point():
     assert scene_table([item], (10.2, 46.2, 10.4, 46.4))["overlap"][0] == 1.0
 
 
-@pytest.mark.real
 def test_real_overlap_of_two_orbits(recorded):
     table = scene_table(recorded, AREA)
     assert table["overlap"].between(0, 1).all()
@@ -493,11 +485,10 @@ def test_range_server_fails_on_order(tmp_path):
         assert server.statuses("/a") == [503, 503, 200]
 
 
-@pytest.mark.real
-def test_range_server_serves_gdal_in_parts(tmp_path):
+def test_range_server_serves_gdal_in_parts(data, tmp_path):
     import rasterio
 
-    source = DATA / "masks/s2_l2a_29RKH_cog/B08.tif"
+    source = data / "masks/s2_l2a_29RKH_cog/B08.tif"
     shutil.copy(source, tmp_path / "B08.tif")
     window = rasterio.windows.Window(600, 500, 64, 64)
     options = {"GDAL_DISABLE_READDIR_ON_OPEN": "EMPTY_DIR", "CPL_VSIL_CURL_ALLOWED_EXTENSIONS": ".tif"}

@@ -12,7 +12,6 @@ from ogive.scenes.search import search
 from ogive.scenes.sensors import product_of, sensors
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import make_world
-from support import DATA
 from support.items import make_item
 from support.scene_files import collection2, image
 from support.stac import faults
@@ -115,10 +114,9 @@ def test_extensions_of_others_stay():
     assert list_used_extensions(item) == [others]
 
 
-@pytest.mark.real
 @pytest.mark.parametrize("name", ["yahtse_landsat8_2016", "s2_berlin_arosics_2016"])
-def test_real_scenes(name, tmp_path):
-    path = write_items(local_items(DATA / "imagery" / name), tmp_path / "items.json")
+def test_real_scenes(data, name, tmp_path):
+    path = write_items(local_items(data / "imagery" / name), tmp_path / "items.json")
     assert faults(json.loads(path.read_text())) == []
 
 
@@ -135,8 +133,8 @@ def test_real_scenes(name, tmp_path):
         "odc_stac/S2A_28QCH_20200714_0_L2A.json",
     ],
 )
-def test_items_of_archives(name, tmp_path):
-    items = search(None, source=DATA / "stac" / name, files=Path("/"))
+def test_items_of_archives(data, name, tmp_path):
+    items = search(None, source=data / "stac" / name, files=Path("/"))
     path = write_items(items, tmp_path / "items.json")
     # What archives put into their extensions is theirs.
     assert faults(json.loads(path.read_text()), extensions=False) == []

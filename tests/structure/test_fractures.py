@@ -16,7 +16,7 @@ from ogive.errors import GridError, OgiveError, ParameterError
 from ogive.structure import cracks, fractures
 from ogive.structure._fractures import filters
 from ogive.testing.fractures import Rift, crevasse_field
-from support import DATA, long
+from support import long
 
 pytestmark = pytest.mark.slow
 GAPS = cracks.NO_DATA | cracks.CLOUD | cracks.WATER | cracks.OUTSIDE_ICE | cracks.NEAR_GAP
@@ -218,9 +218,8 @@ def test_sunlit_walls_of_the_antarctic_mosaic_are_found(scores):
     assert table.loc["4x8", "F1"] > 0.6
 
 
-@pytest.mark.real
-def test_yahtse_has_crevasses_across_its_trunk_and_none_in_the_bay():
-    path = DATA / "imagery" / "yahtse_landsat8_2016" / "LC80630182016200LGN00_B8_yahtse.TIF"
+def test_yahtse_has_crevasses_across_its_trunk_and_none_in_the_bay(data):
+    path = data / "imagery" / "yahtse_landsat8_2016" / "LC80630182016200LGN00_B8_yahtse.TIF"
     scene = og.open_stack(path, "image", dates="2016-07-18").isel(time=0)
     trunk = fractures(scene.isel(y=slice(440, 530), x=slice(870, 970))).compute()
     assert 0.1 < (trunk["fracture"] > 0.5).mean() < 0.4

@@ -14,7 +14,6 @@ from rasterio.enums import Resampling
 from ogive.structure import find_fronts, front_positions
 from ogive.structure._fronts import edge, network
 from ogive.testing.calving import Fjord
-from support import DATA
 
 ROWS, COLUMNS = np.arange(60)[:, None], np.arange(240)
 
@@ -66,9 +65,9 @@ def test_the_card_describes_the_shipped_weights():
 @pytest.mark.long
 @pytest.mark.real("greenland_fronts/dev")
 @pytest.mark.slow
-def test_drawn_fronts_behind_melange_are_found():
+def test_drawn_fronts_behind_melange_are_found(data):
     """The model has learned these scenes: this guards the code, and is no score."""
-    score = score_drawn(DATA / "greenland_fronts/dev", every=4).loc["all"]
+    score = score_drawn(data / "greenland_fronts/dev", every=4).loc["all"]
     assert score["valid"] >= 0.9
     assert score["median"] <= 1.5
     assert score["beyond 6"] == 0
@@ -83,8 +82,8 @@ def test_a_jump_near_the_side_allows_for_either_edge():
 @pytest.mark.real("greenland_fronts/dev")
 @pytest.mark.slow
 @pytest.mark.parametrize("pixel", [10, 15, 100])
-def test_melange_is_recognised_at_other_pixel_sizes(pixel):
-    folder = DATA / "greenland_fronts/dev"
+def test_melange_is_recognised_at_other_pixel_sizes(data, pixel):
+    folder = data / "greenland_fronts/dev"
     drawn = gpd.read_file(folder / "fronts.geojson").iloc[10]
     line = gpd.read_file(folder / "centrelines.geojson").set_index("glacier").geometry[[drawn.glacier]]
     with rioxarray.open_rasterio(folder / drawn.file) as scene:

@@ -17,7 +17,6 @@ from ogive.structure import find_fronts, flag_beyond_front, front_positions
 from ogive.testing.calving import Fjord
 from ogive.validate._why import coverage
 from ogive.view.maps import reason_entries, reasons
-from support import DATA
 
 FJORD = Fjord(seed=7, retreat=1500)
 LINE = FJORD.centreline
@@ -292,10 +291,9 @@ def test_the_two_bits_are_one_reason():
 
 
 @pytest.mark.long
-@pytest.mark.real
 @pytest.mark.slow
-def test_jakobshavn_agrees_with_the_published_box_method():
-    folder = DATA / "truth/jakobshavn_termini"
+def test_jakobshavn_agrees_with_the_published_box_method(data):
+    folder = data / "truth/jakobshavn_termini"
     ours = front_positions(folder / "jakobshavn_tp_2018_2023.shp", folder / "jakobshavn_centreline.shp", width=3000)
     theirs = pd.read_csv(folder / "MaQiT_output_2018_2023.csv", skiprows=1)
     assert ours["time"].tolist() == pd.to_datetime(theirs[["Year", "Month", "Day"]]).tolist()
@@ -307,20 +305,18 @@ def on_pixels(cube, *pixels):
     return [(float(cube["x"][column]), float(cube["y"][row])) for column, row in pixels]
 
 
-@pytest.mark.real
 @pytest.mark.slow
-def test_the_front_of_yahtse_lies_behind_its_brash():
-    cube = og.open_cube(og.local_items(DATA / "imagery/yahtse_landsat8_2016"))
+def test_the_front_of_yahtse_lies_behind_its_brash(data):
+    cube = og.open_cube(og.local_items(data / "imagery/yahtse_landsat8_2016"))
     fronts = find_fronts(cube, on_pixels(cube, (950, 790), (890, 890), (840, 1010)))
     # A model-labelled point of the front in each scene; the brash of the first ends 300 m farther out.
     points = shapely.points(on_pixels(cube, (880, 928), (880, 932)))
     assert (shapely.distance(fronts.geometry.to_numpy(), points) < 60).all()
 
 
-@pytest.mark.real
 @pytest.mark.slow
-def test_perito_moreno_has_a_steady_front_and_none_under_cloud():
-    cube = og.open_cube(og.local_items(DATA / "imagery/perito_moreno", pixel_size=10))
+def test_perito_moreno_has_a_steady_front_and_none_under_cloud(data):
+    cube = og.open_cube(og.local_items(data / "imagery/perito_moreno", pixel_size=10))
     line = on_pixels(cube, (1420, 270), (1545, 45))
     positions = front_positions(find_fronts(cube, line), line).set_index("time")["position"]
     assert np.isnan(positions["2020-01-06"]).all()

@@ -205,7 +205,6 @@ def test_wrong_outlines_of_a_matched_range_are_reported_and_right_ones_are_not(t
 
 
 @pytest.mark.long
-@pytest.mark.real
 @pytest.mark.slow
 def test_real_ice_moves_and_real_rock_does_not(data):
     columbia = benchmark.score_columbia(data)

@@ -101,7 +101,6 @@ def test_bad_input_is_refused():
         draw_outlines(cube)
 
 
-@pytest.mark.real
 def test_real_scenes_without_a_shortwave_band_are_refused(data):
     with pytest.raises(ParameterError, match="shortwave"):
         map_ice(og.open_cube(og.local_items(data / "imagery/yahtse_landsat8_2016")))

@@ -17,7 +17,7 @@ from ogive.errors import ParameterError
 from ogive.structure import track_rift
 from ogive.structure._rifts.pixels import RiftScene
 from ogive.testing.fractures import Rift
-from support import DATA, long
+from support import long
 
 RIFT = Rift(scenes=2)
 
@@ -240,13 +240,10 @@ def test_scenes_need_dates(cube):
         track_rift(cube.drop_vars("time"), RIFT.point())
 
 
-@pytest.mark.real
 @pytest.mark.slow
-def test_real_rifts_of_the_ross_ice_shelf():
+def test_real_rifts_of_the_ross_ice_shelf(data):
     """The columns of the ends are model-labelled, from the picture; the second rift has neighbours 8 px away."""
-    path = DATA / "truth/antarctic_fractures/ross/frac_ross.tif"
-    if not path.exists():
-        pytest.skip(f"no real data at {path}")
+    path = data / "truth/antarctic_fractures/ross/frac_ross.tif"
     with Image.open(path) as file:
         pixels = np.array(file)
     geobox = GeoBox(pixels.shape, Affine(125, 0, 1_400_000, 0, -125, 1_500_000), "EPSG:3031")

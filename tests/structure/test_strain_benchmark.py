@@ -8,7 +8,6 @@ from benchmarks.structure import strain, strain_accuracy
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.real
 def test_store_glacier_has_the_published_rates_and_crevasses(data):
     glacier = strain_accuracy.open_store_glacier(data)
     rates = strain_accuracy.score_rates(*glacier)

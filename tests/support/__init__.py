@@ -9,7 +9,7 @@ ROOT = Path(__file__).parents[2]
 GOLDEN = ROOT / "tests" / "golden"
 """What earlier releases have written."""
 DATA = Path(os.environ.get("OGIVE_DATA", ROOT.parent / "shared" / "data")).resolve()
-"""The folder of real data; where there is none, the tests of them are skipped."""
+"""The folder of real data. Tests take it from the fixture `data`, which skips them if it is missing."""
 LONG = bool(os.environ.get("OGIVE_LONG"))
 """Tests that try some of many cases try all of them."""
 Case = TypeVar("Case")

@@ -18,7 +18,7 @@ from pathlib import Path
 from unittest import mock
 from urllib.parse import urlencode
 
-from ogive.errors import ParameterError
+from support.errors import MissingError
 from support.servers import _stop
 
 AZURITE = (
@@ -101,7 +101,7 @@ def _node() -> str:
 
     found = shutil.which("node", path=Path(ROOT_DIR) / "bin")
     if found is None or not AZURITE.exists():
-        raise ParameterError("azurite", rule="must be installed", fix="run make azurite, in the source tree")
+        raise MissingError("azurite", rule="must be installed", fix="run make azurite, in the source tree")
     return found
 
 

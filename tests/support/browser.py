@@ -23,7 +23,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ogive.errors import ParameterError
+from support.errors import MissingError
 from support.gateway import stop_all
 from support.servers import free_ports
 
@@ -108,12 +108,12 @@ def chromium() -> str:
 
     Raises
     ------
-    ParameterError
+    MissingError
         None is installed.
     """
     found = next((path for path in map(shutil.which, _NAMES) if path), None)
     if found is None:
-        raise ParameterError("chromium", rule="must be installed", fix="apt-get install chromium")
+        raise MissingError("chromium", rule="must be installed", fix="apt-get install chromium")
     return found
 
 

@@ -25,6 +25,7 @@ from numpy.typing import DTypeLike, NDArray
 from ogive.errors import OgiveError, Quoted
 from ogive.kernels._gpu import source as _gpu_source
 from ogive.kernels._gpu.device import cast_argument
+from support.errors import MissingError
 
 GUARD = 256
 """Bytes before and after every array that nobody may write."""
@@ -135,7 +136,7 @@ def compiled(source: str) -> ctypes.CDLL:
     """
     compiler = next(filter(None, map(shutil.which, (os.environ.get("CXX", ""), "c++", "g++", "clang++"))), None)
     if compiler is None:
-        raise OgiveError(
+        raise MissingError(
             "CUDA on the CPU", rule="needs a C++ compiler", fix="install g++ or clang++, or set CXX to its path"
         )
     kernels = kernels_in(source)

@@ -28,6 +28,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ogive.errors import OgiveError, ParameterError
+from support.errors import MissingError
 from support.gateway import stop_all, wait_healthy
 from support.servers import free_ports
 
@@ -69,13 +70,13 @@ def proxy_command() -> Path:
 
     Raises
     ------
-    ParameterError
+    MissingError
         It is not installed.
     """
     ours = CHECKOUT / ".hub" / "node_modules" / ".bin" / PROXY
     found = str(ours) if ours.exists() else shutil.which(PROXY)
     if found is None:
-        raise ParameterError(PROXY, rule="must be installed", fix="run make proxy, in the source tree")
+        raise MissingError(PROXY, rule="must be installed", fix="run make proxy, in the source tree")
     return Path(found)
 
 

@@ -3,7 +3,6 @@
 import gc
 
 import distributed
-import icechunk
 import rioxarray
 from numba.core.registry import cpu_target
 
@@ -17,4 +16,4 @@ cpu_target.target_context.refresh()
 # A search for garbage would write to every object, and so copy every page that the processes share.
 gc.freeze()
 
-__all__ = ["distributed", "icechunk", "ogive", "rioxarray", "stores"]
+__all__ = ["distributed", "ogive", "rioxarray", "stores"]

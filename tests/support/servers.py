@@ -487,7 +487,7 @@ def stac_server(items: Iterable[pystac.Item], *, fail_first: int = 0, timeout: f
 def _rustac() -> str:
     found = shutil.which("rustac", path=str(Path(sys.executable).parent)) or shutil.which("rustac")
     if not found:
-        raise RuntimeError('rustac is not installed: pip install "ogive[search]"')
+        raise ModuleNotFoundError("rustac is not installed: run `make slow`", name="rustac")
     return found
 
 

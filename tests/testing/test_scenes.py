@@ -300,7 +300,6 @@ def test_quality_bits_exclude_each_other(world):
             assert value >> at & 3 == (3 if flag else 1)
 
 
-@pytest.mark.real
 def test_quality_values_occur_in_a_real_scene(data):
     (path,) = (data / "masks" / "landsat_c2_greenland_005009").rglob("*QA_PIXEL*.[tT][iI][fF]*")
     with rasterio.open(path) as file:

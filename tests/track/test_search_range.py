@@ -260,7 +260,6 @@ def test_explain_states_the_fastest_measurable_speed() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.real
 @pytest.mark.slow
 def test_the_tongue_of_yahtse_leaves_the_search_of_ncc(data: Path, tmp_path: Path) -> None:
     """It moves up to 24 px; the fjord below it has no match at any range."""

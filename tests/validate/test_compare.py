@@ -59,7 +59,6 @@ def test_masks_may_be_outlines_and_points_degrees(pairs):
 
 
 @pytest.mark.long
-@pytest.mark.real
 @pytest.mark.slow
 def test_sentinel_2_and_landsat_pairs_of_its_live_agree_in_all_four_years(data):
     cube = og.open_velocity(data / "cubes/itslive_v2_single_glacier_se_tibet.zarr").isel(

@@ -389,7 +389,6 @@ def test_closure_takes_no_more_than_it_is_asked():
 
 @pytest.mark.long
 @pytest.mark.slow
-@pytest.mark.real
 def test_closure_of_the_real_cube_with_its_repeated_pairs(data):
     ds = xr.open_zarr(data / holdout.CUBE, decode_timedelta=False)
     ds = ds.isel(y=slice(10, 30), x=slice(10, 30))

@@ -33,7 +33,6 @@ def published_map(data) -> dict[str, Any]:
 
 
 @pytest.mark.slow
-@pytest.mark.real
 def test_the_published_numbers_of_kaskawulsh(data) -> None:
     m = published_map(data)
     assert glaft.invalid_fraction(m["vx"], m["vy"]) == pytest.approx(0.0335778, abs=1e-7)

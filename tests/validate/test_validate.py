@@ -462,7 +462,6 @@ def test_real_station_against_a_series(data):
     assert 0.3 < found["covered"] < 0.5
 
 
-@pytest.mark.real
 def test_real_held_out_pairs_at_columbia_glacier(data):
     """Baselines up to 180 days: the best tuned regularised inversion reached 96.9 m/yr."""
     table = pd.read_csv(data / "timeseries/itslive_v2_point_columbia_61.1804_-146.9751.csv")

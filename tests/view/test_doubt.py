@@ -113,7 +113,8 @@ def test_a_change_that_is_not_significant_keeps_its_colour_and_has_dots():
 
 @pytest.mark.parametrize("has_image", [False, True])
 def test_the_explorer_shows_dots_and_explains_them(has_image):
-    grid_map = pytest.importorskip("ogive.explore._widgets.grid_map")
+    import ogive.explore._widgets.grid_map as grid_map
+
     cells = slice(5, 6)
     one = make_map(50.0, make_mask(20, cells, cells))
     shown = grid_map.GridMap(print, print)
@@ -126,7 +127,8 @@ def test_the_explorer_shows_dots_and_explains_them(has_image):
 
 @pytest.mark.parametrize("pixels", [2, 4, 30])
 def test_the_explorer_of_a_region_shows_dots(pixels):
-    mosaic_map = pytest.importorskip("ogive.explore.mosaic._map")
+    import ogive.explore.mosaic._map as mosaic_map
+
     cells = slice(2, 18)
     uncertain = make_mask(20, cells, cells)
     plain = layers.layer(make_map(50.0, uncertain), limits=LIMITS)

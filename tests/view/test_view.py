@@ -28,7 +28,6 @@ from ogive import flags, grid, masks, view
 from ogive.errors import GridError, MaskError, ParameterError
 from ogive.products.flowline import sample_bilinear
 from ogive.view import maps, style
-from support import DATA
 
 BOX = GeoBox((40, 60), Affine(100, 0, 498_000, 0, -100, 5_002_000), "EPSG:32632")
 
@@ -501,33 +500,32 @@ def read(vx: Path, vy: Path, factor: float) -> xr.Dataset:
     return single(x, y, box)
 
 
-@pytest.mark.real
-def test_kaskawulsh_flows_east_and_slows_down() -> None:
-    folder = DATA / "velocity" / "kaskawulsh_glaft"
-    data = read(*(folder / f"20180304-20180405_velo-raw_{c}.tif" for c in ("vx", "vy")), 365)
+def test_kaskawulsh_flows_east_and_slows_down(data: Path) -> None:
+    folder = data / "velocity" / "kaskawulsh_glaft"
+    velocity = read(*(folder / f"20180304-20180405_velo-raw_{c}.tif" for c in ("vx", "vy")), 365)
     glacier = gpd.read_file(folder / "glacier_V1_Kaskawulsh_s_inwardBuffer600m.shp")
-    figure = view.speed_map(data, outlines=glacier)
-    valid = np.isfinite(data["vx"].values) & np.isfinite(data["vy"].values)
-    assert f"no valid velocity ({100 * (1 - valid.mean()):.1f} %)" in texts(view.speed_map(data))
-    assert f"no valid velocity ({100 * (1 - valid[masks.outlines(glacier, data)].mean()):.1f} % of the ice)" in texts(
-        figure
+    figure = view.speed_map(velocity, outlines=glacier)
+    valid = np.isfinite(velocity["vx"].values) & np.isfinite(velocity["vy"].values)
+    assert f"no valid velocity ({100 * (1 - valid.mean()):.1f} %)" in texts(view.speed_map(velocity))
+    assert (
+        f"no valid velocity ({100 * (1 - valid[masks.outlines(glacier, velocity)].mean()):.1f} % of the ice)"
+        in texts(figure)
     )
     image = figure.axes[0].images[0]
     assert (image.norm.vmin, image.norm.vmax) == (0, 300)
-    _, table = view.speed_profile(data, [(606_000, 6_738_600), (615_500, 6_733_500)])
+    _, table = view.speed_profile(velocity, [(606_000, 6_738_600), (615_500, 6_733_500)])
     assert table["v"].median() == pytest.approx(150, abs=40)
     assert (table["vx"].dropna() > 0).mean() > 0.95
 
 
-@pytest.mark.real
-def test_columbia_needs_a_logarithmic_scale_and_a_turned_north_arrow() -> None:
-    folder = DATA / "velocity" / "columbia_itslive_v1"
-    data = read(*(folder / f"crop_ALA_G0120_0000_{c}.tif" for c in ("vx", "vy")), 1.0)
-    figure = view.speed_map(data)
+def test_columbia_needs_a_logarithmic_scale_and_a_turned_north_arrow(data: Path) -> None:
+    folder = data / "velocity" / "columbia_itslive_v1"
+    velocity = read(*(folder / f"crop_ALA_G0120_0000_{c}.tif" for c in ("vx", "vy")), 1.0)
+    figure = view.speed_map(velocity)
     image = figure.axes[0].images[0]
     assert isinstance(image.norm, LogNorm)
     assert image.norm.vmax >= 2000
-    east, north = style.north_direction(grid.geobox_of(data))
+    east, north = style.north_direction(grid.geobox_of(velocity))
     assert east == pytest.approx(0.98, abs=0.01)
     assert north < 0
     assert "EPSG:3413" in texts(figure)

@@ -11,9 +11,8 @@ from shapely import box
 
 from ogive.errors import ParameterError
 from ogive.products.regional.outlines import Outlines
-from support import DATA
 
-MONT_BLANC = DATA / "outlines/rgi7_alps_montblanc/Alpes_RGI7.shp"
+MONT_BLANC = "outlines/rgi7_alps_montblanc/Alpes_RGI7.shp"
 SQUARE = box(6.9, 45.9, 6.92, 45.92)
 ACROSS_180 = box(179.9, 71, 180.1, 71.1)
 
@@ -26,7 +25,6 @@ def geodesic_km2(shape):
     return abs(pyproj.Geod(ellps="WGS84").geometry_area_perimeter(shape.segmentize(0.01))[0]) / 1e6
 
 
-@pytest.mark.real
 @pytest.mark.parametrize(
     ("name", "ids", "areas"),
     [
@@ -37,20 +35,19 @@ def geodesic_km2(shape):
         ("rgi7_hintereisferner/rgi7c_hef.shp", "rgi_id", "area_km2"),
     ],
 )
-def test_files_of_the_rgi_give_their_own_ids_and_areas(name, ids, areas):
-    table, theirs = Outlines(DATA / "outlines" / name).table, gpd.read_file(DATA / "outlines" / name)
+def test_files_of_the_rgi_give_their_own_ids_and_areas(data, name, ids, areas):
+    table, theirs = Outlines(data / "outlines" / name).table, gpd.read_file(data / "outlines" / name)
     assert table["id"].tolist() == theirs[ids].tolist()
     # Version 6 rounds to 0.001 km2.
     np.testing.assert_allclose(table["area_km2"], theirs[areas], rtol=1e-3, atol=1e-3)
 
 
-@pytest.mark.real
 @pytest.mark.parametrize("name", ["rgi.zip", "rgi.parquet", "rgi.geojson", "rgi.fgb", "swiss.gpkg"])
-def test_all_formats_give_the_same_glaciers(name, tmp_path):
-    path, glaciers = tmp_path / name, gpd.read_file(MONT_BLANC)
+def test_all_formats_give_the_same_glaciers(data, name, tmp_path):
+    path, glaciers = tmp_path / name, gpd.read_file(data / MONT_BLANC)
     if path.suffix == ".zip":
         with zipfile.ZipFile(path, "w") as archive:
-            for part in MONT_BLANC.parent.glob("Alpes_RGI7.*"):
+            for part in (data / MONT_BLANC).parent.glob("Alpes_RGI7.*"):
                 archive.write(part, part.name)
     elif path.suffix == ".parquet":
         glaciers.to_parquet(path)

@@ -30,12 +30,12 @@ from ogive.scenes._remote.signing import SIGNER_PROPERTY
 from ogive.scenes.local import write_items
 from ogive.testing.ranges import lattice
 from ogive.track._ice import choose_step
-from support import DATA, long
+from support import long
 from support.servers import stac_server
 
-MONT_BLANC = DATA / "outlines/rgi7_alps_montblanc/Alpes_RGI7.shp"
-ANTARCTIC_ITEMS = DATA / "stac/itslive_monitoring_s2/S2B_19DEE_20231129_0_L1C_pages.json"
-LANDSAT_ITEMS = DATA / "stac/itslive_monitoring_landsat_138041/landsat_scene1_return_itemcollection.json"
+MONT_BLANC = "outlines/rgi7_alps_montblanc/Alpes_RGI7.shp"
+ANTARCTIC_ITEMS = "stac/itslive_monitoring_s2/S2B_19DEE_20231129_0_L1C_pages.json"
+LANDSAT_ITEMS = "stac/itslive_monitoring_landsat_138041/landsat_scene1_return_itemcollection.json"
 DATES = pd.date_range("2021-06-02", periods=3, freq="20D")
 GLACIER = box(6.9, 45.9, 6.92, 45.92)
 
@@ -61,11 +61,10 @@ def plan(tmp_path, monkeypatch):
     return make
 
 
-@pytest.mark.real
 @pytest.mark.slow
 @pytest.mark.parametrize("names", [("32TLR", "31TGL"), *long(("32TLR",))])
-def test_mont_blanc_has_one_owner_for_each_cell_and_needs_few_blocks(plan, names):
-    result, glaciers = plan(MONT_BLANC, source=tiles(*names)), gpd.read_file(MONT_BLANC)
+def test_mont_blanc_has_one_owner_for_each_cell_and_needs_few_blocks(data, plan, names):
+    result, glaciers = plan(data / MONT_BLANC, source=tiles(*names)), gpd.read_file(data / MONT_BLANC)
     assert (result.units["blocks"] <= 0.15 * result.units["tile_blocks"]).all()
     assert result.totals()["ice_km2"] == pytest.approx(glaciers["area_km2"].sum(), rel=0.02)
     # One glacier lies north of the tiles.
@@ -96,14 +95,13 @@ def test_tiles_plan_the_sum_of_their_pairs_and_at_most_of_their_blocks(plan, cou
     assert 0 < together.totals()["blocks"] <= sum(total["blocks"] for total in alone)
 
 
-@pytest.mark.real
 @pytest.mark.slow
 @pytest.mark.long
-def test_an_archive_searched_in_squares_and_years_gives_the_plan_of_its_file(plan):
+def test_an_archive_searched_in_squares_and_years_gives_the_plan_of_its_file(data, plan):
     outlines = frame(box(-68.2, -68, -67.8, -67.9), box(-67.5, -68.2, -67.3, -68.1), box(-60, -68, -59.9, -67.9))
     options = {"years": 2023, "cube": {"sign": "aws-requester-pays"}}
-    from_file = plan(outlines, source=ANTARCTIC_ITEMS, **options)
-    with stac_server(og.search(None, source=ANTARCTIC_ITEMS)) as server:
+    from_file = plan(outlines, source=data / ANTARCTIC_ITEMS, **options)
+    with stac_server(og.search(None, source=data / ANTARCTIC_ITEMS)) as server:
         from_archive = plan(outlines, source=server.url, **options)
     assert from_archive.to_json() == from_file.to_json()
     (unit,) = from_archive.units.itertuples()
@@ -123,8 +121,8 @@ def test_an_archive_searched_in_squares_and_years_gives_the_plan_of_its_file(pla
         ),
     ],
 )
-def test_packed_items_keep_what_reading_needs(plan, name, signer, assets):
-    first = min(og.search(None, source=DATA / "stac" / name), key=lambda item: item.properties["eo:cloud_cover"])
+def test_packed_items_keep_what_reading_needs(data, plan, name, signer, assets):
+    first = min(og.search(None, source=data / "stac" / name), key=lambda item: item.properties["eo:cloud_cover"])
     first.properties[SIGNER_PROPERTY] = signer
     second = first.clone()
     second.id, second.datetime = f"{first.id}_later", first.datetime + timedelta(days=80)
@@ -138,11 +136,13 @@ def test_packed_items_keep_what_reading_needs(plan, name, signer, assets):
     assert cubes[0].coords.to_dataset().equals(cubes[1].coords.to_dataset())
 
 
-@pytest.mark.real
 @pytest.mark.slow
 @pytest.mark.long
-def test_landsat_is_left_out_where_its_reader_pays_or_it_has_left_its_track(plan):
-    landsat, lhonak = og.search(None, "2023", source=LANDSAT_ITEMS, max_cloud=30), frame(box(89.9, 28, 90, 28.05))
+def test_landsat_is_left_out_where_its_reader_pays_or_it_has_left_its_track(data, plan):
+    landsat, lhonak = (
+        og.search(None, "2023", source=data / LANDSAT_ITEMS, max_cloud=30),
+        frame(box(89.9, 28, 90, 28.05)),
+    )
     result = plan(lhonak, 2023, landsat)
     assert {item.id[:4] for item in result.scenes["138041"].unpack()} == {"LC08", "LC09"}
     assert re.fullmatch(r"\d+ scenes are left out: they are from Landsat 7 after .*", *result.warnings)

@@ -19,22 +19,22 @@ from ogive import cli
 from ogive.products.regional.layout import Quality
 from ogive.testing.ranges.overpasses import plan_scene
 from ogive.testing.render.items import make_item
-from support import DATA, ROOT, long
+from support import ROOT, long
 
 pytestmark = [pytest.mark.real, pytest.mark.slow, pytest.mark.long]
 
-MORENO = DATA / "imagery/perito_moreno"
+MORENO = "imagery/perito_moreno"
 NINE_DATES = ("0101", "0106", "0131", "0210", "0220", "0227", "0313", "0316", "0328")
 OVERCAST = "0106"
 
 
-def read_moreno(dates, window):
+def read_moreno(data, dates, window):
     """The red band of each date on a map near the glacier's true place, and its outline."""
-    red = {day: np.asarray(Image.open(MORENO / f"2020{day}.jpg").getchannel("R")) for day in {*dates, OVERCAST}}
+    red = {day: np.asarray(Image.open(data / MORENO / f"2020{day}.jpg").getchannel("R")) for day in {*dates, OVERCAST}}
     grid = GeoBox(red[OVERCAST].shape, Affine(10, 0, 622_000, 0, -10, 4_411_000), "EPSG:32718")
     # Cloud is bright all over the cut-out, whose edge rings.
     inside = ndimage.minimum_filter(red[OVERCAST], 5) > 40
-    ice = (ndimage.median_filter(np.asarray(Image.open(MORENO / "mask.jpg").convert("L")), 3) > 240)[window]
+    ice = (ndimage.median_filter(np.asarray(Image.open(data / MORENO / "mask.jpg").convert("L")), 3) > 240)[window]
     shapes = rasterio.features.shapes(ice.astype("u1"), ice, transform=grid[window].affine)
     outline = max((shapely.geometry.shape(shape) for shape, _ in shapes), key=shapely.area)
     images = {day: wrap_xr(np.where(inside, 30.0 * red[day] + 30, np.nan), grid)[window] for day in dates}
@@ -79,8 +79,8 @@ def assert_same_flow(mosaic, ordinary, cells):
     assert abs(np.angle(factor, deg=True)) < 1
 
 
-def test_yahtse_has_the_speeds_of_its_one_pair_and_none_on_the_fjord(tmp_path):
-    items, trunk = og.local_items(DATA / "imagery/yahtse_landsat8_2016"), ROOT / "docs/yahtse_trunk.geojson"
+def test_yahtse_has_the_speeds_of_its_one_pair_and_none_on_the_fjord(data, tmp_path):
+    items, trunk = og.local_items(data / "imagery/yahtse_landsat8_2016"), ROOT / "docs/yahtse_trunk.geojson"
     fjord = gpd.GeoSeries([shapely.box(471_500, 6_665_900, 474_000, 6_667_100)], crs=32607).to_crs(4326)
     outlines = gpd.GeoDataFrame({"id": ["trunk", "gone"]}, geometry=[*gpd.read_file(trunk).geometry, *fjord], crs=4326)
     result = og.measure_region(outlines, 2016, source=items, output=tmp_path / "region", progress=False)
@@ -96,9 +96,9 @@ def test_yahtse_has_the_speeds_of_its_one_pair_and_none_on_the_fjord(tmp_path):
     assert rows.loc["gone", "covered"] < 0.05
 
 
-def test_explain_times_a_block_of_a_folder_of_images_and_writes_nothing(tmp_path):
+def test_explain_times_a_block_of_a_folder_of_images_and_writes_nothing(data, tmp_path):
     region = {"outlines": str(ROOT / "docs/yahtse_trunk.geojson"), "years": 2016}
-    search = {"source": str(DATA / "imagery/yahtse_landsat8_2016")}
+    search = {"source": str(data / "imagery/yahtse_landsat8_2016")}
     (path := tmp_path / "run.yaml").write_text(json.dumps({"output": "out", "search": search, "region": region}))
     estimated, measured = (
         json.loads(
@@ -115,8 +115,8 @@ def test_explain_times_a_block_of_a_folder_of_images_and_writes_nothing(tmp_path
     ("dates", "window"),
     [(("0131", "0210", "0220"), np.s_[200:1000, 600:1100]), *long((NINE_DATES, np.s_[:, :]))],
 )
-def test_perito_moreno_in_two_zones_has_the_speeds_of_an_ordinary_run_and_no_seam(dates, window, tmp_path):
-    images, outlines = read_moreno(dates, window)
+def test_perito_moreno_in_two_zones_has_the_speeds_of_an_ordinary_run_and_no_seam(data, dates, window, tmp_path):
+    images, outlines = read_moreno(data, dates, window)
     outlines.to_file(ice := tmp_path / "ice.gpkg")
     middle = images["0131"].sizes["x"] // 2
     halves = {"18FXK": np.s_[:, : middle + 80], "19FBE": np.s_[:, middle - 80 :]}

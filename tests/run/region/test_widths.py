@@ -10,14 +10,13 @@ import ogive as og
 from ogive import flags
 from ogive.products.regional._table import UNRESOLVED
 from ogive.testing.ranges import RangeSpec, make_range, scores
-from support import DATA
 
 pytestmark = [pytest.mark.real, pytest.mark.slow]
 
 
 @pytest.mark.long
-def test_small_glaciers_have_the_right_mean_or_a_reason(tmp_path):
-    inventory = gpd.read_file(DATA / "outlines/rgi7_alps_montblanc/Alpes_RGI7.shp")
+def test_small_glaciers_have_the_right_mean_or_a_reason(data, tmp_path):
+    inventory = gpd.read_file(data / "outlines/rgi7_alps_montblanc/Alpes_RGI7.shp")
     truth = make_range(tmp_path / "range", RangeSpec.mont_blanc(tile_size=4800.0), inventory=inventory)
     result = og.measure_region(truth.outlines, 2022, source=truth.source, output=tmp_path / "out", progress=False)
     classes = scores.score_widths(truth, result.glaciers)
@@ -30,9 +29,9 @@ def test_small_glaciers_have_the_right_mean_or_a_reason(tmp_path):
     assert (result.open_mosaic()["flag"] == flags.TOO_NARROW).any()
 
 
-def test_rock_stays_stable_ground_although_the_scenes_are_tilted(tmp_path):
+def test_rock_stays_stable_ground_although_the_scenes_are_tilted(data, tmp_path):
     """The ends of this tile lie as far apart in a pair as those of a tile twice as wide usually do."""
-    inventory = gpd.read_file(DATA / "outlines/rgi7_alps_montblanc/Alpes_RGI7.shp")
+    inventory = gpd.read_file(data / "outlines/rgi7_alps_montblanc/Alpes_RGI7.shp")
     spec = replace(RangeSpec.mont_blanc(tile_size=4800.0), tilt=3.0)
     truth = make_range(tmp_path / "range", spec, inventory=inventory)
     result = og.measure_region(truth.outlines, 2022, source=truth.source, output=tmp_path / "out", progress=False)
