@@ -5,6 +5,7 @@ the newest Python of this machine gets.
 """
 
 import ast
+import json
 import os
 import re
 import shutil
@@ -19,8 +20,10 @@ from pathlib import Path
 import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
+from packaging.version import Version
 
 from support import LONG, ROOT, long
+from support.errors import MissingError
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 
@@ -101,9 +104,26 @@ def call(*command: object, cwd: Path) -> str:
     return done.stdout
 
 
-def uv() -> str | None:
-    """uv makes environments in seconds; the standard library and pip do the same, slower."""
-    return shutil.which("uv", path=str(Path(sys.executable).parent)) or shutil.which("uv")
+def find_uv() -> str:
+    """Return the program uv. Unlike pip, it can install the lowest versions."""
+    found = shutil.which("uv", path=str(Path(sys.executable).parent)) or shutil.which("uv")
+    if found is None:
+        raise MissingError("uv", rule="must be installed", fix="pip install uv")
+    return found
+
+
+def assert_lowest_versions(python: Path, requirements: list[str]) -> None:
+    """Check that an environment has exactly the lower bound of each requirement."""
+    listed = json.loads(call(find_uv(), "pip", "list", "--format", "json", "--python", python, cwd=python.parent))
+    installed = {canonicalize_name(package["name"]): Version(package["version"]) for package in listed}
+    bounds = {
+        canonicalize_name(requirement.name): Version(specifier.version)
+        for requirement in map(Requirement, requirements)
+        for specifier in requirement.specifier
+        if specifier.operator == ">="
+    }
+    assert len(bounds) > 30
+    assert {name: installed[name] for name in bounds} == bounds
 
 
 def newest_python() -> str:
@@ -188,21 +208,20 @@ def test_wheel_works_in_an_empty_environment(
 ) -> None:
     elsewhere = tmp_path / "elsewhere"
     elsewhere.mkdir()
-    python, tool = home / "bin" / "python", uv()
+    python, tool = home / "bin" / "python", find_uv()
     source = newest_python() if versions == "newest" else sys.executable
     with capsys.disabled():
         print(f"\n{versions} versions: with {source}")  # noqa: T201
-    tools = [t for t in PROJECT["optional-dependencies"]["quick"] if t.startswith(("pytest>", "hypothesis>"))]
-    packages = [f"{wheel}[netcdf]", *tools]
-    if tool:
-        call(tool, "venv", "--quiet", "--python", source, home, cwd=elsewhere)
-        lowest = ["--resolution", "lowest-direct"] if versions == "lowest" else []
-        call(tool, "pip", "install", "--quiet", "--python", python, *lowest, *packages, cwd=elsewhere)
-    elif versions == "lowest":
-        pytest.skip("pip installs no lowest versions; uv does")
+    tools = [t for t in PROJECT["optional-dependencies"]["test"] if t.startswith(("pytest>", "hypothesis>"))]
+    call(tool, "venv", "--quiet", "--python", source, home, cwd=elsewhere)
+    install = [tool, "pip", "install", "--quiet", "--python", python, f"{wheel}[netcdf]", *tools]
+    if versions == "lowest":
+        # uv lowers only the packages that its command names, and not those that a wheel requires.
+        requirements = PROJECT["dependencies"] + PROJECT["optional-dependencies"]["netcdf"]
+        call(*install, "--resolution", "lowest-direct", *requirements, cwd=elsewhere)
+        assert_lowest_versions(python, requirements)
     else:
-        call(source, "-m", "venv", home, cwd=elsewhere)
-        call(python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", *packages, cwd=elsewhere)
+        call(*install, cwd=elsewhere)
     kernel = KERNELS["long" if LONG else "quick"]
     assert "valid" in call(python, "-c", SMOKE.replace("KERNEL", kernel), cwd=elsewhere)
     command = home / "bin" / "ogive"
