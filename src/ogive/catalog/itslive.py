@@ -135,8 +135,10 @@ def _read_table(table: str | Path | None) -> gpd.GeoDataFrame:
     """Read the cubes that exist from a static table; None stands for the table of ITS_LIVE."""
     parameters = {} if table is None else {"itslive_url": str(table)}
     entry = open_catalog("products", **parameters)["itslive-cubes"]
+    # For the web, fsspec needs aiohttp, which ogive does not install.
+    options = {"with_fsspec": False} if table is None or is_http(str(table)) else {}
     try:
-        cubes = entry.read()
+        cubes = entry.read(**options)
     except Exception as error:  # whatever GDAL or the connection says
         raise SearchError("ITS_LIVE cubes", rule="must be a GeoJSON that can be read", value=error) from error
     # The table exists with column names of ten letters, too, as a shapefile leaves them.
