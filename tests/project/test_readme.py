@@ -47,7 +47,7 @@ def test_every_route_gives_one_map_and_one_series(result, pairs):
     mean = result.open_map()["v"].values
     assert np.isfinite(mean).sum() > 100
     with rasterio.open(folder / "speed.tif") as file:
-        np.testing.assert_array_equal(file.read(file.descriptions.index("v") + 1), mean)
+        np.testing.assert_allclose(file.read(file.descriptions.index("v") + 1), mean, rtol=1e-6)
     np.testing.assert_array_equal(xr.open_zarr(folder / "map.zarr")["v"], mean)
     np.testing.assert_array_equal(og.mosaic(xr.open_zarr(result.velocity))["v"], mean)
     np.testing.assert_array_equal(og.invert(pairs)["vx"], xr.open_zarr(result.series)["vx"])

@@ -4,7 +4,9 @@ A test declares nothing. It imports its packages and uses its fixtures, and the 
 With `--fail-on-missing`, that error stays a failure.
 """
 
+import doctest
 import re
+import sys
 import textwrap
 import traceback
 from collections import Counter, defaultdict
@@ -42,6 +44,10 @@ def pytest_exception_interact(node: pytest.Collector, call: pytest.CallInfo[Any]
     """Skip a whole file that imports a missing package."""
     if isinstance(report, pytest.CollectReport):
         _skip_if_missing(node, call, report)
+        # pytest keeps the half-imported module, and the next import would get that instead of the error.
+        for name, module in list(sys.modules.items()):
+            if name.endswith(f".{node.path.stem}") and getattr(module, "__file__", None) == str(node.path):
+                del sys.modules[name]
 
 
 def _skip_if_missing(
@@ -55,7 +61,10 @@ def _skip_if_missing(
             report.outcome = "skipped"
             report.longrepr = (str(node.path), 1, reason)
             return
-        error = error.__cause__ or error.__context__
+        if isinstance(error, doctest.UnexpectedException):
+            error = error.exc_info[1]
+        else:
+            error = error.__cause__ or error.__context__
 
 
 def _describe_missing(error: BaseException) -> str | None:
