@@ -23,7 +23,7 @@ from ogive import run
 from ogive.core._storage import ledger
 from support import GOLDEN, long
 from support.missing import resolve_installed
-from support.runs import answer_only, blank_pictures, correct_as_in_version_0_3, plain_report
+from support.runs import answer_only, blank_pictures, correct_as_in_version_0_3
 
 RELEASES = {path.name.split(".")[0].removeprefix("results-"): path for path in sorted(GOLDEN.glob("results-*.zip*"))}
 """c441b2e7 also stands for 448ace55: they have the same names and interface, and differ in one error of clusters.
@@ -40,7 +40,11 @@ WITH_MEAN_MAP = [release for release in RELEASES if release not in ("3243ade", "
 """The releases whose runs have a mean map, and that also froze a run without rock."""
 WITHOUT_LEVEL = ("2770afcc", "c441b2e7")
 """Those of them whose series did not take its level from the mean map."""
-JOBS = [*product(CONTINUED, ["run", "region"]), *product(PLAIN, ["run"])]
+JOBS = [
+    pytest.param(*job, marks=() if job == ("8094aa52", "run") else pytest.mark.slow)
+    for job in (*product(CONTINUED, ["run", "region"]), *product(PLAIN, ["run"]))
+]
+"""`make test` resumes and updates the run of the newest release."""
 MATCHES = {"vx": 0.05, "vy": 0.05, "corr": 1e-4, "flag": 0}
 """What must not change, with its tolerance: 0.05 m/yr is 0.00014 px in the shortest pair. Errors may be corrected."""
 MAPS = {"dhdt": {"dhdt": 1e-4, "elevation": 1e-2, "count": 0}, "strain": {"e1": 1e-5, "e2": 1e-5, "rotation": 1e-5}}
@@ -209,7 +213,8 @@ def test_fusions_areas_and_gates_keep_their_values_and_errors(results, make) -> 
 def test_a_finished_run_is_reported_from_its_stores(results, output: str) -> None:
     """A report estimates the mean map anew if it is missing, or was made by another version."""
     before = {path: ledger(path) for path in Path(output).glob("*.zarr") if path.stem != "map"}
-    result = run.report(output)
+    with blank_pictures():
+        result = run.report(output)
     assert Path(output, "report.html").is_file()
     assert np.isfinite(open_whole(Path(output, "map.zarr"))["v"]).any()
     assert result.map.is_file()
@@ -220,7 +225,8 @@ def test_a_finished_run_is_reported_from_its_stores(results, output: str) -> Non
 def test_a_finished_region_is_reported_with_the_columns_of_its_table(results) -> None:
     """Later releases may correct the mosaic, so the speeds need only agree within their errors."""
     before = pd.read_csv("region/glaciers.csv")
-    assert run.run(run.load("region.yaml"), progress=False).failed == {}
+    with blank_pictures():
+        assert run.run(run.load("region.yaml"), progress=False).failed == {}
     assert Path("region/report.html").is_file()
     after = pd.read_csv("region/glaciers.csv")
     assert set(after) >= set(before)
@@ -256,9 +262,9 @@ def test_an_unfinished_job_is_finished_as_it_was_begun(results, job: str) -> Non
 
 @pytest.mark.parametrize(("results", "job"), JOBS, indirect=["results"])
 @pytest.mark.parametrize("step", ["update", *long("again")])
+@answer_only()
 def test_a_finished_job_keeps_its_matches(results, job: str, step: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """A second run reads the run file; an update reads the settings that the release saved, and finds a new scene."""
-    monkeypatch.setattr("ogive.run.summary.write", plain_report)
     monkeypatch.setattr("ogive.run.region._run.write_report", lambda *_: None)
     before = {path: (open_whole(path), ledger(path)) for path in list_matches(job)}
     if step == "again":

@@ -6,6 +6,7 @@ from benchmarks.maps import mean_maps
 
 import ogive as og
 from support import long
+from support.runs import answer_only, blank_pictures
 
 pytestmark = [pytest.mark.real, pytest.mark.slow]
 
@@ -13,8 +14,10 @@ pytestmark = [pytest.mark.real, pytest.mark.slow]
 @pytest.mark.real("imagery/swiss_s2_fiescher_be", "imagery/swiss_s2_oberaletsch")
 @pytest.mark.parametrize(("name", "slow", "fast"), [("Fiescher", 9, 19), *long(("Oberaletsch", 4.2, 22))])
 def test_icefalls_flow_and_basins_are_no_noise(tmp_path, name, slow, fast):
-    data, run = mean_maps.run_swiss(name, tmp_path)
-    result = og.run.report(run)
+    with answer_only():
+        data, run = mean_maps.run_swiss(name, tmp_path)
+    with blank_pictures():
+        result = og.run.report(run)
     mean = result.open_map().compute()
     scores = mean_maps.score_swiss(mean, data, pyproj.CRS(mean["mapping"].attrs["crs_wkt"]))
     assert scores["valid [%]"] > 95

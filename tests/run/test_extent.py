@@ -56,6 +56,7 @@ def fjord(tmp_path_factory):
 
 
 def measure(folder, area, output, *, check_errors=False, **settings):
+    settings.setdefault("kernel", {"max_shift": 32})
     with mock.patch.object(summary, "write", plain_report) if check_errors else answer_only():
         return og.measure(area, source=folder / "images", output=output, invert=None, progress=False, **settings)
 

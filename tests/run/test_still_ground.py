@@ -11,6 +11,7 @@ from ogive.run._answer import describe_speed, measure_speed
 from ogive.run._paper.rock import summarize_rock
 from support.changing import GRID, list_days, make_changing, season
 from support.coasts import COLUMN
+from support.real_runs import measure_outlined
 from support.snow import ICE, PER_YEAR, make_map, make_pairs, make_patches
 
 pytestmark = pytest.mark.slow
@@ -58,10 +59,10 @@ def test_one_patch_that_may_be_false_counts_as_one_observation_of_the_pace():
 
 @pytest.mark.real("imagery/still_s2_planchon_clear", "imagery/still_s2_planchon_nir")
 @pytest.mark.parametrize("name", ["clear", pytest.param("nir", marks=pytest.mark.long)])
-def test_a_snowy_mountain_gets_no_glacier(data, tmp_path, name):
+def test_a_snowy_mountain_gets_no_glacier(data, name):
     folder = data / f"imagery/still_s2_planchon_{name}"
     ice = folder / "outline.geojson"
-    result = og.measure(ice, source=folder / "images", ice=ice, output=tmp_path / "run", workers=1, progress=False)
+    result = measure_outlined(folder)
     assert result.summary["Speed"].startswith("under ")
     assert "fastest" not in result.summary["Speed"]
     assert "Change" not in result.summary

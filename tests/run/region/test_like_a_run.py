@@ -11,6 +11,8 @@ from scipy import ndimage
 
 import ogive as og
 from ogive.areas._period_map import map_period
+from support.real_runs import measure_outlined
+from support.runs import answer_only, blank_pictures
 
 pytestmark = pytest.mark.slow
 
@@ -47,11 +49,12 @@ def write_surge(folder):
     gpd.GeoDataFrame(geometry=[make_box(15, 95, 125, 200)], crs=CRS).to_file(folder / "sea.gpkg")
 
 
-def compare_routes(ice, images, year, output, cell_factor=1.5, **stable):
+def compare_routes(ice, images, year, output, cell_factor=1.5, run=None, **stable):
     """Check that maps, yearly means and errors agree; return the region's row and the results of both routes."""
     options = {"source": images, "workers": 1, "progress": False}
-    run = og.measure(None, stable={"ice": ice, **stable}, output=output / "run", **options)
-    region = og.measure_region(ice, year, stable=stable, output=output / "region", **options)
+    with answer_only(), blank_pictures():
+        run = run or og.measure(None, stable={"ice": ice, **stable}, output=output / "run", **options)
+        region = og.measure_region(ice, year, stable=stable, output=output / "region", **options)
     series, mosaic = run.open_series(), region.open_mosaic().compute()
     bounds = series["time_bnds"].values
     period = np.array([str(year), str(year + 1)], "M8[ns]").clip(bounds.min(), bounds.max())
@@ -107,6 +110,7 @@ def test_a_fast_outlet(data, tmp_path):
 def test_a_still_snowy_mountain(data, tmp_path):
     folder = data / "imagery/still_s2_planchon_clear"
     # A few vectors decide whether this run calibrates its errors on rock or on ice. That changes them by a quarter.
-    rows, region, _ = compare_routes(folder / "outline.geojson", folder / "images", 2026, tmp_path, cell_factor=1.7)
+    options = {"cell_factor": 1.7, "run": measure_outlined(folder)}
+    rows, region, _ = compare_routes(folder / "outline.geojson", folder / "images", 2026, tmp_path, **options)
     assert (rows["v_whole"] < 1.96 * rows["v_whole_error"]).all()
     assert "±" not in region.summary["Speed"], "no speed is named"
