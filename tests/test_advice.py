@@ -56,6 +56,7 @@ def test_every_name_is_marked() -> None:
     assert [fix for fix in advice.list_fixes() if advice.find_unmarked(fix.text)] == []
 
 
+@pytest.mark.slow
 def test_values_are_filled_in_after_the_marks_are_read() -> None:
     for module, tree in advice.parse_modules().items():
         for call in ast.walk(tree):

@@ -157,6 +157,7 @@ def test_variables_of_series(method: str) -> None:
         assert_known(name, attrs)
 
 
+@pytest.mark.slow
 def test_tables_along_lines_and_triangles(velocity: xr.Dataset) -> None:
     x, y = velocity["x"].values, velocity["y"].values
     series = og.invert(velocity.isel(y=slice(0, 2), x=slice(0, 2)), every="180D")

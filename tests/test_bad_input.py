@@ -129,7 +129,6 @@ def desk(tmp_path: Path, world: World, capsys: pytest.CaptureFixture[str], monke
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_the_input_is_good_before_it_is_spoiled(desk: Desk) -> None:
     desk.write()
     code, text = desk.command("run", desk.folder / "run.yaml", "--json")
@@ -166,6 +165,7 @@ def test_one_scene_only(desk: Desk) -> None:
     desk.refuse("at least two", "found")
 
 
+@pytest.mark.slow
 def test_no_pair_within_the_days(desk: Desk) -> None:
     desk.refuse("days", pairs={"days": [300, 400]})
 
@@ -183,12 +183,14 @@ def test_a_truncated_file(desk: Desk) -> None:
     desk.refuse(desk.items[1].id, "its pixels must be readable", str(path), code=1, unreadable="fail")
 
 
+@pytest.mark.slow
 def test_a_file_that_is_no_image(desk: Desk) -> None:
     desk.own_files()
     desk.path(2).write_text("<html>Sign in to continue</html>")
     desk.refuse(desk.items[2].id, "its pixels must be readable", code=1, unreadable="fail")
 
 
+@pytest.mark.slow
 def test_a_missing_file(desk: Desk) -> None:
     desk.own_files()
     desk.path(0).unlink()
@@ -221,7 +223,6 @@ def test_nothing_but_missing_files(desk: Desk) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_404(desk: Desk) -> None:
     folder = desk.world.items_file.parent
     paths = [f"/{Path(i.assets['nir'].href).relative_to(folder)}" for i in desk.items]
@@ -257,7 +258,6 @@ def finished(desk: Desk, *, report: bool = False) -> Path:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_store_of_a_newer_schema(desk: Desk) -> None:
     matches = finished(desk)
     zarr.open_group(str(matches), mode="r+", use_consolidated=False).attrs["schema_version"] = 999
@@ -270,6 +270,7 @@ def test_a_store_of_a_newer_schema(desk: Desk) -> None:
     assert (code, text) == (1, "")
 
 
+@pytest.mark.slow
 def test_an_existing_path_that_is_no_ogive_store(desk: Desk) -> None:
     foreign = desk.folder / "result" / "matches.zarr"
     zarr.create_group(str(foreign)).create_array("temperature", data=np.arange(4.0))
@@ -282,7 +283,6 @@ def test_an_existing_file_where_the_output_should_be(desk: Desk) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_ledger_that_is_missing(desk: Desk) -> None:
     matches = finished(desk)
     shutil.rmtree(matches.with_name("matches.zarr.ledger"))
@@ -295,11 +295,13 @@ def test_a_search_range_of_0(desk: Desk) -> None:
     assert "Fix: search = maximum speed" in line
 
 
+@pytest.mark.slow
 def test_a_chip_larger_than_the_image(desk: Desk) -> None:
     line = desk.refuse("must fit into the image", "120 x 150 px", kernel={"name": "ncc", "chip": 400, "search": 4})
     assert "at most 120 px" in line
 
 
+@pytest.mark.slow
 def test_scenes_without_data(desk: Desk) -> None:
     desk.own_files()
     for k in range(3):
@@ -307,6 +309,7 @@ def test_scenes_without_data(desk: Desk) -> None:
     desk.refuse("at least two", "usable pixels", desk.items[0].id)
 
 
+@pytest.mark.slow
 def test_a_mask_that_covers_every_scene(desk: Desk) -> None:
     desk.own_files()
     for k in range(3):
@@ -321,17 +324,20 @@ def outline(desk: Desk, name: str, west: float, south: float, east: float, north
     return name
 
 
+@pytest.mark.slow
 def test_rock_that_the_ice_covers(desk: Desk) -> None:
     ice = outline(desk, "ice.geojson", 7, 45, 9, 48)
     line = desk.refuse("masks cover everything", "no stable ground", stable={"ice": ice, "rock": ice})
     assert "Fix: use a larger area" in line
 
 
+@pytest.mark.slow
 def test_water_that_covers_the_ice(desk: Desk) -> None:
     ice, sea = outline(desk, "ice.geojson", 7, 45, 9, 48), outline(desk, "sea.geojson", 6, 44, 10, 49)
     desk.refuse("stable.water", "must leave some ice", "Fix: draw", stable={"ice": ice, "water": sea})
 
 
+@pytest.mark.slow
 def test_outlines_elsewhere(desk: Desk) -> None:
     ice = outline(desk, "ice.geojson", 20, 60, 21, 61)
     desk.refuse("ice.geojson", "no polygon covers a cell", "Fix: check", stable={"ice": ice})
@@ -352,7 +358,6 @@ def test_a_run_file_with_an_unknown_word(desk: Desk) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_changed_search_range_is_matched_again_as_advised(desk: Desk) -> None:
     matches, again = finished(desk), ("run", desk.folder / "run.yaml", "--json", "--overwrite")
     own = matches.parent / "profile.png"  # this run has no profile
@@ -372,6 +377,7 @@ def test_a_changed_search_range_is_matched_again_as_advised(desk: Desk) -> None:
     assert {path: path.stat().st_mtime_ns for path in matches.rglob("*")} == written
 
 
+@pytest.mark.slow
 def test_overwrite_replaces_no_store_of_others(desk: Desk) -> None:
     zarr.create_group(str(desk.folder / "result" / "series.zarr")).create_array("heat", data=np.arange(4.0))
     desk.refuse("is not an ogive store", code=1, arguments=("run", desk.folder / "run.yaml", "--overwrite"))

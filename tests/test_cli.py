@@ -154,6 +154,7 @@ def test_an_error_is_one_line_however_the_commands_are_called(tmp_path: Path) ->
     assert "backslash" in complaint("", invoke("explain", tmp_path / "run.yaml", code=2).stderr)
 
 
+@pytest.mark.slow
 def test_help_lists_every_command() -> None:
     text = invoke("--help").stdout
     commands = [
@@ -218,12 +219,14 @@ def test_search(world: World, tmp_path: Path) -> None:
     assert text.count("2022") >= len(world.items)
 
 
+@pytest.mark.slow
 def test_search_by_a_box(world: World) -> None:
     west, south, east, north = world.items[0].bbox or ()
     everything = told("search", f"{west},{south},{east},{north}", "--source", world.items_file)
     assert len(everything) == len(world.items)
 
 
+@pytest.mark.slow
 def test_items_of_a_folder(world: World, tmp_path: Path) -> None:
     folder = tmp_path / "scenes"
     folder.mkdir()
@@ -266,7 +269,6 @@ def test_explain(run_file: Path, finished: Path, world: World) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_run_tells_machines_where_things_are(run_file: Path, finished: Path) -> None:
     before = contents(finished / "matches.zarr")
     result = told("run", run_file)
@@ -284,7 +286,6 @@ def test_run_tells_machines_where_things_are(run_file: Path, finished: Path) -> 
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_report(finished: Path, tmp_path: Path) -> None:
     shutil.copytree(finished, tmp_path / "copy")
     (tmp_path / "copy" / "report.html").unlink()
@@ -307,6 +308,7 @@ def test_status(velocity: Path) -> None:
     assert f"block {row.stem}: ReadError" in invoke("status", velocity).stdout
 
 
+@pytest.mark.slow
 def test_verify_finds_and_repairs(velocity: Path, finished: Path, run_file: Path) -> None:
     assert "whole" in invoke("verify", velocity).stdout
     assert told("verify", velocity) == []
@@ -320,7 +322,6 @@ def test_verify_finds_and_repairs(velocity: Path, finished: Path, run_file: Path
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_repaired_matches_are_computed_again(run_file: Path, finished: Path, tmp_path: Path) -> None:
     folder = tmp_path / "job"
     folder.mkdir()
@@ -347,7 +348,6 @@ def test_invert(finished: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_it_says_where_a_series_has_no_value_and_why(finished: Path, tmp_path: Path) -> None:
     """A store may be whole and yet hold nothing: after three cloudy images the exit code is 0."""
     assert re.search(r"\d+ of \d+ cells .* \d+ valid pairs", invoke("report", finished, "--verbose").stdout)
@@ -442,7 +442,6 @@ def test_export_of_all_dates_vectors_and_a_figure(finished: Path, tmp_path: Path
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_export_of_a_date_within_outlines_and_over_an_image(finished: Path, world: World, tmp_path: Path) -> None:
     source = finished / "series.zarr"
     series = store.open_velocity(source)
@@ -461,6 +460,7 @@ def test_export_of_a_date_within_outlines_and_over_an_image(finished: Path, worl
     assert (over < 25).mean() > 0.1 > (plain < 25).mean()  # the ground is nearly black in that image
 
 
+@pytest.mark.slow
 def test_export_to_another_suffix_names_the_choices(
     finished: Path, tmp_path: Path, refused: Callable[..., str]
 ) -> None:
@@ -471,7 +471,6 @@ def test_export_to_another_suffix_names_the_choices(
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_exit_codes_of_the_installed_script(finished: Path, tmp_path: Path) -> None:
     done = script("status", finished / "matches.zarr")
     assert (done.returncode, done.stderr) == (0, "")
@@ -530,6 +529,7 @@ def test_units_in_brackets_stay_in_help_texts() -> None:
     assert "ogive[notebook]" in said["explore"]
 
 
+@pytest.mark.slow
 def test_scenes_keep_id_and_date_in_80_columns(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cli._app, "console", Console(width=80))
     text = invoke("search", world.outlines, "--source", world.catalog).stdout

@@ -33,7 +33,6 @@ from public_calls import (
 )
 from support import LONG, long
 
-pytestmark = pytest.mark.slow
 WRONG = [object(), *([None, "nonsense", 3, [{}]] if LONG else [])]
 ADDRESSES = {"source", "client"}
 """Arguments whose text or default names another machine: they only get an object."""
@@ -79,6 +78,7 @@ def record_call(name, inputs, folder):
     return arguments.accepts_text(calls[0][0]), calls[0][1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", select_calls(CALLS | WITHOUT_DATASETS, COSTLY))
 def test_a_wrong_argument_is_named_in_an_ogive_error(inputs, tmp_path, monkeypatch, name):
     raw, refused = [], 0
@@ -101,18 +101,21 @@ def test_a_wrong_argument_is_named_in_an_ogive_error(inputs, tmp_path, monkeypat
     assert refused
 
 
+@pytest.mark.slow
 def test_a_misspelt_keyword_gets_the_right_one(inputs):
     with pytest.raises(ParameterError, match="Fix: write every=") as raised:
         og.invert(inputs.velocity, evry="MS")
     assert isinstance(raised.value, TypeError)
 
 
+@pytest.mark.slow
 def test_the_first_argument_has_the_same_names_everywhere(inputs):
     for name in ("data", "dataset", "ds", "velocity"):
         assert_same(og.flowline(**{name: inputs.series}, x=X, y=Y), og.flowline(inputs.series, X, Y))
         assert og.why(**{name.replace("velocity", "data"): inputs.series}, x=X, y=Y) == og.why(inputs.series, X, Y)
 
 
+@pytest.mark.slow
 def test_a_date_leaves_a_single_map_beside_a_series_alone(inputs):
     july = og.view.difference_map(inputs.series, inputs.mosaic, when="1990-07")
     assert_same(
@@ -189,6 +192,7 @@ PLACES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", select_calls(PLACES, [*COSTLY, "flowline"]))
 def test_every_form_of_a_place_gives_the_same(inputs, tmp_path, name):
     shape, call = PLACES[name]
@@ -201,18 +205,21 @@ def test_every_form_of_a_place_gives_the_same(inputs, tmp_path, name):
         np.testing.assert_allclose(got, expected, rtol=1e-4, atol=1e-4)
 
 
+@pytest.mark.slow
 def test_a_closed_line_keeps_its_start_and_direction(inputs):
     for ring in (shapely.get_coordinates(PATCH), shapely.get_coordinates(PATCH)[::-1]):
         closed, opened = (og.along(inputs.series, points).isel(distance=slice(8)) for points in (ring, ring[:-1]))
         xr.testing.assert_equal(closed, opened)
 
 
+@pytest.mark.slow
 def test_a_point_may_be_two_numbers_in_degrees(inputs):
     lon, lat = shapely.get_coordinates(gpd.GeoSeries([POINT], crs=32632).to_crs(4326)).ravel()
     np.testing.assert_allclose(og.flowline(inputs.series, lon, lat), og.flowline(inputs.series, POINT), atol=1e-3)
     assert og.why(inputs.series, lon, lat) == og.why(inputs.series, POINT.x, POINT.y)
 
 
+@pytest.mark.slow
 def test_a_mask_serves_as_an_area_on_any_grid(inputs, tmp_path):
     path = og.export.to_geotiff(inputs.mosaic.assign(ice=inputs.ice * 1.0), tmp_path / "ice.tif", variable="ice")
     expected = og.areas.mean(inputs.series, ICE)["v"]
@@ -224,6 +231,7 @@ def test_a_mask_serves_as_an_area_on_any_grid(inputs, tmp_path):
         og.masks.ice(og.export.to_geotiff(inputs.mosaic, tmp_path / "v.tif"), inputs.raw)
 
 
+@pytest.mark.slow
 def test_an_rgi_id_is_looked_up_in_the_given_outlines(inputs):
     rgi_id = "RGI2000-v7.0-G-11-00001"
     inventory = ICE.assign(rgi_id=rgi_id)
@@ -242,6 +250,7 @@ WHEN = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", WHEN if LONG else ["regrid"])
 def test_a_time_is_a_date_or_a_position_and_a_dataset_may_be_a_path(inputs, tmp_path, name):
     call = lambda data, when: content(WHEN[name](data, when, tmp_path))  # noqa: E731
@@ -255,6 +264,7 @@ def test_a_time_is_a_date_or_a_position_and_a_dataset_may_be_a_path(inputs, tmp_
         assert_same(call(inputs.series, year), call(inputs.series, 1990))
 
 
+@pytest.mark.slow
 def test_a_date_selects_the_pairs_that_span_it(inputs):
     pairs, day = inputs.velocity, np.datetime64("1990-06-25")
     spanning = pairs.isel(
@@ -264,6 +274,7 @@ def test_a_date_selects_the_pairs_that_span_it(inputs):
     assert_same(og.flowline(pairs, X, Y, when="1990-06-25"), og.flowline(spanning, X, Y))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("when", "message"),
     [
@@ -294,6 +305,7 @@ def pictures(inputs, tmp_path_factory):
     return cube, og.track(cube, og.make_pairs(cube), KERNEL).compute()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "inside", "outside"),
     [
@@ -322,6 +334,7 @@ def test_pictures_take_outlines_in_their_metres(inputs, pictures, tmp_path):
         np.testing.assert_array_equal(og.masks.ice(form, pictures[1]), inputs.ice)
 
 
+@pytest.mark.slow
 def test_a_wrong_mask_image_is_refused(inputs, pictures, tmp_path):
     white = Image.new("L", (216, 184), 255)
     wrong = {
@@ -351,6 +364,7 @@ def test_white_paint_over_a_real_picture_is_a_mask_and_a_picture_is_none(data):
             og.masks.ice(picture, cube)
 
 
+@pytest.mark.slow
 def test_a_notebook_shows_an_estimate_in_words(inputs):
     shown = repr(og.explain(og.track(inputs.cube, inputs.pairs, KERNEL)))
     assert "MB to read" in shown.splitlines()[0]
@@ -368,6 +382,7 @@ def test_tab_completion_offers_what_is_ours():
         assert not {"Any", "TYPE_CHECKING", "sys", "np"} & set(dir(module))
 
 
+@pytest.mark.slow
 def test_a_function_for_the_workers_may_mention_the_package(inputs, tmp_path):
     def in_years(image):
         return {"years": image / og.grid.YEAR_DAYS}

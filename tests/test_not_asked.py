@@ -20,8 +20,6 @@ from ogive.core._velocity import not_asked
 from public_calls import CALLS, GATE, LEFT, LINE, SPEED, SUMMER, TOP, X, Y, content, make_inputs
 from support import LONG
 
-pytestmark = pytest.mark.slow
-
 EDGE = LEFT + 800
 """The run has matched the west of the ice, and the rock in the south. `X`, `GATE` and the stakes lie beyond."""
 OWN, NEIGHBOUR = (
@@ -129,6 +127,7 @@ def assert_empty(maps, names):
     return is_deep
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sorted((KEEP_FLAG | NAME_THE_CAUSE | LEAVE_EMPTY) - COSTLY))
 def test_cells_that_were_not_asked_for_are_no_gaps(inputs, tmp_path, caplog, name):
     if name in NAME_THE_CAUSE:
@@ -155,6 +154,7 @@ def test_every_public_function_is_listed():
     assert sorted(name for group in groups for name in group) == sorted(CALLS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["velocity", "series", "mosaic"])
 def test_a_neighbour_gets_no_mean_from_its_rim_and_the_glacier_keeps_its_own(whole, inputs, caplog, kind):
     data = getattr(inputs, kind)
@@ -170,6 +170,7 @@ def test_a_neighbour_gets_no_mean_from_its_rim_and_the_glacier_keeps_its_own(who
     assert "min_cover" not in caplog.text
 
 
+@pytest.mark.slow
 def test_a_neighbour_gets_no_flux_and_no_balance(inputs):
     gate = [(EDGE - 80, TOP - 900), (X + 500, TOP - 300)]
     assert elevation.discharge(inputs.series, inputs.thickness, gate, min_cover=0)["discharge"].count() == 0
@@ -177,6 +178,7 @@ def test_a_neighbour_gets_no_flux_and_no_balance(inputs):
     assert elevation.mean_balance(inputs.balance, outline, min_cover=0)["balance"].isna().all()
 
 
+@pytest.mark.slow
 def test_no_map_is_filled_there(inputs):
     velocity = inputs.velocity.chunk(x=14)
     beyond = og.grid.geobox_of(velocity).pad(2)
@@ -186,6 +188,7 @@ def test_no_map_is_filled_there(inputs):
         assert_empty(og.filters.fill(one.compute(), max_distance=800), ["vx"])
 
 
+@pytest.mark.slow
 def test_another_source_measures_them_and_one_that_lies_elsewhere_does_not(whole, inputs):
     both = og.fuse([inputs.velocity, whole.velocity], names=["one", "all"])
     assert not not_asked.read_cells(og.mosaic(both)).any()
@@ -193,6 +196,7 @@ def test_another_source_measures_them_and_one_that_lies_elsewhere_does_not(whole
     assert og.mean_map(west)["vx"].where(is_other(west)).count() == 0
 
 
+@pytest.mark.slow
 def test_lazy_products_stay_lazy_and_can_be_stored(inputs, tmp_path):
     series = inputs.series.chunk(x=10)
     change, strain = og.areas.change(series, *SUMMER), og.structure.strain_rates(series)
@@ -204,12 +208,14 @@ def test_lazy_products_stay_lazy_and_can_be_stored(inputs, tmp_path):
         assert "all_cells" in file.tags()["not_asked"]
 
 
+@pytest.mark.slow
 def test_shares_of_valid_cells_count_only_those_that_were_matched(whole, inputs):
     table, expected = (og.validate.static_ground(data.velocity, whole.stable) for data in (inputs, whole))
     assert (table["count"] < expected["count"]).all()
     assert (table["valid"] > expected["valid"] - 0.1).all()
 
 
+@pytest.mark.slow
 def test_a_flow_line_says_where_the_run_ends(inputs, caplog):
     line = og.flowline(inputs.mosaic, *LINE[0])
     assert line["x"].iloc[-1] == pytest.approx(EDGE, abs=100)
@@ -220,6 +226,7 @@ def test_a_flow_line_says_where_the_run_ends(inputs, caplog):
     assert not caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_errors", [False, True])
 def test_squares_of_rock_do_not_cut_a_flow_line_short(inputs, caplog, has_errors):
     grid = og.grid.geobox_of(inputs.mosaic).pad(30)
@@ -239,6 +246,7 @@ def test_squares_of_rock_do_not_cut_a_flow_line_short(inputs, caplog, has_errors
     assert "noise" not in caplog.text
 
 
+@pytest.mark.slow
 def test_a_figure_of_places_warns_of_each_that_was_left_out(inputs, caplog):
     view.plot_series(inputs.series, {"own": OWN, "neighbour": NEIGHBOUR, "stake": (X, Y)})
     assert [text.split()[1] for text in caplog.messages if "all_cells" in text] == ["stake", "neighbour"]

@@ -28,7 +28,6 @@ from support.missing import resolve_installed
 from support.runs import READER
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("listing", sorted(GOLDEN.glob("names-*.txt")), ids=lambda path: path.stem)
 def test_all_modules_and_their_names_are_found(listing: Path) -> None:
     released = dict(line.split(":") for line in listing.read_text(encoding="utf-8").splitlines())
@@ -38,7 +37,6 @@ def test_all_modules_and_their_names_are_found(listing: Path) -> None:
         assert [part for part in released[name].split() if not hasattr(module, part)] == [], name
 
 
-@pytest.mark.slow
 def test_every_old_module_is_the_same_object_as_the_new_one() -> None:
     for old, module in resolve_installed(hook.MODULES):
         assert module is importlib.import_module(hook.MODULES[old]), old
@@ -54,7 +52,6 @@ def test_every_old_attribute_is_the_same_object_as_the_new_one() -> None:
             assert resolve_name(f"{name}:{old}") == expected, (name, old)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("module", "old"), [("ogive.run", "settled"), ("ogive.track.ladder", "Rung")])
 def test_a_star_import_gives_the_old_names(module: str, old: str, tmp_path: Path) -> None:
     (program := tmp_path / "program.py").write_text(f"from {module} import *")
@@ -104,7 +101,6 @@ assert not hasattr(toy, "other") and not hasattr(toy.ice.flow, "other")
     subprocess.run([sys.executable, "-c", program], cwd=tmp_path, check=True)
 
 
-@pytest.mark.slow
 def test_a_release_freezes_only_what_is_public(make) -> None:
     signatures = make["describe_interface"]()["signatures"]
     assert {"ogive:track", "ogive.filters:fill", "ogive.areas:mean"} <= signatures.keys()
@@ -112,7 +108,6 @@ def test_a_release_freezes_only_what_is_public(make) -> None:
     assert "._" not in make["names"]()
 
 
-@pytest.mark.slow
 def test_a_moved_module_still_runs_as_a_program() -> None:
     old, new = (
         subprocess.run([sys.executable, "-m", name], check=True, capture_output=True).stdout
@@ -123,7 +118,6 @@ def test_a_moved_module_still_runs_as_a_program() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_importing_an_old_name_neither_loads_twice_nor_hides_a_function() -> None:
     program = """
 import ogive as og
@@ -177,7 +171,6 @@ def fake_pixels(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ogive.cube._io.decode.read_aligned", lambda *_: None)
 
 
-@pytest.mark.slow
 def test_pickled_tasks_run(matches: xr.Dataset, fake_pixels: None) -> None:
     """A cube, its matches and their series, as a scheduler would keep them."""
     with zipfile.ZipFile(GOLDEN / "tasks-2.zip") as archive:
@@ -188,7 +181,6 @@ def test_pickled_tasks_run(matches: xr.Dataset, fake_pixels: None) -> None:
     assert np.isfinite(series).mean() > 0.3
 
 
-@pytest.mark.slow
 def test_pickled_tasks_of_every_step_run(folder: Path, make, matches: xr.Dataset, fake_pixels: None) -> None:
     pickled = pickle.loads((folder / "tasks.pickle").read_bytes())
     current = make["tasks"](matches.chunk()) | {"matches": matches}
@@ -200,7 +192,6 @@ def test_pickled_tasks_of_every_step_run(folder: Path, make, matches: xr.Dataset
         assert np.nanmedian(abs(result - expected)) < 1, name
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("step", ["matches", "filtered", "mosaic"])
 def test_unfinished_stores_are_finished(folder: Path, steps, step: str) -> None:
     path = folder / f"{step}.zarr"
@@ -211,7 +202,6 @@ def test_unfinished_stores_are_finished(folder: Path, steps, step: str) -> None:
     assert np.isfinite(og.open_velocity(path)["vx"]).mean() > 0.2
 
 
-@pytest.mark.slow
 def test_an_unfinished_series_opens_but_is_not_mixed_with_other_errors(folder: Path, steps) -> None:
     path, series = folder / "series.zarr", steps["series"]
     with pytest.raises(StoreError, match=r"vx_smoothing_error.*overwrite=True"):

@@ -97,7 +97,6 @@ def test_what_lies_in_a_folder(folder):
         assert not is_in_folder(href, folder)
 
 
-@pytest.mark.slow
 def test_images_are_read_by_any_spelling(folder):
     pixels = np.random.default_rng(0).integers(1, 255, (40, 40), np.uint8)
     for day in ("20200701", "20200801"):
@@ -131,6 +130,7 @@ def test_stores_are_written_by_any_spelling(folder, caplog):
     assert find_differences(first, second) == ["v.zarr/vx"]
 
 
+@pytest.mark.slow
 def test_a_second_writer_is_refused_until_the_first_is_killed(tmp_path):
     code = (
         "import os, sys, pathlib; from ogive.core._storage.lock import _lock_file\n"
@@ -170,7 +170,6 @@ ogive.write(lazy_velocity(), sys.argv[1], progress=False)
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_writer_that_was_killed_with_its_locks_is_resumed(tmp_path):
     path, pipe = tmp_path / f"{NAME}.zarr", subprocess.PIPE
     with subprocess.Popen([sys.executable, "-c", STOPS_AT_THE_THIRD_BLOCK, path], stdin=pipe, stdout=pipe) as writer:
@@ -262,7 +261,6 @@ cli.main()
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_ogive_works_without_the_names_of_posix_and_prints_utf8(tmp_path):
     plain = {name: value for name, value in os.environ.items() if name != "PYTHONIOENCODING"}
     done = subprocess.run([sys.executable, "-c", AS_ON_WINDOWS], cwd=tmp_path, env=plain, capture_output=True)
@@ -293,6 +291,7 @@ def find_faults(code):
                 yield node.lineno
 
 
+@pytest.mark.slow
 def test_the_source_names_encodings_and_nothing_that_windows_lacks():
     faulty = "a.read_text()\na.write_text(b)\na.open('w')\nsubprocess.run(a, text=True)\nos.pwrite\na.open('rb')"
     assert sorted(find_faults(faulty)) == [1, 2, 3, 4, 5]

@@ -74,7 +74,6 @@ def test_every_documented_function_of_datasets_is_called_here():
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize("name", CALLS)
 def test_any_order_and_direction_gives_the_same(inputs, tmp_path, name):
     expected = call(name, inputs, tmp_path)
@@ -192,7 +191,6 @@ STEPS = {
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize("step", STEPS)
 def test_after_a_step_of_xarray_every_function_works_or_refuses(inputs, tmp_path, step):
     after = changed(inputs, lambda data: data)

@@ -27,6 +27,7 @@ def both(data, before, after, name="dv_error"):
     return np.array([og.areas.change(data, before, after)[name][0, 0], table[name][0]])
 
 
+@pytest.mark.slow
 def test_the_change_and_its_significance():
     change = og.areas.change(FASTER, 2021, "2022")
     np.testing.assert_allclose(change["dv"], 30.0 * (ROWS < 16), atol=1e-4)
@@ -39,6 +40,7 @@ def test_the_change_and_its_significance():
     assert (rows["p_value"][1], rows["dv_normal"][2]) == pytest.approx((1, 15), abs=1e-3)
 
 
+@pytest.mark.slow
 def test_only_cells_of_both_periods_count():
     data = series(np.where(np.where(TIMES < 12, COLUMNS < 6, COLUMNS > 25), np.nan, RAMP))
     rows = og.areas.change_table(data, box(), before=2021, after=2022)
@@ -48,6 +50,7 @@ def test_only_cells_of_both_periods_count():
     assert not change["significant"].any()
 
 
+@pytest.mark.slow
 def test_missing_months_fake_no_change():
     season = 100 - 30 * np.cos(2 * np.pi * (TIMES + 0.5) / 12)
     winter = np.isin(TIMES % 12, (0, 1, 11))
@@ -59,6 +62,7 @@ def test_missing_months_fake_no_change():
     assert og.areas.change_table(unlike, box(), before=2021, after=2022)["note"][0] == "compared without Jan, Feb, Dec"
 
 
+@pytest.mark.slow
 def test_months_are_matched_across_years_and_for_pairs_but_unlike_seasons_stay():
     months = np.arange(36)[:, None, None]
     summer = np.isin(months % 12, (5, 6, 7))
@@ -71,12 +75,14 @@ def test_months_are_matched_across_years_and_for_pairs_but_unlike_seasons_stay()
         assert both(data, "2022-01/2022-03", "2022-06/2022-08", "dv") == pytest.approx(100, abs=1e-3)
 
 
+@pytest.mark.slow
 def test_years_without_a_common_month_have_no_change():
     data = series(np.where((TIMES < 6) | (TIMES >= 18), 100.0, np.nan))
     assert og.areas.change(data, 2021, 2022, min_cover=0)["dv"].isnull().all()
     assert og.areas.change_table(data, box(), before=2021, after=2022, min_cover=0)["dv"].isnull().all()
 
 
+@pytest.mark.slow
 def test_the_smoothing_of_the_chip_cancels():
     plain, smoothed = series(100.0, error=1.0), series(100.0, error=np.hypot(1.0, 8.0))
     smoothed["vx_smoothing_error"] = smoothed["vy_smoothing_error"] = xr.full_like(plain["vx"], 8.0)
@@ -84,6 +90,7 @@ def test_the_smoothing_of_the_chip_cancels():
     assert og.areas.mean(smoothed, box(0, 0, 1, 1), every="year")["vx_error"].min() > 8
 
 
+@pytest.mark.slow
 def test_drift_cancels_between_like_seasons_and_doubles_between_opposite_ones():
     days = np.diff(series(0.0)["time_bnds"].values)[:, :, None] / np.timedelta64(1, "D")
     data = series(100.0, error=np.hypot(1.0, 10 * drift_fraction(days)))
@@ -92,6 +99,7 @@ def test_drift_cancels_between_like_seasons_and_doubles_between_opposite_ones():
     assert both(data, "2021-01", "2021-07") == pytest.approx(20, rel=0.02)
 
 
+@pytest.mark.slow
 def test_an_image_of_both_periods_counts_twice_and_one_within_a_period_cancels():
     touching, apart = (pairs(100.0, [[0, 31], days], registration=10.0) for days in ([31, 62], [59, 90]))
     assert both(apart, "2021-01", "2021-03") == pytest.approx(np.sqrt(200))
@@ -101,6 +109,7 @@ def test_an_image_of_both_periods_counts_twice_and_one_within_a_period_cancels()
     assert year["vx_error"].item() == pytest.approx(np.sqrt(0.8 + 0.2 * 36))
 
 
+@pytest.mark.slow
 def test_overlapping_windows_are_no_more_data():
     monthly = series(100.0, error=5.0, step="30D")
     starts = monthly["time_bnds"].values[0, 0] + np.arange(139) * np.timedelta64(5, "D")
@@ -110,6 +119,7 @@ def test_overlapping_windows_are_no_more_data():
     assert (both(sliding, *periods) > 0.9 * both(monthly, *periods)).all()
 
 
+@pytest.mark.slow
 def test_the_map_is_lazy_and_the_same_for_any_chunks():
     data = Bend(shape=(10, 14)).pairs(0)
     expected = og.areas.change(data, 2021, 2022)
@@ -139,6 +149,7 @@ def test_periods_that_make_no_sense_are_refused(before, after, words):
         og.areas.change(FASTER, before, after)
 
 
+@pytest.mark.slow
 def test_a_change_is_drawn_with_its_significance_and_exported(tmp_path):
     change = og.areas.change(FASTER, 2021, 2022)
     for figure in (og.view.difference_map(change), og.view.layer_map(change, "change")):
@@ -155,6 +166,7 @@ def test_a_change_is_drawn_with_its_significance_and_exported(tmp_path):
         np.testing.assert_array_equal(back["dv_error"], change["dv_error"])
 
 
+@pytest.mark.slow
 def test_means_are_drawn_as_series_at_their_mean_speed():
     opposed, places = np.where(COLUMNS < 16, -50.0, 50.0), {r"$\cap$ $\ice$": box(), "west": box(0, 0, 8, 8)}
     means = og.areas.mean(series(opposed), places)
@@ -172,6 +184,7 @@ def test_means_are_drawn_as_series_at_their_mean_speed():
         og.view.plot_series(FASTER)
 
 
+@pytest.mark.slow
 def test_the_errors_of_a_stiff_series_cancel_between_years_but_not_within_one():
     stiff = series(10.0, error=2.0).assign(kappa=(("y", "x"), np.full((SIDE, SIDE), 0.01)))
     assert (both(stiff, 2021, 2022, "dvx_error") < 1).all()

@@ -14,8 +14,6 @@ from ogive.testing.itslive import itslive_cube
 from support import GOLDEN
 from support.runs import plain_report
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.long
 @pytest.mark.parametrize(("site", "widest"), [("Yahtse", 0.4), ("Berlin", 0.6), ("Kaiserberg", 3.0)])
@@ -27,6 +25,7 @@ def test_blocks_of_withheld_stable_ground(data, tmp_path, site, widest):
     assert scores["valid %"] > 50
 
 
+@pytest.mark.slow
 def test_means_and_changes_of_correlated_pairs_and_their_series():
     scores = area_errors.cubes(2, {"fast": Bend(shape=(16, 32), every=20.0)}, methods=("series",))
     assert scores["valid %"].min() > 70
@@ -66,6 +65,7 @@ def test_every_method_finds_a_speedup(method):
     assert abs(row["dv"] - truth) < 1.96 * row["dv_error"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["velocity", "series"])
 def test_released_stores_have_means_with_a_note(tmp_path, kind):
     with zipfile.ZipFile(GOLDEN / "schema-2.zip") as archive:

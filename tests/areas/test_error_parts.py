@@ -211,6 +211,7 @@ def test_a_fusion_keeps_a_part(part):
         np.testing.assert_array_equal(fused[name], pairs[name].astype(np.float32), err_msg=name)
 
 
+@pytest.mark.slow
 def test_a_fusion_counts_as_corrected_for_sunlight_only_if_all_its_sources_are():
     corrected, plain = make_with(SUNLIGHT, "pairs"), make_plain("pairs")
     assert read_pair_fields(og.fuse([corrected, corrected], names="ab"))[0]["drift"] == SIGMA

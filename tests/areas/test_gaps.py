@@ -32,6 +32,7 @@ def test_taking_data_away_leaves_the_truth_in_the_interval_or_no_value(part, lea
     assert np.median(scores["width"] / scores["RMSE"]) < 2 * 3.92, scores
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reason", [0, og.flags.NO_DATA])
 @pytest.mark.parametrize("data", [series(HOLED, windows=2), pairs(HOLED, [[0, 31], [31, 59]], noise=1.0)])
 def test_filling_changes_no_mean(data, reason):
@@ -45,6 +46,7 @@ def test_filling_changes_no_mean(data, reason):
     assert (og.areas.change(filled, "2021-01", "2021-02")["dv"].isnull() == np.isnan(HOLED)).all()
 
 
+@pytest.mark.slow
 def test_a_second_fill_starts_from_the_same_measured_cells():
     once = og.filters.fill(with_flag(series(HOLED, windows=1), 0), max_distance=400)
     assert 0 < once["vx"].isnull().sum() < 64

@@ -43,6 +43,7 @@ def test_the_mean_of_a_ramp_is_its_value_in_the_middle():
     assert means["area"] == pytest.approx(9 * 4.7 * CELL**2)
 
 
+@pytest.mark.slow
 def test_a_gate_gives_the_flow_to_its_right():
     data, line = series(100.0, 40.0), [at(3, 20), at(9, 12)]
     assert mean(data, line)["v_normal"][0] == pytest.approx(0.8 * 100 - 0.6 * 40)
@@ -64,6 +65,7 @@ def test_the_error_is_that_of_the_covariance_with_registration_added_whole(side)
     assert (means["vx_error"].item(), means["v_error"].item()) == pytest.approx((expected, expected), rel=1e-5)
 
 
+@pytest.mark.slow
 def test_noise_does_not_inflate_the_speed_and_a_bend_does_not_deflate_it():
     slow = Bend(speed=0.0, shift=0.0, cloudy=0.0, longest=50.0).pairs(0)
     means = mean(slow, Bend().geobox.extent.geom)
@@ -76,6 +78,7 @@ def test_noise_does_not_inflate_the_speed_and_a_bend_does_not_deflate_it():
     assert cap["v"].mean() == pytest.approx(50, rel=0.02)
 
 
+@pytest.mark.slow
 def test_the_other_pairs_show_the_bend_that_one_noisy_pair_cannot():
     bend = Bend(speed=40.0, shift=0.0, cloudy=0.0, longest=35.0)
     data = bend.pairs(0)

@@ -23,6 +23,7 @@ DATA = series(20.0 + 10.0 * COLUMNS, windows=12)
 SQUARE = shapely.box(*box(4, 4, 12, 12))
 
 
+@pytest.mark.slow
 def test_a_place_may_come_in_any_form(tmp_path):
     frame = gpd.GeoDataFrame(geometry=[SQUARE], crs=GRID.crs.to_wkt())
     degrees = frame.to_crs(4326)
@@ -66,6 +67,7 @@ def awkward():
     return gpd.GeoDataFrame({"name": list(shapes)}, geometry=list(shapes.values()), crs=32632)
 
 
+@pytest.mark.slow
 def test_every_outline_gets_a_sensible_row():
     rows = og.areas.table(DATA, awkward(), every="year")
     assert rows["name"].tolist() == awkward()["name"].tolist()
@@ -81,6 +83,7 @@ def test_every_outline_gets_a_sensible_row():
     assert len(og.areas.table(DATA, awkward())) == 11 * 12
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("suffix", og.areas.TABLE_SUFFIXES)
 def test_tables_come_back_from_their_files(tmp_path, suffix):
     rows = og.areas.table(DATA.drop_attrs(deep=False), awkward(), every="year")
@@ -159,6 +162,7 @@ def test_each_chunk_is_read_once_and_only_under_the_outlines_whatever_the_chunks
             assert len(reads) < 0.5 * 4 * lazy["vx"].data.npartitions
 
 
+@pytest.mark.slow
 def test_a_place_too_large_to_be_worked_on_at_once_has_the_same_mean():
     data = large(12, 160)
     assert data["vx"].size > AT_ONCE > data["vx"][:6].size
@@ -178,6 +182,7 @@ def test_places_beyond_the_memory_wait_in_a_file():
         np.testing.assert_array_equal(block[0], [cells[k].rows, cells[k].columns])
 
 
+@pytest.mark.slow
 def test_a_written_store_gives_the_table_of_its_pairs(tmp_path):
     velocity, _ = velocity_cube("100")
     og.write(velocity.chunk({"mid_date": 50}), tmp_path / "v.zarr", progress=False)

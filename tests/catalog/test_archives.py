@@ -141,7 +141,6 @@ def test_each_archive_says_what_works_or_what_fails(world: World, files: Server,
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_only_a_window_of_a_scene_is_read(world: World, tmp_path: Path) -> None:
     # A broken answer is what makes a run fetch the whole file.
     with range_server(world.items_file.parent, faults=Faults(1.0, ("503",))) as server:
@@ -154,7 +153,6 @@ def test_only_a_window_of_a_scene_is_read(world: World, tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_whoever_is_silent_is_left_in_time(world: World, tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         url = f"http://127.0.0.1:{silent.getsockname()[1]}"
@@ -171,7 +169,6 @@ def test_whoever_is_silent_is_left_in_time(world: World, tmp_path: Path) -> None
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_every_collection_has_a_line(
     world: World, files: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -393,6 +393,7 @@ def test_catalogs_do_not_take_each_others_names(own):
     assert list(og.catalog("second"))
 
 
+@pytest.mark.slow
 def test_an_own_archive_is_searched_by_name(own, tmp_path):
     tiny = WorldSpec(size_km=(1.2, 1.5), n_sentinel2=2, n_landsat=0)
     world = make_world(tmp_path / "world", tiny)

@@ -44,6 +44,7 @@ def list_files(folder: Path) -> list[str]:
     return sorted(path.relative_to(folder).as_posix() for path in folder.rglob("*") if path.is_file())
 
 
+@pytest.mark.slow
 def test_a_region_is_fetched_once_and_only_on_request(server: Server, capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(OgiveError, match="ogive fetch outlines 11"):
         og.aoi.resolve_aoi("Aletsch")
@@ -164,6 +165,7 @@ def earthaccess(server: Server, monkeypatch: pytest.MonkeyPatch) -> Any:
     return module
 
 
+@pytest.mark.slow
 def test_only_nsidc_gets_the_login(earthaccess: Any, server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     og.fetch_outlines(11, version=7).unlink()
     og.fetch_outlines(11, version=6)

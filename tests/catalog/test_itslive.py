@@ -40,6 +40,7 @@ def api(tmp_path, monkeypatch):
         yield server
 
 
+@pytest.mark.slow
 def test_cubes_are_found_on_all_pages_of_the_api(api):
     east = make_cube("east", 11, "data", {"proj:epsg": 32633})
     api.pages = [{"features": [make_cube("west", 10), make_cube("far", 20)]}, {"features": [east]}]
@@ -59,12 +60,14 @@ def test_an_area_without_cubes_gives_an_empty_table(api):
     assert (len(cubes), list(cubes)) == (0, ["zarr_url", "epsg", "share", "geometry"])
 
 
+@pytest.mark.slow
 def test_an_item_without_a_store_is_named(api, caplog):
     api.pages = [{"features": [make_cube("west", 10), make_cube("east", 11) | {"assets": {}}]}]
     assert og.itslive_cubes(AREA)["zarr_url"].tolist() == ["http://a/west.zarr"]
     assert "left out east" in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("assets", [{}, {"zarr": {"href": "/data/west.zarr"}}, None])
 def test_the_static_table_replaces_only_the_default_api(api, caplog, assets):
     api.pages = [{"features": [make_cube("west", 10) | {"assets": assets}]}]

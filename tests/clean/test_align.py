@@ -17,6 +17,8 @@ from ogive.errors import ParameterError
 from ogive.run import RunConfig, prepare
 from ogive.scenes.local import local_items
 
+pytestmark = pytest.mark.slow
+
 SIZE = (260, 300)
 GRID = Affine(2, 0, 600000, 0, -2, 5200000)
 
@@ -37,7 +39,6 @@ def photographs(folder, shifts, ice_moves=12):
     return gpd.GeoSeries([shapely.box(left - 100, top - 600, left + 200, top + 100)], crs="EPSG:32632")
 
 
-@pytest.mark.slow
 def test_large_shifts_are_found_on_stable_ground_and_said(tmp_path, caplog):
     ice = photographs(tmp_path, {2000: (90.0, -46.0), 2001: (1.0, 1.0), 2002: (0.0, 0.0)})
     with caplog.at_level(logging.WARNING, "ogive"):
@@ -56,7 +57,6 @@ def test_large_shifts_are_found_on_stable_ground_and_said(tmp_path, caplog):
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_pictures_are_aligned_on_the_ground_that_a_mask_image_leaves(tmp_path):
     ground = ndimage.gaussian_filter(np.random.default_rng(1).normal(size=(320, 360)), 1.5) * 400 + 120
     ground = ground.clip(1, 254).astype("u1")
@@ -71,7 +71,6 @@ def test_pictures_are_aligned_on_the_ground_that_a_mask_image_leaves(tmp_path):
         assert [item.assets["pan"].extra_fields.get("ogive:shift") for item in items] == [[-20.0, 0.0], None]
 
 
-@pytest.mark.slow
 def test_a_run_that_names_stable_ground_aligns_its_images(tmp_path, caplog):
     (tmp_path / "photos").mkdir()
     photographs(tmp_path / "photos", {2001: (30.0, -20.0), 2002: (0.0, 0.0)}).to_file(tmp_path / "ice.gpkg")
@@ -88,7 +87,6 @@ def test_a_run_that_names_stable_ground_aligns_its_images(tmp_path, caplog):
     assert not cube["resampled"].values.any()
 
 
-@pytest.mark.slow
 def test_images_that_share_nothing_stay_where_they_are(tmp_path, caplog):
     ice = photographs(tmp_path, dict.fromkeys((2000, 2001, 2002), (0.0, 0.0)))
     for year in (2000, 2001):
@@ -102,7 +100,6 @@ def test_images_that_share_nothing_stay_where_they_are(tmp_path, caplog):
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_orthophotos_of_a_rock_glacier_over_seventy_years(data):
     """Stable ground stands still to 0.3 px."""
     folder = data / "truth/kaiserberg_rock_glacier"
@@ -128,7 +125,6 @@ def test_orthophotos_of_a_rock_glacier_over_seventy_years(data):
         assert np.quantile(np.abs(moved[:, known]), 0.68) < 0.3
 
 
-@pytest.mark.slow
 def test_an_image_is_not_moved_by_the_drift_of_sea_ice(tmp_path, caplog):
     ice = photographs(tmp_path, {2000: (0.0, 0.0), 2001: (0.0, 0.0)})
     with rasterio.open(tmp_path / "2001-08-01.tif", "r+") as file:

@@ -71,6 +71,7 @@ def test_known_shift_is_removed_and_the_error_is_the_scatter():
     assert "vx_stable_shift" not in velocity
 
 
+@pytest.mark.slow
 def test_overlapping_chips_are_not_independent():
     one, four = (stable_ground(*world(chip=chip)) for chip in (None, 320))
     np.testing.assert_array_equal(one["vx_stable_shift"].values, four["vx_stable_shift"].values)
@@ -94,6 +95,7 @@ def test_too_few_stable_vectors_leave_the_pair_alone():
     assert out["vx_error"].values[1] != velocity["vx_error"].values[1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("chunks", [(1, 60, 70), (4, 13, 17), (3, 60, 9)])
 def test_velocities_stay_lazy_and_are_the_same_for_every_chunking(chunks):
     velocity, still = world()
@@ -118,6 +120,7 @@ def test_velocities_stay_lazy_and_are_the_same_for_every_chunking(chunks):
     xr.testing.assert_identical(found, expected)
 
 
+@pytest.mark.slow
 def test_a_block_of_the_result_needs_no_other_block():
     """The medians are taken once; each corrected block then reads its own block alone."""
     velocity, still = world()
@@ -147,6 +150,7 @@ def test_a_subset_of_many_stable_cells_gives_the_same_shift():
     assert float(difference.max()) > 0
 
 
+@pytest.mark.slow
 def test_more_than_65536_stable_vectors_are_counted():
     velocity, _ = world(size=(300, 300))
     still = xr.ones_like(velocity["vx"][0], bool).drop_vars("mid_date").reset_coords(drop=True)
@@ -213,6 +217,7 @@ def test_real_bedrock_around_kaskawulsh_glacier(data):
     assert after < before
 
 
+@pytest.mark.slow
 def test_errors_of_single_vectors_are_scaled_to_stable_ground_and_never_down():
     velocity, _ = velocity_cube("100")
     rng = np.random.default_rng(3)

@@ -24,6 +24,7 @@ def at_chips(correlation):
     return correlation.at(np.zeros(4), CHIP * np.array([1.0, 2.0, 4.0, 8.0]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("share", "length"), [(0.0, 1000.0), (0.3, 1000.0), (0.8, 600.0)])
 @pytest.mark.parametrize("kept", [1.0, 0.2])
 def test_the_correlation_is_recovered(share, length, kept):
@@ -32,6 +33,7 @@ def test_the_correlation_is_recovered(share, length, kept):
     np.testing.assert_allclose(at_chips(fitted), at_chips(Correlation(CHIP, share, length)), atol=0.07)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("share", "length"), [(0.3, 1000.0), (0.8, 600.0)])
 def test_a_thin_strip_gives_a_cautious_fit(share, length):
     cells = Y < 6 * CELL
@@ -41,6 +43,7 @@ def test_a_thin_strip_gives_a_cautious_fit(share, length):
     assert 0 < excess.mean() < 0.25
 
 
+@pytest.mark.slow
 def test_offsets_scales_and_order_do_not_matter_and_false_matches_little():
     z = residuals(0.5, 800.0, rows=4)
     fitted, rng = fit_correlation(z, Y, X, CHIP), np.random.default_rng(3)

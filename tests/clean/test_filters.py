@@ -57,6 +57,7 @@ def plain(dx, dy, stride, *, scaled, threshold, noise):
     return bits
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scaled", [True, False])
 def test_neighbour_test_equals_the_plain_one(scaled):
     cube = noisy_flow()
@@ -79,6 +80,7 @@ def plain_vector_median(around, d):
     return np.hypot(*(d - centre)) <= 2.0 * np.median(np.hypot(*(around - centre).T)) + 1.0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("precision", [np.float32, np.float64])
 @pytest.mark.parametrize(
     ("test", "numbers", "half", "fits"),
@@ -109,6 +111,7 @@ def test_a_verdict_is_that_of_the_plain_rule(test, numbers, half, fits, precisio
     np.testing.assert_array_equal(found, expected)
 
 
+@pytest.mark.slow
 def test_the_network_sorts_and_finds_medians_whatever_is_missing():
     rng = np.random.default_rng(6)
     for size in (8, 24, 48):
@@ -124,7 +127,6 @@ def test_the_network_sorts_and_finds_medians_whatever_is_missing():
         np.testing.assert_array_equal(middle, expected)
 
 
-@pytest.mark.slow
 def test_a_share_of_a_whole_number_of_points_is_enough():
     """7 of 25 points agree: 0.28 of them, in whatever precision 0.28 is stored."""
     field = 10.0 * np.arange(25).reshape(5, 5)
@@ -280,7 +282,6 @@ def test_chunks_do_not_matter(chunks, chip, name):
     xr.testing.assert_identical(out.compute(scheduler="threads"), whole)
 
 
-@pytest.mark.slow
 def test_fill_takes_the_median_of_eight():
     cube = noisy_flow(chip=160)
     before = speed_limit(cube, 700.0)
@@ -311,6 +312,7 @@ def test_fill_takes_the_median_of_eight():
     np.testing.assert_equal({name: out[name].attrs for name in out}, {name: before[name].attrs for name in before})
 
 
+@pytest.mark.slow
 def test_lazy_until_computed():
     cube = noisy_flow()
     seen = []

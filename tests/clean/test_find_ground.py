@@ -35,6 +35,7 @@ def test_sea_ice_is_never_the_ground_although_it_is_most_of_the_area(scenes, dri
     assert mask.any() or abs(drift) * 10 * min(scenes - 1, 2) < 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scenes", [2, 3, 12])
 @pytest.mark.parametrize(
     "flow",
@@ -54,6 +55,7 @@ def test_ice_alone_has_no_stable_ground(flow, scenes):
     assert mask.attrs["reason"].startswith("No stable ground was found: ")
 
 
+@pytest.mark.slow
 def test_many_dates_show_that_the_banks_of_an_ice_stream_move():
     """0.1 px in ten days, a third of what the scenes are misplaced by."""
     mask = find_stable_ground(matches(VALLEY + 0.01, scatter(24)))
@@ -61,6 +63,7 @@ def test_many_dates_show_that_the_banks_of_an_ice_stream_move():
     assert "further in longer pairs" in mask.attrs["reason"]
 
 
+@pytest.mark.slow
 def test_banks_that_drift_by_under_a_pixel_are_used_with_a_warning(caplog):
     velocity = matches(VALLEY + 0.005, scatter(12, 0.05))
     mask = find_stable_ground(velocity)
@@ -69,6 +72,7 @@ def test_banks_that_drift_by_under_a_pixel_are_used_with_a_warning(caplog):
     assert "may be slow ice" in caplog.text
 
 
+@pytest.mark.slow
 def test_many_dates_show_ground_beside_which_nothing_moves_fast():
     creeping = np.where(GLACIER, 0.004 + 0j, 0)
     assert not find_stable_ground(matches(creeping)).any()
@@ -77,6 +81,7 @@ def test_many_dates_show_ground_beside_which_nothing_moves_fast():
     assert mask.values[GLACIER].mean() < 0.05
 
 
+@pytest.mark.slow
 def test_pairs_that_are_too_short_to_show_slow_ice_do_not_outvote_the_long_ones():
     velocity = matches(VALLEY / 12, (0.3, -0.2j, 0.3j, -0.1))
     assert not find_stable_ground(velocity.isel(mid_date=velocity["date_dt"].values < 25)).any()
@@ -85,6 +90,7 @@ def test_pairs_that_are_too_short_to_show_slow_ice_do_not_outvote_the_long_ones(
     assert mask.values[GLACIER].mean() < 0.05
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_stuck", [GLACIER, BAY], ids=["all", "a part"])
 def test_fast_ice_whose_longer_pairs_are_stuck_is_not_ground(is_stuck):
     mask = find_stable_ground(stuck_matches(3 * VALLEY, is_stuck, scatter(12, 0.1)))
@@ -92,6 +98,7 @@ def test_fast_ice_whose_longer_pairs_are_stuck_is_not_ground(is_stuck):
     assert mask.values[~GLACIER].mean() > 0.7
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("speed", [0.2, 0.8])
 def test_stuck_ice_alone_has_no_stable_ground(speed):
     assert not find_stable_ground(stuck_matches(np.full(SHAPE, speed), ROW >= 0, scatter(12))).any()
@@ -109,6 +116,7 @@ def test_pairs_without_vectors_and_no_pairs():
         find_stable_ground(velocity.isel(mid_date=0))
 
 
+@pytest.mark.slow
 def test_the_mask_depends_neither_on_chunks_nor_on_the_order_and_few_pairs_are_read():
     velocity = matches(VALLEY, scatter(40))
     expected, read = find_stable_ground(velocity), []
@@ -134,7 +142,6 @@ def test_a_large_grid_is_thinned(monkeypatch):
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_the_mountains_around_yahtse_glacier_give_the_shift_of_its_rock_outlines(data, caplog):
     cube = og.open_cube(og.local_items(data / "imagery/yahtse_landsat8_2016"))
     velocity = og.filters.local_median(og.track(cube, og.make_pairs(cube), og.NCC(search=24))).compute()

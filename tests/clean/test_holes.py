@@ -16,6 +16,7 @@ KINDS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", KINDS if LONG else ["error_px"])
 def test_withheld_cells_come_back_within_their_error(error):
     whole = KINDS[error](velocity_cube("100")[0])
@@ -34,7 +35,6 @@ def test_withheld_cells_come_back_within_their_error(error):
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_cells_withheld_from_yahtse_glacier_come_back_within_their_error(data):
     cube = og.open_cube(local_items(data / "imagery/yahtse_landsat8_2016"))
     matches = og.track(cube, og.make_pairs(cube), og.NCC(chip=32, search=24, step=8)).compute()

@@ -24,6 +24,7 @@ def test_complete_outlines_are_taken_as_they_are(scenes):
     assert not doubt
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("speed", [0.01, -0.02j, 0.3])
 @pytest.mark.parametrize("first", [14, 30, 60], ids=["all but the walls", "most", "a third"])
 def test_a_neighbour_is_left_out_where_the_dates_tell_it_from_rock(first, speed):
@@ -35,6 +36,7 @@ def test_a_neighbour_is_left_out_where_the_dates_tell_it_from_rock(first, speed)
     assert "of the ground off the outlines moves" in doubt
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_lost", [True, False], ids=["mélange", "stuck ice"])
 def test_what_moves_only_in_the_shortest_pairs_is_left_out(is_lost):
     fjord = COLUMN >= 30
@@ -47,24 +49,28 @@ def test_what_moves_only_in_the_shortest_pairs_is_left_out(is_lost):
     assert moving[fjord].all()
 
 
+@pytest.mark.slow
 def test_no_ground_is_taken_where_either_part_may_be_the_rock():
     stable, _, doubt = check(COLUMN >= 30, 0.01, (0, 0.5j, -0.4, 0.3 + 0.3j))
     assert not stable.any()
     assert "either may be rock" in doubt
 
 
+@pytest.mark.slow
 def test_ground_that_drifts_as_a_whole_is_not_stable():
     stable, _, doubt = check(np.ones(SHAPE), 0.01, scatter(12, 0.05))
     assert not stable.any()
     assert "moves steadily at 3" in doubt  # 36.5 m/yr
 
 
+@pytest.mark.slow
 def test_ground_that_drifts_by_under_a_pixel_stays_stable_as_snowy_rock_must():
     stable, _, doubt = check(np.ones(SHAPE), 0.004, scatter(12, 0.05))
     assert np.array_equal(stable, OUTLINED)
     assert not doubt
 
 
+@pytest.mark.slow
 def test_a_neighbour_is_left_out_although_it_moves_by_under_a_pixel():
     neighbour = COLUMN >= 30
     stable, _, doubt = check(neighbour, 0.006, scatter(12, 0.1))

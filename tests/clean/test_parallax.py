@@ -42,6 +42,7 @@ def metres(table, velocity):
     return velocity * ((table["t2"] - table["t1"]).dt.days.to_numpy() / 365.25)[:, None]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("overpasses", "start"), [(3, "07-01"), (3, "12-10"), (10, "07-01")])
 def test_withheld_pairs_are_about_as_good_as_those_within_an_orbit(overpasses, start):
     scores = score(overpasses, cells=300, start=start)
@@ -52,6 +53,7 @@ def test_withheld_pairs_are_about_as_good_as_those_within_an_orbit(overpasses, s
     assert scores["kept"] > 0.9
 
 
+@pytest.mark.slow
 def test_a_cell_depends_neither_on_the_others_nor_on_the_order_of_the_pairs():
     scenes = list_scenes(6, years=(2020,))
     pairs = pd.concat([ladder_pairs(scenes), cross_orbit_pairs(scenes)] * 2, ignore_index=True)
@@ -71,6 +73,7 @@ def test_a_cell_depends_neither_on_the_others_nor_on_the_order_of_the_pairs():
             np.testing.assert_array_equal(found, expected[order][:, cells])
 
 
+@pytest.mark.slow
 def test_vectors_without_an_offset_are_dropped():
     table, arrays, _, across = vectors(list_scenes(5, years=(2020,)), false_share=0)
     arrays[0][~across, 0] = np.nan  # no velocity within an orbit
@@ -83,6 +86,7 @@ def test_vectors_without_an_offset_are_dropped():
     assert (out.ex[across, 3:30] > arrays[2][across, 3:30]).all()
 
 
+@pytest.mark.slow
 def test_a_pair_of_two_years_needs_the_offsets_of_both():
     scenes = list_scenes(5).assign(processing_baseline="05.00")
     short = cross_orbit_pairs(scenes[scenes["datetime"] < "2022"])
@@ -97,6 +101,7 @@ def test_a_pair_of_two_years_needs_the_offsets_of_both():
     assert np.nanstd(((out.vx - true) / out.ex)[rows]) < 1.1
 
 
+@pytest.mark.slow
 def test_long_pairs_that_stick_to_the_spot_do_not_bend_the_offset():
     table, arrays, true, across = vectors(list_scenes(8, years=(2020,)), false_share=0)
     long = (table["t2"] - table["t1"]).dt.days.to_numpy() > 30
@@ -106,6 +111,7 @@ def test_long_pairs_that_stick_to_the_spot_do_not_bend_the_offset():
     assert np.sqrt(np.nanmean(misses**2)) < 1.3 * benchmark.ERROR_M
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("names", [("", "R108"), ("", ""), ("138041", "138042"), ("none", "R108")])
 def test_unknown_orbits_and_rows_of_one_path_are_left_alone(names):
     table, arrays, *_ = vectors(list_scenes(3, years=(2020,)))
@@ -121,6 +127,7 @@ def test_arrays_must_fit_the_table():
     assert remove_parallax(*(a[:0] for a in arrays), table[:0]).vx.shape == (0, 40)
 
 
+@pytest.mark.slow
 def test_only_pairs_that_can_be_corrected_are_chosen(caplog):
     scenes = list_scenes(10)
     pairs = cross_orbit_pairs(scenes)
@@ -139,6 +146,7 @@ def test_only_pairs_that_can_be_corrected_are_chosen(caplog):
     assert cross_orbit_pairs(scenes.assign(sensor=["landsat", "sentinel-2"] * 30)).empty
 
 
+@pytest.mark.slow
 def test_pairs_of_two_known_orbits_give_a_warning(caplog):
     scenes = list_scenes(1).assign(lat=46.0, processing_baseline="05.00")
     og.make_pairs(scenes, days=(300, 400))
@@ -246,7 +254,6 @@ def configure(folder, items):
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_run_of_two_orbits_alone_has_the_parallax_in_its_errors(items, tmp_path):
     with mock.patch.object(summary, "write", plain_report):
         result = run.run(configure(tmp_path, [items[0], items[7]]), progress=False)
@@ -258,7 +265,6 @@ def test_a_run_of_two_orbits_alone_has_the_parallax_in_its_errors(items, tmp_pat
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_an_update_corrects_old_pairs_and_their_series_anew(items, tmp_path):
     with mock.patch.object(summary, "write", plain_report):
         first = run.run(configure(tmp_path, items[:5]), progress=False)

@@ -63,7 +63,6 @@ def texture(seed, side=320):
     return ndimage.gaussian_filter(np.random.default_rng(seed).normal(size=(side, side)), 1.2)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("options", [{}, {"search": 4}, {"chip": 16, "step": 16}, {"step": 4}, {"chip": (16, 32, 64)}])
 def test_a_new_surface_keeps_no_vector_and_the_old_one_beside_it_all(options):
     first = texture(1)

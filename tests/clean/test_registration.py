@@ -69,7 +69,6 @@ def test_the_ice_shows_the_offsets_whatever_the_sensor_is_said_to_have(images, o
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_pairs_whose_rock_is_clouded_get_the_size_of_the_other_shifts():
     samples = []
     for seed in range(12):
@@ -85,6 +84,7 @@ def test_pairs_whose_rock_is_clouded_get_the_size_of_the_other_shifts():
     assert 0.8 < ratio < 1.3
 
 
+@pytest.mark.slow
 def test_offsets_that_the_rock_does_not_show_count():
     """As where a fixed border or the blocks of a JPEG hold the matches on the rock at zero."""
     velocity, exact, ice, rock = matches(16, offset=3.0)
@@ -96,6 +96,7 @@ def test_offsets_that_the_rock_does_not_show_count():
     assert (stable_ground(velocity, rock, ignore=ice)["registration_source"] == RegistrationSource.STABLE_GROUND).all()
 
 
+@pytest.mark.slow
 def test_good_rock_leaves_narrow_errors_that_other_pairs_do_not_change():
     velocity, _, _, rock = matches(9, offset=5.0)
     out = stable_ground(velocity, rock)
@@ -104,6 +105,7 @@ def test_good_rock_leaves_narrow_errors_that_other_pairs_do_not_change():
     xr.testing.assert_equal(out.isel(mid_date=[4, 5]), stable_ground(velocity.isel(mid_date=[4, 5]), rock))
 
 
+@pytest.mark.slow
 def test_rock_that_is_named_later_replaces_the_registration_error():
     velocity, _, _, rock = matches(9, offset=5.0)
     later, at_once = stable_ground(add_registration_error(velocity), rock), stable_ground(velocity, rock)
@@ -111,6 +113,7 @@ def test_rock_that_is_named_later_replaces_the_registration_error():
         xr.testing.assert_allclose(later[name], at_once[name], rtol=1e-3)
 
 
+@pytest.mark.slow
 def test_sliding_that_lasts_for_weeks_is_not_taken_for_offsets():
     """All ice gains the same velocity for a while. That looks like an offset, but one that grows with the baseline."""
     velocity, _, ice, rock = matches(16, offset=5.0)
@@ -120,6 +123,7 @@ def test_sliding_that_lasts_for_weeks_is_not_taken_for_offsets():
     assert (out["registration_source"] == RegistrationSource.STABLE_GROUND).all()
 
 
+@pytest.mark.slow
 def test_a_misplaced_image_widens_its_own_pairs_alone():
     velocity, _, _, _ = matches(16, offset=2.0)
     date = np.unique(velocity["acquisition_date_img1"])[7]
@@ -130,6 +134,7 @@ def test_a_misplaced_image_widens_its_own_pairs_alone():
     assert stated[sign == 0].max() < 5
 
 
+@pytest.mark.slow
 def test_ice_of_one_velocity_that_changes_its_speed_gets_no_boundless_error():
     velocity, exact, _, _ = matches(16, offset=2.0)
     rate = 1000 + 600 * np.sin(np.arange(velocity.sizes["mid_date"]))[:, None, None]
@@ -141,6 +146,7 @@ def test_ice_of_one_velocity_that_changes_its_speed_gets_no_boundless_error():
     assert across < along < 3.2 * across
 
 
+@pytest.mark.slow
 def test_pairs_of_chance_matches_do_not_widen_the_others():
     velocity, _, _, _ = matches(9, offset=2.0)
     usual = add_registration_error(velocity)["vx_registration_error"].values
@@ -197,6 +203,7 @@ def test_the_series_holds_without_any_rock(step):
     assert np.nanstd(z) > 0.3  # the errors also allow for shading and events, which do not differ between the two
 
 
+@pytest.mark.slow
 def test_errors_depend_neither_on_chunks_nor_on_the_order_of_the_pairs():
     velocity = matches(7)[0]
     whole = add_registration_error(velocity)

@@ -100,6 +100,7 @@ def test_what_is_no_map_of_chips_stays_as_it_is(change) -> None:
     assert add_smoothing_error(velocity) is velocity
 
 
+@pytest.mark.slow
 def test_chunks_and_other_pairs_change_no_bit_and_nothing_is_computed() -> None:
     velocity = pairs(5, 100.0, 5.0)
     velocity["vx"] = velocity["vx"].where(noise(5, *SHAPE, seed=1) < 1.5)
@@ -115,6 +116,7 @@ def test_chunks_and_other_pairs_change_no_bit_and_nothing_is_computed() -> None:
     xr.testing.assert_identical(og.invert(whole.isel(y=[20], x=[9])), og.invert(whole).isel(y=[20], x=[9]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["adaptive", "annual", "ticoi"])
 def test_a_series_keeps_the_bias_that_all_its_pairs_share(method) -> None:
     velocity = add_smoothing_error(pairs(80, 100.0, 2.0)).isel(y=[20], x=slice(6, -6))
@@ -126,6 +128,7 @@ def test_a_series_keeps_the_bias_that_all_its_pairs_share(method) -> None:
     assert series["vy_error"].max() < 2
 
 
+@pytest.mark.slow
 def test_a_bias_below_the_noise_of_each_pair_shows_in_their_series_and_noise_does_not() -> None:
     velocity = add_smoothing_error(pairs(330, 100.0, 35.0)).isel(y=[20], x=slice(6, -6))
     assert (velocity["vx_smoothing_error"] == 0).mean() > 0.5
@@ -135,6 +138,7 @@ def test_a_bias_below_the_noise_of_each_pair_shows_in_their_series_and_noise_doe
     assert (series["vy_smoothing_error"] / series["vy_error"]).mean() < 0.15
 
 
+@pytest.mark.slow
 def test_pairs_that_no_correction_has_seen_give_the_same_series() -> None:
     velocity = pairs(8, 100.0, 2.0)
     series = og.invert(velocity)

@@ -68,6 +68,7 @@ def test_scenes_that_do_lie_far_apart_are_corrected(caplog):
         corrected(VALLEY, max_offset=0.0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("noise", [0.02, 0.15, 0.5])
 def test_noise_and_chance_matches_raise_no_warning(noise, caplog):
     velocity = matches(VALLEY, scatter(8, 0.5), noise=noise)
@@ -97,12 +98,14 @@ def test_pairs_without_any_vector_are_not_counted(caplog):
     assert warning.startswith("1 of 4 pairs stay uncorrected")
 
 
+@pytest.mark.slow
 def test_a_mask_that_drifts_slowly_as_a_whole_shows_over_the_dates(caplog):
     corrected(VALLEY + 0.06, scatter(12, 0.1))
     (warning,) = caplog.messages
     assert "moves steadily at 2" in warning  # 219 m/yr
 
 
+@pytest.mark.slow
 def test_warnings_depend_neither_on_chunks_nor_on_other_pairs():
     velocity = matches(np.where(BAY, 0.2, VALLEY), scatter(5))
     mask = mask_of(velocity, ~GLACIER)

@@ -36,6 +36,7 @@ def inside(velocity, truth):
     return np.sqrt(np.mean((dx**2 + dy**2)[good])), along[good].mean()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("late", [0.0, 0.08])
 def test_an_error_along_the_flow_is_found_where_the_ice_around_flows_elsewhere(cube, late):
     velocity, truth, ice = cube
@@ -104,6 +105,7 @@ def test_part_of_a_year_gives_the_drift_within_its_error(dense, days):
     assert (np.abs(np.subtract(fit["metres_per_degree"], [4 / 23.44, 0])) < 2 * np.array(fit["error"])).all()
 
 
+@pytest.mark.slow
 def test_the_error_of_the_correction_reaches_the_series(dense):
     corrected = correct.sunlight(between(dense, "05-15", "09-15")).isel(y=slice(2), x=slice(2))
     left = float(corrected["v_sun_drift_error"][0])
@@ -114,6 +116,7 @@ def test_the_error_of_the_correction_reaches_the_series(dense):
     np.testing.assert_allclose(np.sqrt(with_it["vx_error"] ** 2 - tiny["vx_error"] ** 2), left, rtol=0.05)
 
 
+@pytest.mark.slow
 def test_without_a_mask_the_cells_that_move_are_corrected(cube):
     velocity, truth, ice = cube
     rock = xr.DataArray(np.arange(velocity.sizes["x"]) >= 9, dims="x")
@@ -149,6 +152,7 @@ def test_hillshades_stay_as_they_are(cube):
     xr.testing.assert_identical(correct.sunlight(spoilt, ice)["vy"], spoilt["vy"])
 
 
+@pytest.mark.slow
 def test_chunks_change_no_bit_and_lazy_stays_lazy(cube):
     velocity, truth, ice = cube
     spoilt = drifting(velocity, truth)
@@ -207,7 +211,6 @@ def test_the_steps_of_a_run_against_gnss(data, sunlight, largest_rmse, largest_w
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_another_glacier_and_matcher_show_the_same_sun(data):
     """Optical pairs of a glacier in Tibet drift north as the sun climbs, those of Landsat more than Sentinel-2's."""
     velocity = og.open_velocity(data / "cubes/itslive_v2_single_glacier_se_tibet.zarr").isel(

@@ -65,7 +65,6 @@ def by_value(function: Any) -> Any:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_local_cluster_starts_checked_and_stops_with_its_client() -> None:
     with cluster.connect("local", workers=1, threads=2, timeout=60, processes=False, **QUIET) as client:
         assert sum(client.nthreads().values()) == 2
@@ -75,7 +74,6 @@ def test_a_local_cluster_starts_checked_and_stops_with_its_client() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_plain_script_starts_local_workers_and_starts_them_anew(tmp_path) -> None:
     """Without `if __name__ == "__main__"`; what the script defines is known to workers."""
     script = tmp_path / "mine.py"
@@ -205,7 +203,6 @@ class FakeClient:
         return function(*arguments)
 
 
-@pytest.mark.slow
 def test_a_silent_worker_keeps_back_no_other_and_is_asked_once() -> None:
     here = ".".join(python_version().split(".")[:2])
     client = FakeClient()
@@ -238,7 +235,6 @@ def test_a_worker_that_dies_during_the_version_check_is_no_mismatch() -> None:
         client.wait_for_workers(1, timeout=60)
 
 
-@pytest.mark.slow
 def test_an_existing_scheduler_is_used(client) -> None:
     with cluster.connect(client.scheduler.address, workers=2, timeout=30) as second:
         assert second.scheduler.address == client.scheduler.address
@@ -279,7 +275,6 @@ def test_one_two_and_eight_workers_write_the_bytes_of_threads(client, moving, tm
         assert og.verify(path).empty
 
 
-@pytest.mark.slow
 def test_a_relative_path_means_the_client_s_folder(client, tmp_path, monkeypatch) -> None:
     monkeypatch.chdir(tmp_path)
     og.write(marked(tmp_path, lambda b: b), "v.zarr", progress=False, client=client)
@@ -340,7 +335,6 @@ def test_options_reach_the_workers(client, tmp_path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_few_tasks_are_in_the_scheduler_at_any_time() -> None:
     """Two per thread; and those that have just finished, whose end the scheduler has not heard of yet."""
     with cluster.connect("local", workers=2, threads=2, timeout=60, processes=False, **QUIET) as client:
@@ -370,7 +364,6 @@ def address(_: Any) -> str:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_blocks_that_need_a_gpu_run_where_one_is() -> None:
     with workers_of_kinds({}, {"resources": {"GPU": 1}}) as client:
         gpus = {a for a, about in client.scheduler_info()["workers"].items() if about["resources"]}
@@ -382,7 +375,6 @@ def test_blocks_that_need_a_gpu_run_where_one_is() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_without_a_gpu_such_a_run_ends() -> None:
     message = r"cluster: .*GPU=1 within 1 s .*1 worker\b.* Fix: .*--resources GPU=1"
     with (
@@ -393,7 +385,6 @@ def test_without_a_gpu_such_a_run_ends() -> None:
         list(execute(abs, iter([("a", (-1,))]), client=client, resources={"GPU": 1}))
 
 
-@pytest.mark.slow
 def test_tasks_whose_workers_are_all_gone_go_to_those_that_came_instead(monkeypatch, tmp_path) -> None:
     monkeypatch.setattr(_dispatch, "_FETCH_TIMEOUT_S", 1.0)  # for a result that died with its worker
 
@@ -431,7 +422,6 @@ def test_tasks_whose_workers_are_all_gone_go_to_those_that_came_instead(monkeypa
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_cluster_that_loses_all_its_workers_ends_the_run() -> None:
     with (
         cluster.connect("local", workers=1, timeout=60, processes=False, **QUIET) as client,
@@ -444,7 +434,6 @@ def test_a_cluster_that_loses_all_its_workers_ends_the_run() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_workers_that_are_all_paused_end_the_run() -> None:
     """They begin nothing as long as memory is short, which may be for ever."""
     message = r"within 10 s .*1 worker, 1 .*paused .*memory.* Fix: .*more memory"
@@ -485,7 +474,6 @@ def processes(tmp_path) -> Iterator[Any]:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_worker_that_joins_with_another_version_gets_no_block(processes, tmp_path, caplog) -> None:
     fake = tmp_path / "fake" / "ogive-99.dist-info"
     fake.mkdir(parents=True)
@@ -513,7 +501,6 @@ def test_a_worker_that_joins_with_another_version_gets_no_block(processes, tmp_p
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_run_whose_scheduler_dies_ends(processes, tmp_path) -> None:
     scheduler = processes("scheduler", "--port", "0", "--host", "127.0.0.1", "--scheduler-file", "at.json")
     end = time.monotonic() + 120
@@ -528,7 +515,6 @@ def test_a_run_whose_scheduler_dies_ends(processes, tmp_path) -> None:
                     scheduler.kill()
 
 
-@pytest.mark.slow
 def test_a_block_that_kills_its_worker_is_a_failed_block(client, tmp_path) -> None:
     """Last in this file: it costs a worker."""
     permit = tmp_path / "permit"
@@ -567,7 +553,6 @@ def test_a_worker_goes_through_a_row_and_helps_with_others() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_what_waits_for_a_paused_worker_is_given_to_another() -> None:
     def slow(_: str) -> str:
         time.sleep(0.1)

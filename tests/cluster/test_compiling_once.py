@@ -15,7 +15,6 @@ from support.pods import _machine, pods, worker
 
 pytestmark = [
     pytest.mark.long,
-    pytest.mark.slow,
     pytest.mark.skipif(sys.platform != "linux", reason="each process has a folder of its own in Linux only"),
 ]
 

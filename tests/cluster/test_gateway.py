@@ -62,7 +62,6 @@ def slow_velocity(seconds: float) -> xr.Dataset:
     return xr.Dataset({"vx": (("mid_date", "y", "x"), lazy)}, attrs={"kind": "velocity", "schema_version": 1})
 
 
-@pytest.mark.slow
 def test_tracking_on_a_gateway_writes_the_bytes_of_threads(client, moving, tmp_path) -> None:
     box = GeoBox((120, 136), Affine(10, 0, 600000, 0, -10, 5100000), "EPSG:32632")
     cube, _ = moving(grid=box, vy=0.5, vx=-0.6, holes=True)
@@ -73,7 +72,6 @@ def test_tracking_on_a_gateway_writes_the_bytes_of_threads(client, moving, tmp_p
     assert contents(two) == contents(one)
 
 
-@pytest.mark.slow
 def test_the_dashboard_is_reached_through_the_gateway(server, client, monkeypatch) -> None:
     (name,) = server.clusters()
     assert client.dashboard_link == f"{server.options['address']}/clusters/{name}/status"
@@ -86,7 +84,6 @@ def test_the_dashboard_is_reached_through_the_gateway(server, client, monkeypatc
             assert second.dashboard_link == hub + path
 
 
-@pytest.mark.slow
 def test_a_worker_killed_in_mid_run_leaves_no_trace(client, tmp_path) -> None:
     path = tmp_path / "gateway.zarr"
     before = client.run(os.getpid)
@@ -114,7 +111,6 @@ def test_a_worker_killed_in_mid_run_leaves_no_trace(client, tmp_path) -> None:
     assert og.verify(path).empty
 
 
-@pytest.mark.slow
 def test_a_running_cluster_is_used_by_its_name_and_outlives_the_client(server, client) -> None:
     (name,) = server.clusters()
     with cluster.connect("gateway", name=name, timeout=WAIT, **server.options) as second:
@@ -145,7 +141,6 @@ with client_of(RunConfig(output="nowhere", cluster="gateway", workers=1)):
 """
 
 
-@pytest.mark.slow
 def test_a_cluster_ends_with_its_program_however_that_ends(server, client, monkeypatch) -> None:
     """Nobody closes a client here; the cluster of another one stays, and is named."""
     auth = server.options["auth"]
@@ -180,7 +175,6 @@ def test_a_cluster_ends_with_its_program_however_that_ends(server, client, monke
         manager.shutdown_kernel(now=True)
 
 
-@pytest.mark.slow
 def test_refusals_are_named(server, monkeypatch) -> None:
     before = server.clusters()
 
@@ -205,7 +199,6 @@ def test_refusals_are_named(server, monkeypatch) -> None:
     assert server.clusters() == before
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("workers", [20, (20, 40)])
 def test_more_workers_than_allowed_are_refused_at_once(server, workers) -> None:
     before = server.clusters()
@@ -214,7 +207,6 @@ def test_more_workers_than_allowed_are_refused_at_once(server, workers) -> None:
     assert server.clusters() == before
 
 
-@pytest.mark.slow
 def test_a_cluster_without_workers_in_time_is_refused_and_stopped(server) -> None:
     before = server.clusters()
     with pytest.raises(ClusterError, match=r"cluster: .*1 worker within|have a cluster in time"):
@@ -222,7 +214,6 @@ def test_a_cluster_without_workers_in_time_is_refused_and_stopped(server) -> Non
     assert server.clusters() == before
 
 
-@pytest.mark.slow
 def test_a_cluster_that_fails_to_start_is_named() -> None:
     with (
         gateway_server(scheduler=("no-such-command",), timeout=WAIT) as server,

@@ -42,7 +42,6 @@ def bucket(monkeypatch) -> Iterator[dict[str, str]]:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_gateway_writes_into_a_bucket_though_a_worker_dies(bucket, tmp_path) -> None:
     velocity, path = lazy_velocity((6, 40, 48), (1, 20, 24)), "s3://ogive/velocity.zarr"
     killed: list[int] = []

@@ -52,7 +52,6 @@ def _told_anew(monkeypatch) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_disk_that_is_not_mounted_is_no_loss(tmp_path) -> None:
     """Without a cluster, too; the tests with one come after, since its client is then open."""
     disk = tmp_path / "disk"
@@ -79,7 +78,6 @@ def test_a_block_whose_scenes_are_all_gone_is_done_where_others_are_there(tmp_pa
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_repository_takes_a_scene_that_is_back(tmp_path) -> None:
     items, path = archive.scenes(tmp_path, 3), tmp_path / "v.icechunk"
     gone, lazy = Path(items[0].assets["nir"].href), archive.velocity(items)
@@ -101,7 +99,6 @@ def test_scenes_in_the_home_are_refused_before_the_first_block(client, shared) -
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_store_in_the_home_is_refused_before_the_first_block(client, shared) -> None:
     lazy = archive.velocity(archive.scenes(shared))
     storage = icechunk.local_filesystem_storage(str(HOME / "open.icechunk"))
@@ -113,7 +110,6 @@ def test_a_store_in_the_home_is_refused_before_the_first_block(client, shared) -
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_workers_that_do_not_see_the_scenes_get_no_block_where_others_do(client, shared, caplog) -> None:
     (blind,) = client.nthreads()
     lazy = archive.velocity(archive.scenes(HOME, 3))
@@ -125,7 +121,6 @@ def test_workers_that_do_not_see_the_scenes_get_no_block_where_others_do(client,
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_every_step_works_from_the_shared_folder(client, shared) -> None:
     """Match, append, invert and export, by workers that have nothing else in common."""
     items = archive.scenes(shared, 4)
@@ -151,7 +146,6 @@ def test_every_step_works_from_the_shared_folder(client, shared) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_run_file_works_from_the_shared_folder(client, shared, monkeypatch) -> None:
     """Also as the explorer runs it: what it costs first, and somebody who watches."""
     items = archive.scenes(shared, 3)
@@ -177,7 +171,6 @@ def test_a_run_file_works_from_the_shared_folder(client, shared, monkeypatch) ->
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_store_that_workers_do_not_see_is_no_store_without_values(client, shared) -> None:
     lazy = archive.velocity(archive.scenes(shared, 3))
     path = og.write(lazy, HOME / "v.zarr", progress=False)
@@ -189,7 +182,6 @@ def test_a_store_that_workers_do_not_see_is_no_store_without_values(client, shar
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.usefixtures("_told_anew")
 def test_what_a_worker_warns_of_is_said_in_the_notebook(client, shared, caplog) -> None:
     """A scene that is gone for all flags its pairs; once it is back, the same line computes them."""

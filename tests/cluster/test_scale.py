@@ -15,7 +15,6 @@ from support import ROOT
 pytestmark = pytest.mark.long
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "blocks"),
     [
@@ -48,7 +47,6 @@ def test_a_task_carries_its_own_pairs_only() -> None:
     assert sizes[1] < 1.1 * sizes[0]  # its 32 pairs are of 33 scenes instead of 12
 
 
-@pytest.mark.slow
 def test_the_page_shows_the_prices_of_the_planner() -> None:
     (table,) = prices.tables()
     assert report.printed(table) in (ROOT / "docs" / "regions.md").read_text()

@@ -10,7 +10,7 @@ from ogive import options
 from ogive.core._runtime import allocator
 from support import programs
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="tunes glibc alone")]
+pytestmark = pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="tunes glibc alone")
 PROGRAM = """
 import time
 from concurrent.futures import ThreadPoolExecutor

@@ -88,6 +88,7 @@ def test_memory_adds_up_along_a_chain_of_jobs_but_not_side_by_side() -> None:
     assert og.explain(chain, calibrate=True).minutes > 0
 
 
+@pytest.mark.slow
 def test_the_memory_check_does_not_depend_on_names(moving) -> None:
     cube, reader = moving()
     velocity = og.track(cube, og.make_pairs(cube), og.NCC(chip=16, search=4, step=8), tile=10, batch=2)
@@ -102,6 +103,7 @@ def test_the_memory_check_does_not_depend_on_names(moving) -> None:
     assert reader.count == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("job_class", [Scale, Stated])
 def test_a_store_is_continued_only_by_the_same_job(job_class, tmp_path, caplog) -> None:
     path = og.write(apply(job_class()), tmp_path / "dh.zarr", progress=False)

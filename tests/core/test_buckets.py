@@ -22,6 +22,8 @@ from support.error_fields import raises_with
 from support.google import _GoogleHandler, google_bucket
 from support.programs import Program
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def s3():
@@ -57,7 +59,6 @@ def write(path, ds=None, **how):
     return og.write(lazy_velocity() if ds is None else ds, path, progress=False, **how)
 
 
-@pytest.mark.slow
 def test_a_bucket_holds_the_same_bytes_as_a_folder(bucket, tmp_path) -> None:
     url = f"{bucket}/a/v.zarr"
     assert write(url) == url
@@ -71,7 +72,6 @@ def test_a_bucket_holds_the_same_bytes_as_a_folder(bucket, tmp_path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_blocks_share_their_connections(google, monkeypatch) -> None:
     """Both to the store that they read and to the one that they write. Each new one costs a handshake and a login."""
     source = og.open_velocity(write(f"{google}/shared/source.zarr"))
@@ -87,7 +87,6 @@ def test_blocks_share_their_connections(google, monkeypatch) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_the_next_run_goes_by_the_settings_of_its_own_time() -> None:
     """The same address, and another server behind it."""
     for _ in range(2):
@@ -95,7 +94,6 @@ def test_the_next_run_goes_by_the_settings_of_its_own_time() -> None:
             assert og.verify(write(f"{url}/v.zarr")).empty
 
 
-@pytest.mark.slow
 @pytest.mark.long
 def test_any_reader_opens_it(s3) -> None:
     url = f"{s3}/plain/v.zarr"
@@ -107,7 +105,6 @@ def test_any_reader_opens_it(s3) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_any_reader_opens_it_on_azure(azure) -> None:
     url = write(f"{azure}/plain/v.zarr")
     plain = xr.open_zarr(zarr.storage.ObjectStore(from_url(url), read_only=True), consolidated=False)
@@ -115,7 +112,6 @@ def test_any_reader_opens_it_on_azure(azure) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "start",
     [
@@ -138,7 +134,6 @@ def test_every_address_of_azure_is_the_same_place(azure, start) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_signature_in_an_address_leaves_the_ledger_beside_the_store(azure) -> None:
     """The portal of Azure gives such addresses."""
     write(f"https://{ACCOUNT}.blob.core.windows.net/glaciers/signed/v.zarr?sv=2023-11-03&sig=of-a-signature")
@@ -146,7 +141,6 @@ def test_a_signature_in_an_address_leaves_the_ledger_beside_the_store(azure) -> 
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_damage_is_found_and_mended(bucket) -> None:
     url = f"{bucket}/damaged/v.zarr"
     write(url)
@@ -165,7 +159,6 @@ def test_damage_is_found_and_mended(bucket) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_overwrite_leaves_nothing_of_the_old_store(bucket) -> None:
     url = f"{bucket}/other/v.zarr"
     write(url)
@@ -177,7 +170,6 @@ def test_overwrite_leaves_nothing_of_the_old_store(bucket) -> None:
     assert not any(key.startswith("vx/c/0/0/1") for key in storage_of(url).objects())
 
 
-@pytest.mark.slow
 def test_what_is_not_ours_is_never_touched(bucket) -> None:
     url = f"{bucket}/foreign/v.zarr"
     storage_of(url).put("photo.jpg", b"mine")
@@ -188,7 +180,6 @@ def test_what_is_not_ours_is_never_touched(bucket) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_what_others_wrote_is_read_or_named(bucket, tmp_path) -> None:
     with pytest.raises(StoreError, match="does not exist"):
         og.open_velocity(f"{bucket}/nowhere/v.zarr")
@@ -227,7 +218,6 @@ def started(url, pause):
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_second_writer_is_refused_and_a_dead_one_is_followed(bucket) -> None:
     url = f"{bucket}/two/v.zarr"
     run = started(url, 0.5)
@@ -248,7 +238,6 @@ def test_a_second_writer_is_refused_and_a_dead_one_is_followed(bucket) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_killed_run_goes_on_where_it_was(bucket) -> None:
     url = f"{bucket}/killed/v.zarr"
     ledger = storage_of(url + ".ledger")
@@ -271,7 +260,6 @@ def test_a_killed_run_goes_on_where_it_was(bucket) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_long_run_keeps_its_lock(bucket) -> None:
     """Its signs of life are versions of one object, each known by the one before."""
     ds = lazy_velocity()
@@ -285,7 +273,6 @@ def test_a_long_run_keeps_its_lock(bucket) -> None:
     assert og.status(url)["done"] == 8
 
 
-@pytest.mark.slow
 def test_a_writer_that_lost_its_lock_stops(bucket) -> None:
     url = f"{bucket}/lost/v.zarr"
     ds = lazy_velocity()
@@ -302,7 +289,6 @@ def test_a_writer_that_lost_its_lock_stops(bucket) -> None:
     storage_of(url + ".lock").clear()
 
 
-@pytest.mark.slow
 def test_wrong_addresses_and_refusals_are_one_clear_error(s3, monkeypatch) -> None:
     with pytest.raises(StoreError, match=r"s3://no-such-bucket/.*cannot be"):
         write("s3://no-such-bucket/v.zarr")
@@ -313,7 +299,6 @@ def test_wrong_addresses_and_refusals_are_one_clear_error(s3, monkeypatch) -> No
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_errors_of_azure_name_the_cure(azure, monkeypatch) -> None:
     with pytest.raises(StoreError, match=r"az://no-such-container/.*cannot be written.*make the bucket"):
         write("az://no-such-container/v.zarr")
@@ -324,7 +309,6 @@ def test_errors_of_azure_name_the_cure(azure, monkeypatch) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize(("service", "name"), [("s3", "AWS_SECRET_ACCESS_KEY"), ("azure", "AZURE_STORAGE_ACCOUNT_KEY")])
 def test_no_secret_is_written_or_logged(request, caplog, service, name) -> None:
     caplog.set_level(logging.DEBUG)

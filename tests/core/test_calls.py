@@ -29,11 +29,13 @@ def test_constants_share_one_signature():
     assert (len(add.callee.signatures), add.signatures) == (1, [])
 
 
+@pytest.mark.slow
 def test_users_can_call_our_functions_from_their_own_and_send_them_to_workers():
     assert numba.njit(lambda values: median(values, 3))(np.array([3.0, 1.0, 2.0])) == 2
     assert pickle.loads(pickle.dumps(median)) is median
 
 
+@pytest.mark.slow
 def test_a_borrowed_tuple_is_read_anew_in_each_turn_and_keeps_no_array():
     @njit()
     def add_up(work, row):

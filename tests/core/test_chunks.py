@@ -51,6 +51,7 @@ def test_each_chunk_is_decoded_once_for_figures_of_pairs() -> None:
     np.testing.assert_array_equal(shown, reasons(velocity)[0])
 
 
+@pytest.mark.slow
 def test_series_are_the_same_in_small_blocks(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     velocity = velocity_cube("100")[0].isel(y=slice(6), x=slice(5)).chunk(mid_date=30)
     whole = invert(velocity, every="60D")

@@ -93,7 +93,6 @@ for kernel in (NCC(), NCC(refine="affine")):
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_fresh_and_cached_code_give_the_same_bits(copied: Path) -> None:
     """Where the compiler may fuse products and sums, it can do so differently in each copy of a function."""
     fresh, cached = (printed(copied, MATCHES, timeout=900) for _ in range(2))
@@ -122,7 +121,6 @@ CHANGES = {
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize(("change", "is_cached"), CHANGES.values(), ids=CHANGES)
 def test_with_other_private_methods_in_numba_no_code_is_stale(copied, tmp_path, change: str, is_cached: bool) -> None:
     caller = "from .core._jit.cache import njit\nfrom ._factor import FACTOR\n@njit(cache=True)\ndef twice():\n"
@@ -137,6 +135,7 @@ def test_with_other_private_methods_in_numba_no_code_is_stale(copied, tmp_path, 
     assert bool(list(tmp_path.rglob("*.nbc"))) == is_cached
 
 
+@pytest.mark.slow
 def test_this_numba_fits_the_cache_and_all_functions_use_it() -> None:
     assert isinstance(start.start_from_short_pairs.entry._cache, disk_cache.CodeCache)
     direct = re.compile(rb"from numba import [^\n]*jit\b|@numba\.")
@@ -184,7 +183,6 @@ def test_code_that_cannot_be_kept_is_named(monkeypatch, caplog) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_the_package_works_where_no_folder_can_be_written(copied: Path, tmp_path: Path) -> None:
     nowhere = tmp_path / "full"  # a file where a folder would be: not even root writes below it
     nowhere.write_text("")
@@ -195,7 +193,6 @@ def test_the_package_works_where_no_folder_can_be_written(copied: Path, tmp_path
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_full_disk_stops_no_process(copied: Path, tmp_path: Path) -> None:
     """A limit of the size of files stands for it: empty ones can be made, and written they fail."""
     full = (
@@ -208,7 +205,6 @@ def test_a_full_disk_stops_no_process(copied: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_torn_files_are_replaced(copied: Path, tmp_path: Path) -> None:
     kept = {"NUMBA_CACHE_DIR": str(tmp_path / "kept")}
     assert printed(copied, PROGRAM, **kept).stdout == "4.0 0\n"
@@ -218,7 +214,6 @@ def test_torn_files_are_replaced(copied: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_code_that_came_with_the_package_is_used_from_an_empty_home(copied: Path, tmp_path: Path) -> None:
     """As in the pods of a hub: the image has compiled code beside the sources, and the home folder has none."""
     assert printed(copied, PROGRAM).stdout == "4.0 0\n"
@@ -231,7 +226,6 @@ def test_code_that_came_with_the_package_is_used_from_an_empty_home(copied: Path
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_processes_that_start_together_compile_once(copied: Path) -> None:
     with ThreadPoolExecutor() as pool:
         answers = pool.map(lambda _: printed(copied, PROGRAM).stdout, range(3))
@@ -239,7 +233,6 @@ def test_processes_that_start_together_compile_once(copied: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_code_is_not_taken_for_a_tuple_whose_fields_have_moved(copied: Path) -> None:
     (copied / "_caller.py").write_text(CALLER + "    return 2 * values.x\n")
     program = "from collections import namedtuple; from ogive._caller import twice\n"
@@ -247,6 +240,7 @@ def test_code_is_not_taken_for_a_tuple_whose_fields_have_moved(copied: Path) -> 
     assert [printed(copied, program.format(fields)).stdout for fields in ("x y", "y x")] == ["2\n", "2\n"]
 
 
+@pytest.mark.slow
 def test_the_wheel_requires_its_compiler_only_where_its_code_fits(tmp_path: Path) -> None:
     pyproject = Path(shutil.copy(ROOT / "pyproject.toml", tmp_path))
     runpy.run_path(str(ROOT / "deploy/build_wheel.py"))["pin_compiler"](pyproject, [sys.executable] * 2)
@@ -263,7 +257,6 @@ def test_the_wheel_requires_its_compiler_only_where_its_code_fits(tmp_path: Path
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_code_in_the_wheel_is_used_only_where_it_fits(tmp_path: Path) -> None:
     """With one function; `make bench-first-run` does it with all."""
     program = "import numpy as np; from ogive.core._jit.median import median; from ogive.core._jit import simd\n"
@@ -283,7 +276,6 @@ def test_code_in_the_wheel_is_used_only_where_it_fits(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_the_stamp_knows_every_import_within_the_package() -> None:
     missed = {}
     for path in PACKAGE.rglob("*.py"):
@@ -306,7 +298,6 @@ def test_a_stamp_is_that_of_the_sources_and_not_of_their_place(copied: Path) -> 
     assert printed(copied, program).stdout.strip() == source_stamp(PACKAGE / "invert/_series_fit/start.py")
 
 
-@pytest.mark.slow
 def test_the_image_is_built_with_compiled_code_for_any_of_its_nodes() -> None:
     lines = (PACKAGE.parents[1] / "deploy" / "Dockerfile").read_text().replace("\\\n", " ").splitlines()
     package, processor, compiled, user = (
@@ -321,7 +312,6 @@ def test_the_image_is_built_with_compiled_code_for_any_of_its_nodes() -> None:
     assert not any("NUMBA_CACHE_DIR" in line for line in lines)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("method", METHODS)
 def test_whole_numbers_for_others_compile_nothing_anew(method: str) -> None:
     """`min_count=2` for 1.5: other types would be compiled for half a minute."""
@@ -357,7 +347,6 @@ print(len(known), sorted(signatures() - known))
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_after_compiling_ahead_a_run_compiles_nothing(tmp_path: Path) -> None:
     done = subprocess.run([sys.executable, "-c", RUN], cwd=tmp_path, capture_output=True, text=True, timeout=540)
     count, new = done.stdout.split(" ", 1)

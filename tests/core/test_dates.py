@@ -165,6 +165,7 @@ def test_dates_of_a_run_file(written, first, last, tmp_path):
     assert [f"{end:%Y-%m-%d}" for end in parse_interval(load(tmp_path / "run.yaml").search.datetime)] == [first, last]
 
 
+@pytest.mark.slow
 @settings(max_examples=200, deadline=None)
 @given(st.text("0123456789-/.: TZ+hpmJun", max_size=24))
 def test_any_text_is_read_or_refused(text):

@@ -30,7 +30,6 @@ def outcomes(tmp_path_factory):
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no limit on the size of files")
 @pytest.mark.parametrize("name", full_disk.WRITERS)
 def test_a_full_disk_leaves_the_old_file_and_nothing_else(outcomes, name):
@@ -111,6 +110,7 @@ def test_stores_know_the_home_folder(home, kind):
     assert (home / "a.tif").is_file()
 
 
+@pytest.mark.slow
 def test_inputs_know_the_home_folder(home):
     velocity = full_disk.velocity()
     box = og.grid.geobox_of(velocity)

@@ -172,7 +172,6 @@ def done(path: Path) -> int:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_run_killed_three_times_leaves_nothing_on_main_and_goes_on(tmp_path) -> None:
     path, draw = tmp_path / "killed.icechunk", np.random.default_rng(5)
     for _ in range(3):
@@ -314,7 +313,6 @@ def test_workers_of_a_cluster_write_and_the_driver_commits(tmp_path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_bucket_holds_a_repository_too(tmp_path) -> None:
     with bucket_server() as bucket:
         url = f"{bucket}/a/v.icechunk"

@@ -75,6 +75,7 @@ def test_a_newer_schema_is_refused(tmp_path) -> None:
             use(path)
 
 
+@pytest.mark.slow
 def test_a_missing_folder_or_store_or_ledger_is_named(tmp_path) -> None:
     with pytest.raises(StoreError, match=r"its folder must exist.*mkdir .*nowhere"):
         write(lazy_velocity(), tmp_path / "nowhere" / "v.zarr")
@@ -124,6 +125,7 @@ def garble_row(path: Path) -> None:
     (path.with_name(path.name + ".ledger") / "1.0.1.json").write_text('{"block": "1.0')
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fault", "variable", "problem"),
     [
@@ -149,6 +151,7 @@ def test_verify_finds_a_fault_and_repair_leads_back_to_the_same_bytes(fault, var
     assert og.verify(path).empty
 
 
+@pytest.mark.slow
 def test_verify_lists_leftovers_and_repair_takes_them_away(tmp_path) -> None:
     path = write(lazy_velocity(), tmp_path / "v.zarr")
     before = contents(path)
@@ -196,6 +199,7 @@ def test_every_single_flipped_bit_is_found_and_mended(tmp_path) -> None:
             assert file.read_bytes() == whole[file]
 
 
+@pytest.mark.slow
 def test_the_page_on_stores_shows_code_that_runs(tmp_path, monkeypatch) -> None:
     page = (ROOT / "docs" / "stores.md").read_text()
     (snippet,) = [code for code in re.findall(r"```python\n(.*?)```", page, re.DOTALL) if "xr.open_zarr" in code]

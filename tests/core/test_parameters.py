@@ -96,6 +96,7 @@ def test_a_session_is_read_back_as_it_was(tmp_path: Path) -> None:
     assert run.load(tmp_path / "empty.yaml") == run.RunConfig().model_copy(update={"output": "velocity"})
 
 
+@pytest.mark.slow
 def test_scenes_that_are_left_out(tmp_path: Path) -> None:
     dates = ["2021-07-01", "2021-07-11", "2021-07-21"]
     with counted_run():

@@ -16,12 +16,12 @@ def find_in_sources(pattern: str) -> dict[str, list[str]]:
     return {name: found for name, text in texts.items() if (found := re.findall(pattern, text))}
 
 
+@pytest.mark.slow
 def test_no_other_file_imports_by_name() -> None:
     allowed = {"__init__.py", "_compat/hook.py", "core/_runtime/lazy_imports.py", "core/registry.py"}
     assert find_in_sources("import_module|pkgutil|__import__").keys() == allowed
 
 
-@pytest.mark.slow
 def test_every_entry_loads() -> None:
     assert all(registry.load(group, name) for group, entries in registry.ENTRIES.items() for name in entries)
 

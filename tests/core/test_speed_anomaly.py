@@ -50,6 +50,7 @@ def steps(ratio: np.ndarray) -> np.ndarray:
     return np.abs(steps[np.isfinite(steps)])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sample", [2**22, 5000], ids=["whole", "thinned"])
 @pytest.mark.parametrize("time", ["time", "mid_date"])
 def test_gaps_make_no_steps_in_a_map_over_time(year, time: str, sample: int, monkeypatch) -> None:
@@ -70,6 +71,7 @@ def test_without_gaps_it_is_the_median(year) -> None:
     np.testing.assert_allclose(map_at(series, ["v"])["v"].values[fast], true[fast], rtol=0.01)
 
 
+@pytest.mark.slow
 def test_a_lazy_series_gives_the_same_map(year) -> None:
     gappy = clouded(year[0])
     whole, lazy = (map_at(series, ["vx", "vy", "v"]) for series in (gappy, gappy.chunk(time=4, y=9, x=11)))
@@ -84,6 +86,7 @@ def test_ground_at_rest_has_a_map_of_zeros(year) -> None:
     assert (map_at(year[0] * 0, ["v"])["v"] == 0).all()
 
 
+@pytest.mark.slow
 def test_noise_of_short_pairs_is_not_taken_for_a_season(year) -> None:
     """Ice of 10 m/yr, and pairs with errors of 3 to 100 m/yr."""
     pairs = year[0].rename(time="mid_date").isel(mid_date=np.arange(60) % 15)
@@ -100,6 +103,7 @@ def test_stray_vectors_of_clouded_pairs_do_not_speed_up_the_map(year) -> None:
     np.testing.assert_allclose(speed[fast], true[fast], rtol=0.02)
 
 
+@pytest.mark.slow
 def test_thinned_pairs_give_the_same_map_in_any_blocks(year, monkeypatch) -> None:
     monkeypatch.setitem(median_map._MAX_SAMPLE_VALUES, "mid_date", 5000)
     monkeypatch.setattr(_chunks, "MAX_BATCH_BYTES", 50_000)
@@ -109,7 +113,6 @@ def test_thinned_pairs_give_the_same_map_in_any_blocks(year, monkeypatch) -> Non
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize("time", ["time", "mid_date"])
 def test_median_and_profile_never_hold_the_whole_cube(time: str, monkeypatch) -> None:
     box = GeoBox.from_bbox((5e5, 5e6, 5e5 + 12_800, 5e6 + 12_800), "EPSG:32632", resolution=100)

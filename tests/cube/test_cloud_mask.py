@@ -11,6 +11,8 @@ from ogive import run
 from ogive.errors import PairError
 from ogive.run.script import script
 
+pytestmark = pytest.mark.slow
+
 KERNEL = {"chip": 24, "search": 8, "step": 8}
 CLOUD = 22280
 VX = 3 * 15 * 365 / 32

@@ -131,10 +131,12 @@ def test_thumbnails_lie_where_the_web_map_puts_them(world: World) -> None:
     assert image[20, 60] == pytest.approx(float(near), abs=0.12)
 
 
+@pytest.mark.slow
 def test_thumbnails_end_where_web_maps_end(world: World) -> None:
     with pytest.raises(ParameterError, match="85 degrees"):
         thumbnails(world.items, (0, 84, 1, 86))
 
 
+@pytest.mark.slow
 def test_the_outline_may_be_a_path(world: World) -> None:
     assert ice_within(str(world.outlines), tuple(gpd.read_file(Path(world.outlines)).total_bounds)).area > 0

@@ -128,6 +128,7 @@ def dn(cube: xr.Dataset, scale: float = 1e4, offset: float = 0.0) -> NDArray[np.
 # --- pixels and grids -----------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("spelling", ["epsg", "code"])
 @pytest.mark.parametrize("sensor", ["sentinel", "landsat"])
 def test_both_loaders_give_the_truth_and_each_other_s_bits(files, sensor, spelling) -> None:
@@ -146,6 +147,7 @@ def test_both_loaders_give_the_truth_and_each_other_s_bits(files, sensor, spelli
     assert one.attrs["loader"] == "odc"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loader", ["odc", "stackstac"])
 def test_every_window_is_the_slice_of_the_whole(files, loader) -> None:
     for make in (sentinel, landsat):
@@ -332,6 +334,7 @@ def test_coordinates_describe_every_scene_in_time_order(files) -> None:
     assert cube["mapping"].attrs["spatial_epsg"] == 32632
 
 
+@pytest.mark.slow
 def test_rules_of_pairs_apply_to_a_cube_as_to_its_items(files) -> None:
     items = [landsat(files, 16 * k, **{"landsat:cloud_cover_land": c}) for k, c in enumerate([3.0, 80.0, 5.0])]
     for scenes in (items, og.open_cube(items)):
@@ -341,6 +344,7 @@ def test_rules_of_pairs_apply_to_a_cube_as_to_its_items(files) -> None:
         og.make_pairs(og.open_cube(items), exclude_platforms=("landsat-8",))
 
 
+@pytest.mark.slow
 def test_usable_share_counts_clear_pixels(files, tmp_path) -> None:
     cloudy = paint(tmp_path / "scl.tif", grids.coarsen(GRID, 2), np.full((150, 160), 9))
     clear = paint(tmp_path / "ok.tif", grids.coarsen(GRID, 2), np.repeat([4, 9], [120, 40])[None].repeat(150, 0))
@@ -378,6 +382,7 @@ def banded(files, tmp_path) -> Any:
     return make
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loader", ["odc", "stackstac"])
 def test_a_cube_of_several_bands_holds_each_as_it_is_alone(banded, loader) -> None:
     items = [banded(), banded(5)]
@@ -405,6 +410,7 @@ def test_a_cube_of_several_bands_holds_each_as_it_is_alone(banded, loader) -> No
         )
 
 
+@pytest.mark.slow
 def test_a_pixel_that_one_band_lacks_is_not_usable(banded) -> None:
     items = [banded()]
     items[0].assets.pop("scl")
@@ -447,6 +453,7 @@ def test_one_band_in_a_list_is_one_band(banded) -> None:
     assert og.open_cube([banded()], ["nir"])["image"].identical(og.open_cube([banded()], "nir")["image"])
 
 
+@pytest.mark.slow
 def test_bands_that_are_wrong_are_named(banded) -> None:
     with pytest.raises(ParameterError, match=r"band: .*once \(found \['nir', 'nir'\]\)"):
         og.open_cube([banded()], ["nir", "nir"])
@@ -487,6 +494,7 @@ def test_a_cube_is_small_to_send(files) -> None:
     np.testing.assert_array_equal(pickle.loads(blob).values, cube["image"].values)
 
 
+@pytest.mark.slow
 def test_signing_happens_at_read_time_and_leaves_no_trace(files) -> None:
     signed: list[str] = []
     with range_server(Path(files["nir"]).parent) as server:
@@ -553,6 +561,7 @@ def test_every_bad_input_gives_one_clear_error(files) -> None:
         og.open_cube([timeless])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("shift", "size"), [(0.03, 1.0), (0.0, 1.0002)])
 def test_pixels_that_almost_coincide_are_resampled_exactly(files, shift, size) -> None:
     """Loaders would paste them, with the error."""
@@ -564,6 +573,7 @@ def test_pixels_that_almost_coincide_are_resampled_exactly(files, shift, size) -
     assert (cube["mask"].values[0][inner] == og.open_cube([sentinel(files)])["mask"].values[0][inner]).mean() > 0.95
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loader", ["odc", "stackstac"])
 def test_files_that_cannot_be_read_are_errors_that_name_the_scene(files, tmp_path, loader) -> None:
     torn = tmp_path / "torn.tif"

@@ -88,6 +88,7 @@ def count_tiles(server: Server, item: pystac.Item) -> Counter:
     return +counts
 
 
+@pytest.mark.slow
 def test_previews_open_each_file_once_and_wait_together(scenes) -> None:
     with serve(scenes, latency=0.2) as (remote, server):
         shares = og.cube.usable_share(remote, og.open_cube(remote))
@@ -116,6 +117,7 @@ def test_a_reduced_window_has_the_means_of_the_data(tmp_path: Path) -> None:
     np.testing.assert_allclose(values, expected.where(expected > 0).coarsen(y=4, x=4).mean(), rtol=1e-6)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workers", [1, 3])
 def test_only_tiles_near_wanted_cells_are_downloaded_and_each_once(scenes, tmp_path: Path, workers: int) -> None:
     """Three corners are wanted, and a line across the border of two blocks; no block needs all of its box."""
@@ -142,6 +144,7 @@ def test_only_tiles_near_wanted_cells_are_downloaded_and_each_once(scenes, tmp_p
     assert {*counts[0].values(), *counts[1].values()} == {1}
 
 
+@pytest.mark.slow
 def test_threads_that_share_one_block_give_the_same_bits_from_one_download(scenes, tmp_path: Path, monkeypatch) -> None:
     threads, match = set(), _block_matcher.match
 
@@ -199,6 +202,7 @@ def test_a_share_that_an_earlier_version_rounded_to_zero_is_previewed_again() ->
     assert choices.recall_previews() == {"clear": 0.8}
 
 
+@pytest.mark.slow
 def test_an_image_is_not_late_for_taking_longer_than_masks(scenes, monkeypatch) -> None:
     """Otherwise a slow line would carry many images twice."""
     kinds, hedge = {}, files.hedge

@@ -27,6 +27,7 @@ def items(tmp_path):
     return scenes
 
 
+@pytest.mark.slow
 def test_a_missing_driver_is_named_before_a_file_is_read(items, tmp_path, monkeypatch):
     cube = og.open_cube(items)
     assert (usable_share(items, cube) > 0.9).all()
@@ -45,7 +46,6 @@ def test_a_missing_driver_is_named_before_a_file_is_read(items, tmp_path, monkey
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_workers_without_the_driver_begin_no_block(items, tmp_path, monkeypatch, fresh_workers):
     drivers.assert_driver("a.jp2")
     monkeypatch.setenv("GDAL_SKIP", drivers.JPEG_2000)

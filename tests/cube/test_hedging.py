@@ -142,6 +142,7 @@ def test_the_header_of_a_stack_is_asked_for_again(scene: Path, server: HeldServe
     assert len(server.held) == 1
 
 
+@pytest.mark.slow
 def test_a_signature_stays_valid_and_out_of_the_log(scene: Path, monkeypatch, caplog) -> None:
     monkeypatch.setattr(hosts.Host, "delay", lambda *_: DELAY_S)
     monkeypatch.setattr(hosts.Host, "spend", lambda _: True)
@@ -154,6 +155,7 @@ def test_a_signature_stays_valid_and_out_of_the_log(scene: Path, monkeypatch, ca
     assert "sig=" not in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("part", ["header", "tiles"])
 def test_blocks_do_not_wait_for_a_stalled_prefetch(scene: Path, server: HeldServer, part: str) -> None:
     url = f"{server.url}/scenes/a.tif"
@@ -166,6 +168,7 @@ def test_blocks_do_not_wait_for_a_stalled_prefetch(scene: Path, server: HeldServ
     np.testing.assert_array_equal(values, pixels(scene))
 
 
+@pytest.mark.slow
 def test_more_readers_than_the_budget_get_past_one_stalled_header(scene: Path, server: HeldServer) -> None:
     server.hold_once(PARTS["header"])
     with ThreadPoolExecutor(5) as pool:
@@ -174,6 +177,7 @@ def test_more_readers_than_the_budget_get_past_one_stalled_header(scene: Path, s
     np.testing.assert_array_equal(results, [pixels(scene)] * 5)
 
 
+@pytest.mark.slow
 def test_an_open_file_does_not_ask_for_its_header_again(scene: Path) -> None:
     """rasterio would hold the GIL during that request, so that no thread could send a second one."""
     with remote_range_server(scene.parent) as server:
@@ -185,6 +189,7 @@ def test_an_open_file_does_not_ask_for_its_header_again(scene: Path) -> None:
     assert sum(request.headers.get("Range", "").startswith("bytes=0-") for request in server.requests) == 2
 
 
+@pytest.mark.slow
 def test_the_loser_neither_blocks_later_reads_nor_changes_a_result(scene: Path, server: HeldServer) -> None:
     url, expected = f"{server.url}/scenes/a.tif", pixels(scene)
     server.hold_once(PARTS["tiles"])
@@ -201,6 +206,7 @@ def test_the_loser_neither_blocks_later_reads_nor_changes_a_result(scene: Path, 
     np.testing.assert_array_equal(values, expected)
 
 
+@pytest.mark.slow
 def test_a_second_request_reads_nothing_of_an_earlier_run(scene: Path, server: HeldServer) -> None:
     url = f"{server.url}/scenes/a.tif"
     for seed in (1, 2):
@@ -216,6 +222,7 @@ def test_a_second_request_reads_nothing_of_an_earlier_run(scene: Path, server: H
         assert_soon(lambda: not race.is_stalled(url))
 
 
+@pytest.mark.slow
 def test_a_server_that_is_slow_for_all_gets_two_more_requests(scene: Path, server: HeldServer, monkeypatch) -> None:
     names = [f"{number}.tif" for number in range(6)]
     for name in names:
@@ -250,6 +257,7 @@ def test_the_delay_follows_the_host_and_the_budget_its_answers() -> None:
     assert granted == 2 + 999 // 20
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("status", ["429", "503"])
 def test_a_refused_request_is_not_doubled_during_its_pause(scene: Path, server: HeldServer, status, monkeypatch):
     running, requests, start = [], [], race.run_in_background
@@ -266,6 +274,7 @@ def test_a_refused_request_is_not_doubled_during_its_pause(scene: Path, server: 
     assert running == [0]
 
 
+@pytest.mark.slow
 def test_the_first_request_counts_if_the_second_fails(scene: Path, server: HeldServer) -> None:
     server.rule = lambda arrival: "404" if server.held else "hold" if arrival.start else ""
     with ThreadPoolExecutor(1) as pool:
@@ -312,7 +321,6 @@ print(read(OdcReader(), Asset("a", sys.argv[1], grid), grid[300:400, 300:400], "
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_the_process_exits_while_the_loser_waits(scene: Path, server: HeldServer) -> None:
     server.hold_once(PARTS["tiles"])
     command = [sys.executable, "-c", _PROGRAM, f"{server.url}/scenes/a.tif"]

@@ -55,6 +55,7 @@ def glims(tmp_path):
     return path
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("year", "cells"), [(1900, 750), (2000, 250 + 15), (2022, 150 + 20 + 15), (None, 185)])
 def test_the_survey_nearest_to_the_images_is_the_ice(glims, year, cells):
     grid = GRID if year is None else images_of(year)
@@ -76,6 +77,7 @@ def test_neighbours_of_different_dates_stay(data):
     assert read_inventory(outlines, grid).others.empty
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["folder", "layers", "zip"])
 def test_the_swiss_inventory_gives_its_glaciers(tmp_path, form):
     layers = {"debriscover": DEBRIS, "centerlines": LINE, "glaciers": GLACIER, "locations": PIN}

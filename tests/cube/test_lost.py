@@ -90,6 +90,7 @@ def test_an_expired_link_is_a_temporary_failure(tmp_path, query, status, is_expi
     assert "abc" not in str(caught.value)
 
 
+@pytest.mark.slow
 def test_a_signer_replaces_an_expired_token(tmp_path) -> None:
     (item,) = archive.scenes(tmp_path, 1)
     with range_server(tmp_path, secret="s", life=600) as server:
@@ -98,6 +99,7 @@ def test_a_signer_replaces_an_expired_token(tmp_path) -> None:
         assert read(OdcReader(), asset, archive.GRID[:1, :1], "nearest", signer).item() > 0
 
 
+@pytest.mark.slow
 def test_an_archive_that_closes_during_a_run_is_not_taken_for_lost_scenes(tmp_path) -> None:
     items = archive.scenes(tmp_path, 2)
     with range_server(tmp_path) as server, run_scope("closing", TileCachePolicy(2**24)):
@@ -114,7 +116,6 @@ def test_an_archive_that_closes_during_a_run_is_not_taken_for_lost_scenes(tmp_pa
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_new_links_finish_a_store_whose_links_have_expired(tmp_path) -> None:
     items = archive.scenes(tmp_path, 3)
     with remote_range_server(tmp_path, secret="s") as server, og.options.using(attempts=1):

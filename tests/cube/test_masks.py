@@ -43,6 +43,7 @@ def test_a_square_is_burnt_by_cell_centres():
     assert int(masks.outlines(shifted, BOX, all_touched=True).sum()) == 441
 
 
+@pytest.mark.slow
 def test_every_kind_of_source_gives_the_same_mask(tmp_path):
     expected = masks.outlines(series(SQUARE), BOX)
     assert 0 < int(expected.sum()) < expected.size
@@ -66,6 +67,7 @@ def test_buffers_grow_and_shrink():
     assert 400 + 4 * 100 < count[50] <= 900
 
 
+@pytest.mark.slow
 def test_stable_is_off_the_buffered_ice_and_on_the_rock():
     glacier, rock = series(SQUARE), series(shapely.box(600200, 5000000, 600500, 5000400))
     off = masks.stable(BOX, ice=glacier, buffer=30.0)
@@ -132,6 +134,7 @@ def test_real_glaciers_around_everest(data):
     assert 0.1 < float(still.mean()) < 0.3
 
 
+@pytest.mark.slow
 def test_of_a_region_only_what_is_near_is_read(tmp_path):
     """Five hundred glaciers, of which one touches the grid; the same from a table, in any coordinate system."""
     corners = [(x, y) for x in range(500100, 700000, 5000) for y in range(4900100, 5100000, 16000)]
@@ -146,6 +149,7 @@ def test_of_a_region_only_what_is_near_is_read(tmp_path):
     assert len(_clip.select_near(region.to_crs(4326).geometry, BOX, 100.0)) < 20
 
 
+@pytest.mark.slow
 def test_there_may_be_no_water(tmp_path):
     dry = masks.stable(BOX, ice=series(SQUARE), buffer=20.0)
     lakes = gpd.GeoDataFrame(geometry=[shapely.box(0, 0, 10, 10)], crs="EPSG:32632")
@@ -157,6 +161,7 @@ def test_there_may_be_no_water(tmp_path):
     assert int(masks.stable(BOX, ice=series(SQUARE), buffer=20.0, water=lake).sum()) < int(dry.sum())
 
 
+@pytest.mark.slow
 def test_elevations_are_read_where_the_grid_is(monkeypatch):
     box = GeoBox((400, 400), Affine(25, 0, 598000, 0, -25, 5003000), "EPSG:32632")
     wave = 500 * np.sin(np.arange(400) / 20).astype("float32")
@@ -174,6 +179,7 @@ def test_elevations_are_read_where_the_grid_is(monkeypatch):
         masks.slope(dem, BOX)
 
 
+@pytest.mark.slow
 def test_bounds_of_a_grown_region(tmp_path):
     """As if the whole region were united and grown."""
     rng = np.random.default_rng(0)

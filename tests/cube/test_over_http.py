@@ -18,7 +18,6 @@ def _plain_installation(monkeypatch) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_published_cube_opens_by_its_address(data) -> None:
     here = og.open_velocity(data / "cubes" / CUBE)
     with remote_range_server(data / "cubes") as server:

@@ -57,7 +57,6 @@ def test_results_take_the_keys_of_a_profile(tmp_path, monkeypatch) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_results_in_azure_have_an_account_of_their_own(monkeypatch) -> None:
     secrets = {"ACCOUNT_KEY": azure.KEY, "SAS_TOKEN": azure.shared_access()}
     with azure.azure_container() as container:
@@ -83,6 +82,7 @@ def test_archives_of_aws_are_at_aws() -> None:
     assert signing.s3_settings()["AWS_S3_ENDPOINT"] == "127.0.0.1:1"
 
 
+@pytest.mark.slow
 def test_what_nobody_agreed_to_pay_is_refused_before_the_first_block(tmp_path, monkeypatch) -> None:
     items = archive.scenes(tmp_path, 2)
     for item in items:

@@ -77,6 +77,7 @@ def windows(grid: GeoBox) -> list[GeoBox]:
     return [grid.pad(40)[y : y + 330, x : x + 330] for y in range(0, 700, 250) for x in range(0, 900, 250)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("parts", [1, 2, 3])
 def test_pixels_are_those_of_the_loader(asset: Asset, parts: int) -> None:
     how = {"dtype": "float32", "nodata": float("nan"), "groupby": "id", "resampling": "nearest", "fail_on_error": True}
@@ -90,6 +91,7 @@ def test_pixels_are_those_of_the_loader(asset: Asset, parts: int) -> None:
                 np.testing.assert_array_equal(OdcReader().read(asset, window, "nearest"), loaded)
 
 
+@pytest.mark.slow
 def test_each_pixel_is_decoded_once(asset: Asset, decoded: list[int]) -> None:
     with cache_policy.run_scope("once", TileCachePolicy(2**28, margins=WHOLE)), ThreadPoolExecutor(4) as pool:
         for read in [pool.submit(copy_context().run, OdcReader().read, asset, w, "cubic") for w in windows(GRID)]:
@@ -128,6 +130,7 @@ def test_the_first_block_does_not_wait_for_the_rest_of_its_rows() -> None:
     assert asked == [(0, 1024, 0, 1024), (0, 512, 1024, 2048), (512, 1024, 1024, 2048), (1024, 1536, 0, 2048)]
 
 
+@pytest.mark.slow
 def test_memory_is_bounded_and_given_back(asset: Asset, decoded: list[int], monkeypatch: pytest.MonkeyPatch) -> None:
     pieces = tile_cache.TileCache()
     monkeypatch.setattr(aligned, "TILE_CACHE", pieces)
@@ -167,6 +170,7 @@ def test_a_read_that_fails_leaves_nobody_waiting(asset: Asset, monkeypatch: pyte
     assert sorted(map(repr, errors)) == ["None", "None", "OSError('lost')"]
 
 
+@pytest.mark.slow
 def test_remote_scenes_are_prefetched(asset: Asset, tmp_path: Path) -> None:
     """What the region wants is fetched once, in few requests, by the time that its blocks ask for it."""
     with remote_range_server(tmp_path) as server:
@@ -195,6 +199,7 @@ def test_what_cannot_be_read_ahead_is_said_by_who_wants_it(tmp_path: Path) -> No
             read(OdcReader(), lost, GRID, "cubic")
 
 
+@pytest.mark.slow
 def test_a_prefetched_region_is_decoded_once(asset: Asset, decoded: list[int], tmp_path: Path) -> None:
     with remote_range_server(tmp_path) as server, cache_policy.run_scope("region", TileCachePolicy(2**28)):
         scenes = [Scene((Band(Asset(n, f"{server.url}/{n}.tif", GRID), 1, 0),), None, "", None) for n in ("gone", "a")]

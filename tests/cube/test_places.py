@@ -49,6 +49,7 @@ def project(tmp_path):
     return tmp_path / "project.gpkg"
 
 
+@pytest.mark.slow
 def test_layers_are_chosen_by_type(project, caplog):
     assert read_line(project, GRID).curve == GATE
     assert list(read_gates(project, GRID).geometry) == [GATE]
@@ -57,6 +58,7 @@ def test_layers_are_chosen_by_type(project, caplog):
     assert not caplog.records
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "square_km",
     [
@@ -74,11 +76,13 @@ def test_a_layer_can_be_named_and_merging_is_announced(project, square_km, caplo
         square_km(f"{project}|layername=rock")
 
 
+@pytest.mark.slow
 def test_a_region_takes_the_layer_of_ice_as_a_run_does(project):
     assert Outlines(project).table["area_km2"].tolist() == pytest.approx([1], rel=0.01)
     assert Outlines(f"{project}|layername=study area").table["area_km2"].tolist() == pytest.approx([4], rel=0.01)
 
 
+@pytest.mark.slow
 def test_a_run_file_names_layers(project):
     text = "search: {source: .}\nstable:\n  ice: project.gpkg|layername=ice\nareas:\n  gates: project.gpkg\n"
     (path := project.with_name("run.yaml")).write_text(text, encoding="utf-8")
@@ -129,6 +133,7 @@ def test_a_gate_in_parts_has_one_direction(parts, step):
     np.testing.assert_allclose(og.areas.mean(eastward(), gate)["v_normal"], expected, rtol=1e-5)
 
 
+@pytest.mark.slow
 def test_a_gate_listed_twice_counts_once():
     thickness = xr.DataArray(np.full((20, 20), 100.0), og.grid.georeference(GRID), ("y", "x"), attrs={"units": "m"})
     once = og.elevation.discharge(eastward(), thickness, {"a": GATE})
@@ -173,6 +178,7 @@ def test_exported_points_read_back(suffix, tmp_path):
     assert name_points(og.export.to_points(eastward(), tmp_path / f"a.{suffix}", points), GRID) == points
 
 
+@pytest.mark.slow
 def test_tables_of_lines(tmp_path):
     line, path = og.flowline(eastward(), STAKE), tmp_path / "a.csv"
     line.to_csv(path)
@@ -191,6 +197,7 @@ def test_tables_of_lines(tmp_path):
     assert read_places(path, GRID, crs=32632).geometry[0] == GATE
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("system", [3035, 4326])
 def test_crs_applies_to_geojson_in_metres_only(system, tmp_path):
     (path := tmp_path / "a.geojson").write_text(shapely.to_geojson(frame(ICE).to_crs(system).geometry[0]), "utf-8")
@@ -219,6 +226,7 @@ def test_a_line_may_leave_the_map():
         og.along(eastward(), [(X - 900, Y), (X - 100, Y)])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("suffix", ["", "shp", "gpkg", "geojson"])
 def test_rock_islands_of_glims_are_holes(suffix, tmp_path, monkeypatch):
     rock, lake = box(X + 600, Y + 600, X + 800, Y + 800), box(X, Y, X + 200, Y + 200)

@@ -356,7 +356,6 @@ def test_a_fault_of_the_program_is_not_hidden_as_a_fault_of_the_file() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @both
 @pytest.mark.parametrize("kind", ["503", "500", "429", "timeout", "reset", "short"])
 def test_any_fault_that_passes_leaves_the_pixels_as_they_are(scenes, reader, kind) -> None:
@@ -641,7 +640,6 @@ def test_the_requester_pays_only_where_he_agreed(scenes, reader, sign, header, m
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.usefixtures("aws")
 @both
 def test_every_request_for_a_jpeg_2000_is_made_as_asked(reader, tmp_path, monkeypatch) -> None:

@@ -154,6 +154,7 @@ def test_any_chunks_give_the_same_bits(tmp_path: Path, other: str) -> None:
     np.testing.assert_array_equal(chunked, elevation)
 
 
+@pytest.mark.slow
 def test_the_grid_covers_all_rasters_on_the_pixels_of_most(tmp_path: Path) -> None:
     grids = [OTHER_GRIDS["shifted"][:20, :20], GRID[:25, :30], GRID[15:, 20:]]
     files = [save(tmp_path / f"{2015 + k}-07-01.tif", grid=grid) for k, grid in enumerate(grids)]
@@ -193,6 +194,7 @@ def test_units_and_datum_are_stated_only_where_known(tmp_path: Path) -> None:
         og.open_stack(geoid, units="ft")
 
 
+@pytest.mark.slow
 def test_dates_and_names(tmp_path: Path) -> None:
     files = [save(tmp_path / folder / "dem.tif") for folder in ("2016-07-01", "2015-07-01")]
     stack = og.open_stack(tmp_path)
@@ -249,6 +251,7 @@ def test_bad_input_is_refused(thinning: Path, tmp_path: Path) -> None:
     np.testing.assert_allclose(og.open_stack(bands, band=2)["elevation"][0], -plane(GRID), atol=1e-4)
 
 
+@pytest.mark.slow
 def test_items_and_urls_are_read_lazily(tmp_path: Path) -> None:
     stored = np.round(plane(GRID) * 10)
     stored[0, 0] = 9999
@@ -282,6 +285,7 @@ def rate(stack: xr.Dataset) -> xr.Dataset:
     return dhdt.to_dataset(name="dhdt")
 
 
+@pytest.mark.slow
 def test_a_rate_is_written_and_replaced_files_are_noticed(thinning: Path, tmp_path: Path, caplog) -> None:
     path = tmp_path / "dhdt.zarr"
     og.write(rate(og.open_stack(thinning)), path, progress=False)
@@ -299,6 +303,7 @@ def test_a_rate_is_written_and_replaced_files_are_noticed(thinning: Path, tmp_pa
     np.testing.assert_allclose(og.open_store(path)["dhdt"], -5, atol=1e-4)
 
 
+@pytest.mark.slow
 def test_map_windows_takes_a_stack(thinning: Path, tmp_path: Path) -> None:
     def gradient(elevation):
         return {"east": np.gradient(elevation, 30.0, axis=1)}

@@ -67,6 +67,7 @@ FORMS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", FORMS)
 @pytest.mark.parametrize("tile", [10, 25, 1024])
 def test_any_tiling_gives_the_same_bits(cube, expected, form, tile):
@@ -78,6 +79,7 @@ def test_any_tiling_gives_the_same_bits(cube, expected, form, tile):
     xr.testing.assert_equal(result["scene_id"].variable, cube["scene_id"].variable)
 
 
+@pytest.mark.slow
 def test_one_scene_and_a_cube_upside_down(cube, expected):
     scene = og.map_windows(cube.isel(time=1), relief, halo=2, outputs=OUTPUTS, tile=16)
     np.testing.assert_array_equal(scene["relief"], expected["relief"][1])
@@ -99,6 +101,7 @@ def test_bands_static_maps_integers_and_values_per_scene(chunk):
     np.testing.assert_array_equal(result, np.pad(inside, ((0, 0), (0, 0), (1, 0)), constant_values=-1)[..., :-1])
 
 
+@pytest.mark.slow
 def test_a_stack_without_a_sensor(folder, tmp_path):
     dems = og.open_stack(sorted(folder.glob("*.tif")))
     stored = og.open_store(
@@ -123,6 +126,7 @@ def test_explain_counts_without_computing():
     assert large.block_gigabytes > small.block_gigabytes + 60 * 60 * 10**6 / 1e9
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["indexed", "memory"])
 def test_it_resumes_and_refuses_another_job(cube, expected, form, tmp_path, caplog):
     def job(function=relief, halo=2, source=cube, **options):
@@ -149,6 +153,7 @@ def test_it_resumes_and_refuses_another_job(cube, expected, form, tmp_path, capl
     np.testing.assert_array_equal(og.open_store(path)["relief"], expected["relief"])
 
 
+@pytest.mark.slow
 def test_new_scenes_are_appended(cube, expected, tmp_path):
     kind = og.register_kind(og.Kind("test_relief", growing_dimension="time"))
 

@@ -53,6 +53,7 @@ def test_granules(tmp_path):
         elevation.read_altimetry(tmp_path, datum="EGM96")
 
 
+@pytest.mark.slow
 def test_sources_without_points_are_named_with_the_reason(tmp_path, caplog):
     good = pd.DataFrame({"lon": [8.0], "lat": 46.0, "h_li": 1500.0, "h_li_sigma": 0.3, "sigma_geo_h": 0.4})
     good.assign(h_li=-9999).to_csv(tmp_path / "fills.csv", index=False)
@@ -92,6 +93,7 @@ def test_tables_with_units_and_fill_values(tmp_path, suffix):
         assert (point.time, point.geometry.x, point.vertical_datum) == (pd.Timestamp("2020-08-01"), 10.3, "unknown")
 
 
+@pytest.mark.slow
 def test_sliderule_frames_survive_files_and_a_second_reading(tmp_path):
     times = pd.DatetimeIndex(["2020-08-01", "2020-08-01"], name="time")
     geometry = gpd.points_from_xy([10.3, 10.31], [46.04, 46.04])
@@ -155,6 +157,7 @@ def test_heights_are_bilinear_and_read_around_the_points_alone(tmp_path, monkeyp
         elevation.sample_heights(dems, points_at(y, x, 0.0))
 
 
+@pytest.mark.slow
 def test_heights_are_converted_to_the_datum_of_the_points_or_refused(tmp_path):
     path, geoid = save(tmp_path / "a_20150701.tif"), write_geoid(tmp_path / "geoid.gtx")
     points = elevation.read_altimetry(points_at([600407.0], [5099611.0], 0.0), datum="ellipsoid")
@@ -172,6 +175,7 @@ def made_trend(dhdt):
     return xr.Dataset(variables, georeference(GRID), attrs)
 
 
+@pytest.mark.slow
 def test_a_true_trend_passes_the_check_and_a_wrong_one_fails():
     # Three passes over a surface that sinks by 2 m/yr, each a few metres beside the last, with noise of 0.5 m.
     rng = np.random.default_rng(0)
@@ -219,12 +223,14 @@ def test_a_true_map_of_real_mountains_passes_the_check(data, name):
     assert check_coarse_map(terrain, offset=5 * scores.loc["height", "rmse"]).scores.loc["height", "coverage"] < 0.15
 
 
+@pytest.mark.slow
 def test_slope_and_stated_noise_are_no_relief():
     ramp = np.add.outer(3.0 * np.arange(200), 7.0 * np.arange(250))
     assert check_coarse_map(ramp, noise=0.0).points["relief_error"].max() < 1e-6
     assert check_coarse_map(ramp, noise=2.0).points["relief_error"].median() == 0
 
 
+@pytest.mark.slow
 def test_the_relief_at_a_point_is_the_same_in_any_window(monkeypatch):
     terrain = np.random.default_rng(1).normal(0, 30, (200, 250))
     terrain[100:120, 50:90] = np.nan

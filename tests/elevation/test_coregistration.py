@@ -29,8 +29,6 @@ from ogive.elevation._coregistration.reading import WindowedArray
 from ogive.errors import GridError, ItemError, MaskError, ParameterError
 from support import long
 
-pytestmark = pytest.mark.slow
-
 PIXEL, WEST, NORTH, CRS = 30.0, 500_000.0, 5_000_000.0, "EPSG:32632"
 SHAPE = (96, 120)
 SHIFTS = np.array([[0, 0, 0], [41.0, -17.0, 3.0], [-130.0, 95.0, -6.0]])
@@ -108,6 +106,7 @@ def aligned(folder):
     return elevation.coregister(elevation.open_dems(folder), ice=ICE, reference="2010-01-01", tile=64)
 
 
+@pytest.mark.slow
 def test_shifts_are_found_and_applied(aligned):
     table = elevation.shift_table(aligned)
     assert_found(table, SHIFTS)
@@ -121,12 +120,14 @@ def test_shifts_are_found_and_applied(aligned):
     np.testing.assert_array_equal(aligned["stable"], ~ndimage.maximum_filter(aligned["ice"].values, 5))
 
 
+@pytest.mark.slow
 def test_each_dem_gets_the_noise_that_it_has_after_the_shift(aligned):
     x, y = np.meshgrid(aligned["x"] - WEST, aligned["y"] - NORTH)
     actual = (aligned["elevation"] - hills(x, y)).where(aligned["stable"]).std(("y", "x"))
     np.testing.assert_allclose(aligned["dem_error"], actual, rtol=0.1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["chunks", *long("files", "memory")])
 def test_any_form_and_tiling_gives_the_same_bits(folder, aligned, form):
     dems = elevation.open_dems(folder)
@@ -192,6 +193,7 @@ def test_files_on_other_pixels_are_resampled_once(tmp_path, opener):
     assert np.nanstd(first["elevation"].values[1] - other["elevation"].values[0]) < 0.5
 
 
+@pytest.mark.slow
 def test_xdem_finds_the_shift_that_the_linear_fit_refines(monkeypatch):
     starts, run = [], comparing._run_nuth_kaab
     monkeypatch.setattr(comparing, "_run_nuth_kaab", lambda *arrays: starts.append(run(*arrays)) or starts[-1])
@@ -204,6 +206,7 @@ def test_xdem_finds_the_shift_that_the_linear_fit_refines(monkeypatch):
     assert logging.getLogger().handlers == handlers
 
 
+@pytest.mark.slow
 def test_clouds_on_most_of_the_ground_and_a_large_shift():
     shifts = [[0, 0, 0], [-430.0, 260.0, 5.0]]
     dems = make_stack(shifts, shape=(150, 150))
@@ -214,6 +217,7 @@ def test_clouds_on_most_of_the_ground_and_a_large_shift():
     assert "left out as clouds" in table["note"][1]
 
 
+@pytest.mark.slow
 def test_strips_are_aligned_through_their_neighbours():
     shifts = np.vstack([SHIFTS, [20.0, 20.0, 1.0]])
     dems = make_stack(shifts, shape=(80, 400))
@@ -231,6 +235,7 @@ def test_strips_are_aligned_through_their_neighbours():
     assert_found(align(dems, reference=make_points(3000, (80, 400))), shifts)
 
 
+@pytest.mark.slow
 def test_default_reference_is_a_sound_dem_and_feet_are_left_out(caplog):
     dems = make_stack(np.vstack([SHIFTS, SHIFTS[1] / 2]), noise=[0.5, 0.5, 8.0, 0.5])
     dems["elevation"][0] /= 0.3048
@@ -244,12 +249,14 @@ def test_default_reference_is_a_sound_dem_and_feet_are_left_out(caplog):
         align(dems)
 
 
+@pytest.mark.slow
 def test_a_copy_does_not_make_a_dem_look_exact():
     table = align(make_stack(SHIFTS[:2]).isel(time=[0, 0, 1]))
     assert "same heights as dem0" in table["note"][1]
     assert (table["dem_error"] > 0.3).all()
 
 
+@pytest.mark.slow
 def test_points_move_the_whole_stack():
     shifts = SHIFTS + np.array([25.0, -35.0, 2.0])
     table = align(make_stack(shifts), reference=make_points(400))
@@ -281,6 +288,7 @@ def test_an_undated_dem_in_a_folder_of_references_is_named(tmp_path):
     assert raised.value.what == f"file {path}"
 
 
+@pytest.mark.slow
 def test_reference_above_another_datum_is_converted_or_refused(tmp_path):
     geoid = tmp_path / "geoid.tif"
     write_raster(geoid, np.full((40, 40), 47, np.float32), GeoBox((40, 40), Affine(0.1, 0, 7, 0, -0.1, 47), 4326))
@@ -292,6 +300,7 @@ def test_reference_above_another_datum_is_converted_or_refused(tmp_path):
     assert_found(align(dems, reference=other, geoid=geoid), SHIFTS[1:2])
 
 
+@pytest.mark.slow
 def test_large_offset_suggests_a_datum_only_if_that_is_unknown():
     dems = make_stack([[0, 0, 0], [0, 0, -48.0]])
     assert "-48 m suggests another vertical datum" in align(dems)["note"][1]
@@ -299,6 +308,7 @@ def test_large_offset_suggests_a_datum_only_if_that_is_unknown():
     assert align(dems)["note"][1] == ""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("slope", [0.0, 0.2])
 def test_flat_or_uniform_ground_gives_only_a_height(slope):
     row = align(make_stack([[0, 0, 0], [20.0, 10.0, 3.0]], lambda x, y: 500 + slope * x)).iloc[1]
@@ -311,12 +321,14 @@ def test_flat_or_uniform_ground_gives_only_a_height(slope):
     assert abs(row["shift_z"] - 3) < 3 * row["shift_z_error"]
 
 
+@pytest.mark.slow
 def test_straight_valley_gives_only_the_shift_across_it():
     row = align(make_stack([[0, 0, 0], [30.0, -10.0, 3.0]], lambda x, y: 0.2 * np.hypot(x + y - 300, 100))).iloc[1]
     assert "only along 45 degrees" in row["note"]
     np.testing.assert_allclose(row[XYZ].to_numpy(float), [10, 10, 3], atol=0.3)
 
 
+@pytest.mark.slow
 def test_constant_sea_is_not_stable_ground():
     dems = make_stack(SHIFTS[:2])
     dems["elevation"][:, :, :85] = 0
@@ -327,6 +339,7 @@ def test_constant_sea_is_not_stable_ground():
     assert (aligned["dem_error"] > 0.3).all()
 
 
+@pytest.mark.slow
 def test_tilt_is_reported_and_removed_on_request():
     dems = make_stack(SHIFTS[:2])
     dems["elevation"][1] += 0.002 * (dems["x"] - dems["x"].mean()) - 0.001 * (dems["y"] - dems["y"].mean())
@@ -438,6 +451,7 @@ def test_srtm_known_shift(data):
     assert row["nmad_after"] < 5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stacks", [2, *long(20)])
 def test_errors_cover_known_shifts_of_real_terrain(data, stacks):
     with rasterio.open(data / "dem/columbia/dem_Columbia.tif") as file:

@@ -84,6 +84,7 @@ def test_egm96_has_its_published_heights():
     np.testing.assert_allclose(shift, [-31.628, -2.969, -43.575], atol=0.06)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("no_grids")
 def test_without_a_fitting_grid_nothing_is_mixed(mixed, tmp_path, caplog):
     with raises_with(ParameterError, what="EGM2008$", rule="geoid grid", fix="geoid="):
@@ -99,6 +100,7 @@ def test_without_a_fitting_grid_nothing_is_mixed(mixed, tmp_path, caplog):
     assert "vertical datums are mixed" in caplog.text
 
 
+@pytest.mark.slow
 def test_an_unknown_datum_beside_a_known_one_needs_the_user(tmp_path):
     save(tmp_path / "srtm.tif")
     save(tmp_path / "drone_20210801.tif")
@@ -134,6 +136,7 @@ def _copy(elevation):
     return {"height": elevation}
 
 
+@pytest.mark.slow
 def test_declared_feet_are_converted(tmp_path):
     save(tmp_path / "a_20150701.tif")
     save(tmp_path / "b_20160701.tif", plane() / 0.3048, units="ft")
@@ -145,6 +148,7 @@ def test_declared_feet_are_converted(tmp_path):
         elevation.open_dems(tmp_path / "b_20160701.tif", units="m")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("surface", [plane(), np.full(GRID.shape, 800.0), np.maximum(plane() - 1500, 0)])
 def test_undeclared_feet_are_caught_in_mountains_on_plains_and_at_the_coast(tmp_path, surface):
     save(tmp_path / "a_20150701.tif", surface)
@@ -170,6 +174,7 @@ def test_a_rate_is_no_dem(tmp_path):
         elevation.open_dems(save(tmp_path / "a_20150701.tif", units="m/yr"))
 
 
+@pytest.mark.slow
 def test_a_table_beside_the_dems_gives_dates_and_errors(tmp_path):
     for name in ("wv_11AUG16_warped", "wv_12JUL20_warped", "wv_dhdt"):
         save(tmp_path / f"{name}.tif")
@@ -190,6 +195,7 @@ def test_aster_is_dated_by_its_acquisition_and_a_later_dem_is_no_srtm(tmp_path):
     assert days(elevation.open_dems(tmp_path)) == ["2012-03-18", "2015-09-01"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("resampling", ["bilinear", "nearest"])
 def test_tiles_form_one_layer_without_a_seam(tmp_path, resampling):
     whole = GeoBox((80, 120), Affine(1 / 3600, 0, 10.285, 0, -1 / 3600, 46.052), "EPSG:4326")
@@ -237,6 +243,7 @@ def strip_item(folder_url, name=STRIP, year=2023):
     return item
 
 
+@pytest.mark.slow
 def test_the_bit_mask_of_a_strip_removes_clouds_before_they_are_resampled(tmp_path):
     is_masked = save_strip(tmp_path)
     dems = elevation.open_dems(tmp_path)

@@ -64,6 +64,7 @@ def meanings(flag):
 # Thickness ------------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_a_raster_in_feet_is_converted_and_put_on_another_grid(tmp_path):
     ramp = 100.0 + 3 * np.arange(60)
     make_map(ramp / 0.3048, "ft").rio.write_crs(32632).rio.to_raster(tmp_path / "h.tif")
@@ -74,6 +75,7 @@ def test_a_raster_in_feet_is_converted_and_put_on_another_grid(tmp_path):
     assert not coarse["flag"].any()
 
 
+@pytest.mark.slow
 def test_a_missing_or_zero_error_becomes_a_stated_cautious_one(caplog):
     for error in (None, make_map(0.0)):
         thickness = make_thickness(error=error).compute()
@@ -113,6 +115,7 @@ def test_datums_are_not_mixed(below, above):
         elevation.thickness_from_bed(make_map(900, vertical_datum=below), make_map(1000, vertical_datum=above))
 
 
+@pytest.mark.slow
 def test_floating_ice_is_not_surface_minus_bed():
     bed, surface = make_map(np.where(ICE, -900, -200)), make_map(50.0)
     shelf = elevation.thickness_from_bed(bed, surface, error=5, bed_datum="EGM2008", surface_datum="EGM2008").compute()
@@ -151,6 +154,7 @@ def test_the_grid_mapping_of_a_velocity_may_have_any_name():
     assert flux["discharge"].item() == pytest.approx(GT, rel=0.01)
 
 
+@pytest.mark.slow
 def test_the_shallow_ice_formula_inverts_a_slab_and_flags_where_it_fails():
     speed = 2.4e-24 / 2 * (917 * 9.81 * np.sin(np.arctan(0.08))) ** 3 * 250.0**4 * 86400 * 365
 
@@ -181,6 +185,7 @@ def test_aletsch_against_radar():
 # Discharge ------------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_discharge_does_not_depend_on_how_the_gate_is_drawn():
     bent = [(X0 + 1000, Y0 - 3900), (X0 + 3333, Y0 - 2100), (X0 + 2000, Y0 - 100)]
     degrees = gpd.GeoSeries([shapely.LineString(GATE)], crs=32632).to_crs(4326)
@@ -193,6 +198,7 @@ def test_discharge_does_not_depend_on_how_the_gate_is_drawn():
     np.testing.assert_allclose(flux["discharge_error"], total)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("pace", "factor", "error"), [(1, 0.9, 0.058), (30, 0.995, 0.01)])
 def test_the_default_factor_follows_the_speed_and_is_written_down(pace, factor, error):
     flux = elevation.discharge(make_flow(SPEED * pace), make_thickness(), GATE).squeeze()
@@ -201,6 +207,7 @@ def test_the_default_factor_follows_the_speed_and_is_written_down(pace, factor, 
     assert flux["discharge_factor_error"] == pytest.approx(GT * pace * error, rel=0.1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("lengths", "power"), [("ground", 1), ("map", 2)])
 def test_widths_are_those_on_the_ground(lengths, power):
     box = GeoBox((40, 60), Affine(100, 0, 0, 0, -100, -600_000), "EPSG:3413")
@@ -209,6 +216,7 @@ def test_widths_are_those_on_the_ground(lengths, power):
     assert flux["discharge"].item() == pytest.approx(GT * 1.0287**power, rel=3e-3)
 
 
+@pytest.mark.slow
 def test_a_mean_over_time_keeps_the_shared_error_and_lowers_the_other():
     each, year = (elevation.discharge(make_series(), make_thickness(), GATE, every=every) for every in (None, "year"))
     assert year["discharge"].item() == pytest.approx(each["discharge"].mean().item(), rel=1e-4)
@@ -217,6 +225,7 @@ def test_a_mean_over_time_keeps_the_shared_error_and_lowers_the_other():
     assert elevation.discharge_table(year)["end"].astype(str).tolist() == ["2022-01-01"]
 
 
+@pytest.mark.slow
 def test_a_cloud_is_reported_and_never_gives_a_low_number():
     series = make_series()
     series["vx"][1, 17:23], series["vx"][2, 8:30] = np.nan, np.nan
@@ -235,6 +244,7 @@ def blank(values, rows, fill=np.nan):
     return values
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("speed", "depth", "gate", "reason"),
     [
@@ -254,6 +264,7 @@ def test_a_gate_that_cannot_be_measured_has_no_number(speed, depth, gate, reason
     assert flux["note"].item().split(";")[0] in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("speed", "depth", "gate", "warning", "share"),
     [
@@ -270,6 +281,7 @@ def test_a_doubtful_gate_has_a_number_and_a_warning(speed, depth, gate, warning,
     assert meanings(flux["flag"]) == {warning}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flanks", [0.0, 50.0 * ICE, SPEED / 3])
 @pytest.mark.parametrize("half_width", [0.1, 0.2, 0.3])
 def test_a_gap_that_hides_the_fast_core_gives_no_confident_low_number(flanks, half_width):
@@ -278,6 +290,7 @@ def test_a_gap_that_hides_the_fast_core_gives_no_confident_low_number(flanks, ha
     assert not abs(flux["discharge"] - 917e-10 * (speed * DEPTH)[:, 0].sum()) > 1.96 * flux["discharge_error"]
 
 
+@pytest.mark.slow
 def test_filled_cells_are_not_measured_in_discharge_or_balance():
     holed = make_flow(blank(SPEED, np.s_[6:35:3]))
     filled, thickness = og.filters.fill(holed, max_distance=300), make_thickness()
@@ -292,11 +305,13 @@ def test_filled_cells_are_not_measured_in_discharge_or_balance():
     assert "min_cover=0.8" in row.note
 
 
+@pytest.mark.slow
 def test_uncorrected_pairs_are_flagged():
     raw = make_series().assign_attrs(provenance='{"kernel": {"name": "ncc"}}')
     assert meanings(elevation.discharge(raw, make_thickness(), GATE)["flag"]) == {"uncorrected"}
 
 
+@pytest.mark.slow
 def test_rock_may_have_neither_thickness_nor_velocity():
     flux = elevation.discharge(
         make_flow(np.where(ICE, SPEED, np.nan)), make_thickness(blank(DEPTH, ~ICE)), GATE, **EXACT
@@ -305,6 +320,7 @@ def test_rock_may_have_neither_thickness_nor_velocity():
     assert not flux["flag"].any()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rates", [make_rates(), make_rates(-2 / 365.25, "m/day", error=0.1 / 365.25)])
 def test_rates_change_the_thickness_with_time(rates):
     flux = elevation.discharge(make_series(), make_thickness(date="2012-01-01"), GATE, rates=rates, **EXACT).squeeze()
@@ -315,6 +331,7 @@ def test_rates_change_the_thickness_with_time(rates):
     assert meanings(early["flag"]) == {"rate_extrapolated"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("function", ["discharge", "mass_balance"])
 @pytest.mark.parametrize(
     ("change", "message"),
@@ -334,6 +351,7 @@ def test_bad_input_is_refused(function, change, message):
         getattr(elevation, function)(**arguments | change | ({"gates": GATE} if function == "discharge" else {}))
 
 
+@pytest.mark.slow
 def test_gates_must_be_lines_on_the_grid_and_rates_need_a_dated_thickness():
     with pytest.raises(MaskError, match="must be lines"):
         elevation.discharge(make_flow(), make_thickness(), (X0, Y0 - 900, X0 + 900, Y0))
@@ -343,6 +361,7 @@ def test_gates_must_be_lines_on_the_grid_and_rates_need_a_dated_thickness():
         elevation.discharge(make_series(), make_thickness(), GATE, rates=make_rates())
 
 
+@pytest.mark.slow
 def test_only_the_chunks_under_a_gate_are_read():
     read = []
 
@@ -357,6 +376,7 @@ def test_only_the_chunks_under_a_gate_are_read():
     xr.testing.assert_identical(lazy, elevation.discharge(make_series(), make_thickness(), GATE))
 
 
+@pytest.mark.slow
 def test_gates_are_summed_and_compared():
     middle = (X0 + 3000, Y0 - 2000)
     gates = {"south": [GATE[0], middle], "north": [middle, GATE[1]], "all": GATE}
@@ -439,6 +459,7 @@ def test_published_gates_are_read_on_bedmachine(data, caplog):
     assert meanings(part["flag"]) == {"ends_in_fast_ice"}
 
 
+@pytest.mark.slow
 def test_exact_input_gives_the_exact_discharge():
     mass = GlacierMass()
     box = mass.glacier.geobox(40.0)
@@ -454,6 +475,7 @@ EAST = 100 * (np.arange(60) + 0.5)
 OUTLINE = {"glacier": (X0, Y0 - 3500, X0 + 6000, Y0 - 500)}
 
 
+@pytest.mark.slow
 def test_uniform_stretching_gives_its_balance_up_to_a_calving_front():
     flow = make_flow(500 + 0.01 * EAST)
     for depth in (300.0 * ICE, 300.0 * ICE * (EAST < 4000)):
@@ -462,6 +484,7 @@ def test_uniform_stretching_gives_its_balance_up_to_a_calving_front():
     assert meanings(result["flag"]) == {"no_ice", "calving_front"}
 
 
+@pytest.mark.slow
 def test_the_divergence_of_a_closed_glacier_cancels_and_so_does_its_error():
     depth = 200.0 * ICE * (abs(EAST - 3000) < 2500)
     flow = make_flow(np.sin(np.pi * (EAST - 500) / 5000) * SPEED, np.random.default_rng(0).normal(0, 1, (40, 60)))
@@ -478,6 +501,7 @@ def test_the_divergence_of_a_closed_glacier_cancels_and_so_does_its_error():
     assert (bands["balance_error"] > 1).all()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("gap", "least", "most"), [(EAST < 2500, 0.09, 0.11), (EAST > 3500, 0.9, 1.1)])
 def test_a_glacier_with_gaps_gets_its_thinning_and_allows_for_a_hidden_front(gap, least, most):
     flow = make_flow(np.where(gap, np.nan, 50 * np.sin(np.pi * (EAST - 500) / 5000)))
@@ -494,6 +518,7 @@ def test_a_glacier_with_gaps_gets_its_thinning_and_allows_for_a_hidden_front(gap
     assert "dh/dt" not in beyond.note
 
 
+@pytest.mark.slow
 def test_a_glacier_whose_fastest_thinning_was_rejected_gets_no_mean_balance():
     is_tongue = EAST > 4000
     rates = make_rates(np.where(is_tongue, np.nan, -2.0))
@@ -503,6 +528,7 @@ def test_a_glacier_whose_fastest_thinning_was_rejected_gets_no_mean_balance():
     assert "raise max_rate" in row.note
 
 
+@pytest.mark.slow
 def test_small_gaps_in_the_balance_are_flagged_and_large_ones_stay():
     speed = np.tile(100 + 0.01 * EAST, (40, 1))
     speed[20, 10], speed[:, 30:50] = np.nan, np.nan
@@ -517,7 +543,6 @@ def test_small_gaps_in_the_balance_are_flagged_and_large_ones_stay():
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_maps_are_lazy_and_go_through_stores_in_any_chunks(tmp_path):
     box = GeoBox((12, 600), BOX.affine, BOX.crs)
     wave = np.sin(np.arange(600) / 20)

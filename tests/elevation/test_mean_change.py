@@ -87,6 +87,7 @@ def test_a_tiny_band_weighs_little_even_if_it_is_all_measured():
     assert elevation.mean_change(make_rates(dhdt), outline)["dhdt"].item() == pytest.approx(-1, abs=0.1)
 
 
+@pytest.mark.slow
 def test_no_mean_where_most_of_the_height_range_is_unmeasured():
     dhdt, outline = straight(), box(0, 0, 30, 2) | box(30, 0, 40, 20)
     dhdt[:30] = np.nan
@@ -106,6 +107,7 @@ def test_an_evenly_sparse_map_keeps_its_mean():
     assert elevation.mean_change(rates, GLACIER, min_cover=0.05)["dhdt"].item() == pytest.approx(-2.5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("years", "peak"), [([0, 20], -18.0), ([0, 90], -4.0), ([0, 5], 25.0)])
 def test_a_change_too_large_to_believe_stays_within_the_error(years, peak, caplog):
     rate = peak * np.sin(np.linspace(0, np.pi, 120)) ** 2 * np.ones((20, 1))
@@ -120,6 +122,7 @@ def test_a_change_too_large_to_believe_stays_within_the_error(years, peak, caplo
     assert "rejected" not in row.note
 
 
+@pytest.mark.slow
 def test_max_rate_recovers_deep_thinning_between_steep_walls():
     loss = np.clip(20.0 * (30 - abs(np.arange(80) - 40)), 0, 300) * np.ones((80, 1))
     dems, is_floor = make_stack([0, 20], [1000 + loss, 1000 + 0 * loss]), loss == 300
@@ -127,6 +130,7 @@ def test_max_rate_recovers_deep_thinning_between_steep_walls():
     np.testing.assert_allclose(elevation.trend(dems, errors=1.0, max_rate=30)["dhdt"].values[is_floor], -15)
 
 
+@pytest.mark.slow
 def test_a_cloud_with_an_edge_does_not_widen_the_error():
     heights = np.full((2, 60, 60), 1010.0)
     heights[1] -= 10
@@ -138,6 +142,7 @@ def test_a_cloud_with_an_edge_does_not_widen_the_error():
     assert (row.dhdt, row.dhdt_error) == pytest.approx((-1, 2**0.5 / 10), rel=0.01)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("band", [None, 100])
 def test_outlines_with_too_little_data_get_a_reason_and_no_number(band):
     dhdt = sloping()
@@ -212,6 +217,7 @@ def test_bad_input_is_refused():
         elevation.mean_change(rates, box(100, 100, 110, 110))
 
 
+@pytest.mark.slow
 def test_a_mask_a_file_and_a_south_up_map_give_the_same(tmp_path):
     rates = make_rates(sloping())
     gpd.GeoSeries([GLACIER], crs=32632).to_crs(4326).to_file(tmp_path / "ice.gpkg")

@@ -14,8 +14,6 @@ from ogive.errors import GridError, ParameterError, StoreError
 from support import programs
 from support.dem_stacks import make_stack
 
-pytestmark = pytest.mark.slow  # the first one compiles the kernel
-
 SIZE = 100
 ROWS, COLUMNS = np.mgrid[:SIZE, :SIZE]
 DISTANCE = np.hypot(ROWS - 50, COLUMNS - 50)
@@ -74,6 +72,7 @@ def test_a_horizontal_shift_that_stayed_open_widens_the_error_on_a_slope():
     assert coverage(fit_with(np.nan), 0.0) > 0.95
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dates", [2, 3, 8])
 def test_errors_cover_the_noise_with_and_without_declared_ones(dates):
     years = np.linspace(0, 14, dates)
@@ -126,6 +125,7 @@ def test_the_blurred_rim_of_a_cloud_gives_no_wrong_rate():
     assert np.abs(rates["dhdt"] + 3).max() < 1
 
 
+@pytest.mark.slow
 def test_a_change_without_an_edge_must_be_plausible():
     heights = thinning([0, 2], rate=40.0)
     assert (fit([0, 2], heights)["flag"] == model.IMPLAUSIBLE).all()
@@ -158,6 +158,7 @@ def test_a_step_at_the_margin_of_the_ice_is_no_cloud():
     assert coverage(rates, -8.0, CLOUD) > 0.93
 
 
+@pytest.mark.slow
 def test_every_gap_has_its_reason():
     years = [0, 0.01, 5, 10]
     heights = thinning(years)
@@ -233,6 +234,7 @@ def write_files(dems, folder):
     return og.open_stack(folder, units="m")
 
 
+@pytest.mark.slow
 def test_any_tiling_and_any_kind_of_stack_give_the_same_bits(tmp_path):
     dems = cloudy_stack()
     files = write_files(dems, tmp_path / "dems").assign_coords(time=dems["time"]).assign(dems[["stable", "ice"]])
@@ -276,6 +278,7 @@ def test_a_write_is_explained_resumed_in_another_process_and_verified(tmp_path):
         og.write(elevation.trend(dems, tile=32, robust=False), store, progress=False)
 
 
+@pytest.mark.slow
 def test_a_written_stack_is_taken_by_its_path(tmp_path):
     dems = cloudy_stack().assign(ice=lambda stack: stack["ice"].astype(np.uint8)).drop_vars("stable")
     store = og.write(dems.chunk(time=1), tmp_path / "dems.zarr", progress=False)

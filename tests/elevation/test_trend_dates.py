@@ -6,8 +6,6 @@ import pytest
 from ogive import elevation
 from support.dems import GRID, plane, save
 
-pytestmark = pytest.mark.slow
-
 
 def fit(folder, later, change, **options):
     save(folder / "a_2010.tif")

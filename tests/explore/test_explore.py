@@ -134,7 +134,6 @@ def test_an_area_that_is_none_is_refused_where_it_was_typed(app: App, text: str,
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_scenes_are_sorted_ticked_and_looked_at(app: App, world: World) -> None:
     found(app, None)
     assert app.session.chosen == tuple(item.id for item in world.items)
@@ -181,7 +180,6 @@ def test_a_long_table_has_pages() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_pairs_follow_the_controls(app: App) -> None:
     found(app)
     # The controls begin at the defaults of the rules.
@@ -201,7 +199,6 @@ def test_pairs_follow_the_controls(app: App) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_every_pair_rule_has_a_control(app: App) -> None:
     assert list(app.pairs.controls) == list(og.PairRules.__dataclass_fields__)
     found(app)
@@ -286,7 +283,6 @@ def test_parameters_reach_the_run_file(app: App) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_one_tile_is_tried_on_a_click(app: App) -> None:
     found(app)
     app.pairs.controls["days"].value = (10, 60)
@@ -316,7 +312,6 @@ def test_days_are_typed_to_the_day() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_two_images_years_apart_give_a_map_without_a_setting(tmp_path: Path) -> None:
     images = write_images(tmp_path / "images", [0, 730], valley(40.0, banks=False))
     app = App(run.RunConfig(search={"source": str(images)}, output=str(tmp_path / "result")))
@@ -332,7 +327,6 @@ def test_two_images_years_apart_give_a_map_without_a_setting(tmp_path: Path) -> 
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_steps_built_late_catch_up_and_nothing_stays_stale(world: World) -> None:
     app = og.view.explore(archive=world.items_file, outlines=world.outlines)
     assert list(app.steps._built) == ["where"]
@@ -394,7 +388,6 @@ def finished(tmp_path_factory: pytest.TempPathFactory) -> App:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_run_goes_into_a_bucket_and_opens_from_there(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     with bucket_server() as bucket, counted_run():
@@ -448,7 +441,6 @@ def test_ready_made_velocities_are_only_opened(app: App, finished: App, tmp_path
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_ready_made_velocities_over_the_area_are_found(app: App, tmp_path: Path) -> None:
     step = app.parameters
     step.choice.value = READY
@@ -470,6 +462,7 @@ def test_ready_made_velocities_over_the_area_are_found(app: App, tmp_path: Path)
     assert "ITS_LIVE cubes" in step.notice.text
 
 
+@pytest.mark.slow
 def test_the_run_file_shown_holds_no_secret(app: App) -> None:
     app.session.configure(search={"source": "https://me:planted1@host.org/items.json?sig=planted2"})
     assert "https://host.org/items.json" in app.running.file.value
@@ -477,7 +470,6 @@ def test_the_run_file_shown_holds_no_secret(app: App) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_stop_leaves_a_store_that_the_same_button_finishes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with counted_run():
         app = started(tmp_path / "app")
@@ -514,7 +506,6 @@ def test_stop_leaves_a_store_that_the_same_button_finishes(tmp_path: Path, monke
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_run_starts_the_cluster_that_was_chosen(app: App, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """Through its run file, which says so, too."""
     asked: list[Any] = []
@@ -538,7 +529,6 @@ def test_a_run_starts_the_cluster_that_was_chosen(app: App, monkeypatch: pytest.
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_folder_with_another_run_keeps_its_run_file(tmp_path: Path) -> None:
     with counted_run():
         app = started(tmp_path / "app")
@@ -555,7 +545,6 @@ def test_a_folder_with_another_run_keeps_its_run_file(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_failed_blocks_are_shown_with_their_reason(tmp_path: Path) -> None:
     with counted_run(), unreadable("20210716", 601_500.0):
         app = started(tmp_path / "app")
@@ -575,7 +564,6 @@ def test_failed_blocks_are_shown_with_their_reason(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_function_of_the_user_is_run_and_named(tmp_path: Path) -> None:
     with counted_run():
         app = started(tmp_path / "app", kernel=shifted)
@@ -661,7 +649,6 @@ def test_missing_packages_are_named_with_the_line_that_installs_them(monkeypatch
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_the_whole_application(world: World, finished: App) -> None:
     app = og.view.explore(archive=world.items_file, outlines=world.outlines)
     assert list(app.steps) == ["where", "scenes", "pairs", "parameters", "running", "look", "regions", "takeaway"]
@@ -698,7 +685,6 @@ def below(widget: Any) -> list[Any]:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_folder_of_radar_scenes_gets_the_defaults_of_radar(tmp_path: Path) -> None:
     power = np.random.default_rng(0).gamma(4, 0.025, (160, 160))
     for day in ("0103", "0115", "0127"):

@@ -16,6 +16,8 @@ from ogive.testing.scenes import World, make_world
 from support.runs import plain_report
 from support.servers import free_ports
 
+pytestmark = pytest.mark.slow
+
 SPEC = WorldSpec(
     size_km=(2.4, 3.0), n_sentinel2=6, n_landsat=0, start="2022-05-20", end="2022-09-20", cloud=0.0, speed=100.0
 )
@@ -47,7 +49,6 @@ def assert_shows_the_area(app: Explorer) -> None:
     assert "area" in {layer.name for layer in trial.map.layers}
 
 
-@pytest.mark.slow
 def test_the_steps_show_the_scenes_and_pairs_of_the_run(world: World, folder: Path) -> None:
     app = og.view.explore(folder, view="step=parameters")
     assert_shows_the_area(app)
@@ -61,7 +62,6 @@ def test_the_steps_show_the_scenes_and_pairs_of_the_run(world: World, folder: Pa
     assert list(app.session.config.pairs["days"]) == [10, 50]
 
 
-@pytest.mark.slow
 def test_areas_have_dates_while_the_mean_map_is_shown(folder: Path) -> None:
     app = og.view.explore(folder, view="step=regions")
     areas = app.steps["regions"]
@@ -72,7 +72,6 @@ def test_areas_have_dates_while_the_mean_map_is_shown(folder: Path) -> None:
     assert areas.change["dv"].count() > 0
 
 
-@pytest.mark.slow
 def test_a_run_of_an_online_archive_names_its_scenes_without_a_search(
     world: World, folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -91,7 +90,6 @@ def test_a_run_of_an_online_archive_names_its_scenes_without_a_search(
     assert searches == []
 
 
-@pytest.mark.slow
 def test_a_place_is_given_in_degrees_too(world: World, folder: Path) -> None:
     look, place = og.view.explore(folder).steps["look"], og.aoi.resolve_aoi("RGI60-00.00001", world.outlines)
     lon, lat = round(place.centroid.x, 3), round(place.centroid.y, 3)

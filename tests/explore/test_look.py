@@ -69,6 +69,7 @@ def look(session: Session) -> Iterator[Look]:
     assert step.notice.text == ""
 
 
+@pytest.mark.slow
 def test_the_mean_map_is_explained_and_charts_show_its_series(session: Session, tmp_path: Path) -> None:
     mean = og.mean_map(og.open_velocity(session.stores["velocity"]))
     og.write(mean.chunk(), tmp_path / "map.zarr", progress=False)
@@ -134,6 +135,7 @@ def test_pairs_are_shown_in_the_order_of_their_dates(look: Look) -> None:
     assert middle[look.when] == np.sort(middle)[7]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["error", "flag", "count"])
 def test_layers(look: Look, name: str) -> None:
     look.layer.value, look.time.value = name, 5
@@ -146,6 +148,7 @@ def test_layers(look: Look, name: str) -> None:
     assert look.map.arrows[0].locations == []
 
 
+@pytest.mark.slow
 def test_colours_arrows_and_median_are_the_users(look: Look) -> None:
     assert look.source is not None
     assert look.map.arrows[0].locations
@@ -160,6 +163,7 @@ def test_colours_arrows_and_median_are_the_users(look: Look) -> None:
     assert "median" in look.map.title.value
 
 
+@pytest.mark.slow
 def test_it_opens_on_the_median_and_a_day_can_be_typed(look: Look) -> None:
     assert look.when is None
     np.testing.assert_array_equal(shown(look), layers.layer(look.source.full).rgb())
@@ -169,6 +173,7 @@ def test_it_opens_on_the_median_and_a_day_can_be_typed(look: Look) -> None:
     assert (look.when, look.date.value) == (4, str(look.source.dates[4])[:10])
 
 
+@pytest.mark.slow
 def test_a_slow_median_follows_in_the_background(session: Session, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ogive.explore._source._QUICK_MEDIAN", 10)
     look = Look(session)
@@ -176,6 +181,7 @@ def test_a_slow_median_follows_in_the_background(session: Session, monkeypatch: 
     np.testing.assert_array_equal(shown(look), layers.layer(look.source.full).rgb())
 
 
+@pytest.mark.slow
 def test_limits_of_the_colours_are_typed(look: Look, session: Session) -> None:
     look.low.value = "20"
     for text, refusal in (("fast", "must be a number"), ("inf", "must be a number"), ("10", "must ascend")):
@@ -188,6 +194,7 @@ def test_limits_of_the_colours_are_typed(look: Look, session: Session) -> None:
     assert look.low.value == look.high.value == ""
 
 
+@pytest.mark.slow
 def test_the_value_under_the_pointer_is_that_of_the_store(look: Look) -> None:
     look.time.value = 5
     speed = f"{float(look.source.full['v'][5, 4, 7]):.1f} m/yr"
@@ -197,6 +204,7 @@ def test_the_value_under_the_pointer_is_that_of_the_store(look: Look) -> None:
         assert text in look.map.pointer.value
 
 
+@pytest.mark.slow
 def test_outlines_lie_on_the_grid(look: Look, session: Session, tmp_path: Path) -> None:
     corners = [place_of(look, *cell) for cell in ((2, 2), (2, 8), (7, 5))]
     outline = gpd.GeoSeries([shapely.Polygon(corners)], crs=str(look.map.geobox.crs))
@@ -206,7 +214,6 @@ def test_outlines_lie_on_the_grid(look: Look, session: Session, tmp_path: Path) 
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_an_address_brings_back_the_view(session: Session) -> None:
     first = view.explore(session.stores)
     look = first.steps["look"]
@@ -220,6 +227,7 @@ def test_an_address_brings_back_the_view(session: Session) -> None:
     assert (again.map.picture.url, again.map.view) == (look.map.picture.url, look.map.view)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("field", ["layer=<b>", "places=[1]", "map=nan+1+1", "results=/nowhere", "area=["])
 def test_a_damaged_address_is_named_and_the_map_still_shown(session: Session, field: str) -> None:
     app = view.explore(session.stores, view=f"store=series&{field}")
@@ -235,6 +243,7 @@ def test_a_file_too_large_for_the_browser_stays_in_its_folder(tmp_path: Path, mo
     assert f"Copy it from {tmp_path / 'run.yaml'}" in step.link.value
 
 
+@pytest.mark.slow
 def test_arrows_point_where_the_ice_flows(look: Look) -> None:
     assert look.source is not None
     maps = og.export.map_at(look.source.full, ["vx", "vy"], when=look.when)
@@ -243,6 +252,7 @@ def test_arrows_point_where_the_ice_flows(look: Look) -> None:
     assert np.abs(np.array(angles) - direction).max() < np.radians(25)
 
 
+@pytest.mark.slow
 def test_a_difference_is_one_less_the_other(look: Look) -> None:
     look.minus.value = "other"
     assert look.source is not None
@@ -281,7 +291,6 @@ def test_every_missing_pixel_has_a_reason_in_words(look: Look) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_places_are_kept_and_compared_on_one_axis(look: Look) -> None:
     click(look, 4, 5)
     look.keep.click()
@@ -300,6 +309,7 @@ def test_places_are_kept_and_compared_on_one_axis(look: Look) -> None:
     assert look.map.pins.layers == ()
 
 
+@pytest.mark.slow
 def test_coordinates_can_be_typed(look: Look, session: Session) -> None:
     x, y = place_of(look, 3, 3)
     look.at.value = f"{x:.1f}, {y:.1f}"
@@ -307,6 +317,7 @@ def test_coordinates_can_be_typed(look: Look, session: Session) -> None:
     assert look.figure is not None
 
 
+@pytest.mark.slow
 def test_degrees_can_be_typed(look: Look, session: Session) -> None:
     x, y = place_of(look, 3, 4)
     place = gpd.GeoSeries([shapely.Point(x, y)], crs=str(look.map.geobox.crs)).to_crs(4326).iloc[0]
@@ -328,6 +339,7 @@ def test_a_chart_is_downloaded_as_often_as_asked(look: Look) -> None:
     assert len(links) == 4
 
 
+@pytest.mark.slow
 def test_what_cannot_be_done_is_said(session: Session) -> None:
     look = Look(session)
     look.at.value = "somewhere"
@@ -340,7 +352,6 @@ def test_what_cannot_be_done_is_said(session: Session) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_flow_line_and_its_speed_through_time(look: Look) -> None:
     click(look, 6, 6)
     look.what.value = "flow line"
@@ -365,7 +376,6 @@ def test_flow_line_and_its_speed_through_time(look: Look) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_stakes_are_drawn_and_found_by_a_click(session: Session, tmp_path: Path) -> None:
     bare = Look(session)
     x, y = place_of(bare, 4, 5)
@@ -437,7 +447,6 @@ def test_an_overview_that_fails_is_reported(folder: Path, tmp_path: Path, monkey
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_what_is_in_view_is_shown_in_full(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     store = tmp_path / "velocity.zarr"
     fine = lazy_velocity((3, 40, 48))
@@ -487,7 +496,6 @@ def test_what_is_in_view_is_shown_in_full(tmp_path: Path, monkeypatch: pytest.Mo
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_store_that_was_written_again_is_opened_again(folder: Path, tmp_path: Path) -> None:
     store, pairs = str(tmp_path / "series.zarr"), og.open_velocity(folder / "velocity.zarr")
     og.write(og.invert(pairs, every="60D"), store, progress=False)
@@ -501,6 +509,7 @@ def test_a_store_that_was_written_again_is_opened_again(folder: Path, tmp_path: 
     assert look.time.max == og.open_velocity(store).sizes["time"] - 1
 
 
+@pytest.mark.slow
 def test_a_dataset_is_looked_at_as_it_is(folder: Path) -> None:
     dataset = og.open_velocity(folder / "velocity.zarr")
     look = Look(Session(stores={"velocity": dataset}))
@@ -508,6 +517,7 @@ def test_a_dataset_is_looked_at_as_it_is(folder: Path) -> None:
     assert len(look.map.picture.url) > 100
 
 
+@pytest.mark.slow
 def test_figures_of_layers(folder: Path) -> None:
     series = og.open_velocity(folder / "series.zarr")
     figure = view.layer_map(series, "error", when=3)
@@ -553,7 +563,6 @@ def taken(session: Session, folder: Path) -> TakeAway:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_everything_can_be_taken_away(look: Look, session: Session, tmp_path: Path) -> None:
     click(look, 4, 5)
     look.keep.click()
@@ -599,6 +608,7 @@ def test_the_downloaded_map_follows_the_opacity(look: Look, session: Session, tm
     assert colourfulness[1] < 0.6 * colourfulness[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["speed", *long("error", "flag", "count")])
 def test_the_map_is_previewed_before_any_download(look: Look, session: Session, tmp_path: Path, name: str) -> None:
     look.layer.value = name
@@ -607,6 +617,7 @@ def test_the_map_is_previewed_before_any_download(look: Look, session: Session, 
     assert (step.notice.text, step.preview.value[:4], (tmp_path / "files").exists()) == ("", "<img", False)
 
 
+@pytest.mark.slow
 def test_nothing_is_replaced_unless_that_is_ticked(look: Look, session: Session, tmp_path: Path) -> None:
     step = taken(session, tmp_path)
     mine = tmp_path / "session.py"
@@ -621,6 +632,7 @@ def test_nothing_is_replaced_unless_that_is_ticked(look: Look, session: Session,
     assert "og.open_velocity" in mine.read_text()
 
 
+@pytest.mark.slow
 def test_a_run_is_taken_away_as_its_run_file(folder: Path, tmp_path: Path) -> None:
     config = RunConfig(output=str(folder), search={"source": "https://me:pw@host.org/c.json", "max_cloud": 30})
     session = Session(config=config, stores={"series": str(folder / "series.zarr")})
@@ -641,6 +653,7 @@ def test_without_a_store_there_is_nothing_to_take(tmp_path: Path) -> None:
     assert "are none yet" in step.notice.text
 
 
+@pytest.mark.slow
 def test_animations_refuse_what_they_cannot_do(folder: Path, tmp_path: Path) -> None:
     series: Any = og.open_velocity(folder / "series.zarr")
     with pytest.raises(ParameterError, match="gif"):
@@ -649,6 +662,7 @@ def test_animations_refuse_what_they_cannot_do(folder: Path, tmp_path: Path) -> 
         view.speed_animation(series.isel(time=0), tmp_path / "a.gif")
 
 
+@pytest.mark.slow
 def test_the_map_has_a_scale_bar_where_that_is_right() -> None:
     shown = GridMap(lambda x, y: None, lambda: None)
     for place, ruled in (

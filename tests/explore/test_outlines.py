@@ -57,6 +57,7 @@ def test_of_too_many_the_largest_are_drawn(region: Path, monkeypatch: pytest.Mon
     assert min(shapely.geometry.shape(feature["geometry"]).bounds[0] for feature in drawn) > 13
 
 
+@pytest.mark.slow
 def test_a_picked_outline_without_an_id_is_taken_as_the_file_has_it(region: Path) -> None:
     where = Where(Session(), outlines=region)
     assert where.drawn_outlines is not None
@@ -72,6 +73,7 @@ def test_outlines_without_a_place(tmp_path: Path) -> None:
         Outlines(tmp_path / "a.shp", AreaMap("test", "500px"))
 
 
+@pytest.mark.slow
 def test_a_clicked_glacier_survives_set_area(region: Path) -> None:
     where = Where(Session(), outlines=region)
     where.on_pick(feature=where.drawn_outlines.layer.data["features"][0])
@@ -82,6 +84,7 @@ def test_a_clicked_glacier_survives_set_area(region: Path) -> None:
     assert (where.session.aoi, where.notice.text) == (glacier, "")
 
 
+@pytest.mark.slow
 def test_glaciers_are_found_by_name(tmp_path: Path) -> None:
     names = ["FR4N01235A08 dArgentiere", "Oberaletsch", "Großer Aletschgletscher", None]
     shapes = [shapely.box(6 + k, 46.6, 6.1 + k, 46.7 + k / 10) for k in range(4)]

@@ -54,7 +54,6 @@ def download(app: Any, name: str) -> Path:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_places_are_clicked_named_drawn_and_typed(app: Any, series: xr.Dataset) -> None:
     step, gate = app.steps["regions"], LineString([centre(series, 9, 5), centre(series, 2, 5)])
     step.on_click(*centre(series, 5, 2))
@@ -80,6 +79,7 @@ def test_places_are_clicked_named_drawn_and_typed(app: Any, series: xr.Dataset) 
     assert (step.means, step.map.lines[0].locations, step.picture.widget.value) == (None, [], b"")
 
 
+@pytest.mark.slow
 def test_the_forms_keep_and_change_the_areas_of_a_run_file() -> None:
     areas = {"gates": {"a": [[8.0, 46.4], [8.1, 46.4]]}, "glaciers": "rgi.gpkg", "formats": ["csv", "gpkg"]}
     config = og.run.RunConfig(areas=areas, change={"before": 2019, "after": "2020-06-01/2020-09-01"})
@@ -110,7 +110,6 @@ def test_mistakes_are_explained_and_change_nothing(app: Any) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_tables_map_run_file_and_program_hold_what_was_shown(app: Any, folder: Path, series: xr.Dataset) -> None:
     step = app.steps["regions"]
     step.text.value = "G2"

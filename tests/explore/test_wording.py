@@ -54,17 +54,20 @@ def texts(tmp_path_factory: pytest.TempPathFactory) -> dict[int, set[str]]:
     return shown
 
 
+@pytest.mark.slow
 def test_no_text_reads_like_source_code(texts: dict[int, set[str]]) -> None:
     assert all(len(step) > 8 for step in texts.values())
     assert sorted(text for step in texts.values() for text in step if CODE.search(text.replace("ITS_LIVE", ""))) == []
 
 
+@pytest.mark.slow
 def test_a_gpu_is_named_only_as_untested(texts: dict[int, set[str]]) -> None:
     mentions = [text for step in texts.values() for text in step if re.search("GPU|graphics card", text)]
     assert mentions
     assert all("untested" in text for text in mentions)
 
 
+@pytest.mark.slow
 def test_every_control_that_advice_can_name_is_in_its_step(texts: dict[int, set[str]]) -> None:
     labels = {step: {re.sub(r" \([^:]*\)$", "", text) for text in shown} for step, shown in texts.items()}
     assert {key: label for key, (label, step) in CONTROLS.items() if label not in labels[step]} == {}

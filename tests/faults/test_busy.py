@@ -93,6 +93,7 @@ def pixels(href, sign=None, reader=None, window=GRID):
     return read(reader or OdcReader(), Asset("a", href, GRID), window, "cubic", sign)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", STATED)
 @pytest.mark.parametrize("use", ["search", "token", "file", "ranges", "stackstac", "header"])
 def test_a_stated_wait_is_kept_and_shown(archive, pauses, use, form, caplog) -> None:
@@ -138,6 +139,7 @@ def test_a_service_that_stays_busy_is_waited_for_once(archive, pauses, use) -> N
     action()
 
 
+@pytest.mark.slow
 def test_a_wait_beyond_the_patience_fails_at_once_and_not_for_good(archive, pauses) -> None:
     archive.refuse(lambda _: True, headers={"Retry-After": "86400"}, status=403)
     with pytest.raises(ReadError, match="wait of 86400 s") as caught:
@@ -146,6 +148,7 @@ def test_a_wait_beyond_the_patience_fails_at_once_and_not_for_good(archive, paus
     assert not pauses
 
 
+@pytest.mark.slow
 def test_a_refusal_in_the_middle_of_a_run_is_waited_for(archive, pauses) -> None:
     with cache_policy.run_scope("busy"):
         pixels(archive.href, window=GRID[:5, :5])
@@ -154,6 +157,7 @@ def test_a_refusal_in_the_middle_of_a_run_is_waited_for(archive, pauses) -> None
     assert pauses == [pytest.approx(23, abs=0.5)]
 
 
+@pytest.mark.slow
 def test_no_read_asks_for_a_token_during_the_stated_wait(archive, pauses) -> None:
     archive.refuse(lambda _: True, *STATED["body"])
     for _ in range(3):
@@ -162,6 +166,7 @@ def test_no_read_asks_for_a_token_during_the_stated_wait(archive, pauses) -> Non
     assert (len(archive.tokens.requests), pauses) == (1, [])
 
 
+@pytest.mark.slow
 def test_a_refused_download_is_recognised(archive, tmp_path) -> None:
     archive.refuse(lambda _: True, status=503)
     for href in (archive.href, "s3://bucket/a.tif"):
@@ -169,6 +174,7 @@ def test_a_refused_download_is_recognised(archive, tmp_path) -> None:
             download(href, tmp_path / "copy.tif", signing.s3_settings())
 
 
+@pytest.mark.slow
 def test_a_wrong_address_fails_soon(archive, pauses) -> None:
     for url, expected in ((archive.url, []), (f"http://127.0.0.1:{free_ports(1)[0]}", [0.5, 1, 2])):
         with pytest.raises(SearchError, match="check the address"):
@@ -179,6 +185,7 @@ def test_a_wrong_address_fails_soon(archive, pauses) -> None:
     assert pauses == [0.5, 1, 2] * 3
 
 
+@pytest.mark.slow
 def test_a_run_does_not_blame_the_access_rights(archive, pauses, tmp_path) -> None:
     with servers.remote_range_server(tmp_path, faults=Faults(1, ("429",), retry_after=200)) as server:
         with pytest.raises(StoreError, match="is busy") as caught:
@@ -186,6 +193,7 @@ def test_a_run_does_not_blame_the_access_rights(archive, pauses, tmp_path) -> No
         assert caught.value.fix == retries.BUSY_FIX
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("shift", "level"), [(0, "WARNING"), (0.5, "WARNING"), (0, "ERROR")])
 def test_no_refused_request_changes_a_pixel(archive, pauses, tmp_path, shift, level, caplog) -> None:
     """Refuse each request in turn. Long metadata put the nodata value and the transform into requests of their own."""

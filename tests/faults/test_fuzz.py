@@ -19,6 +19,7 @@ def bench(tmp_path_factory: pytest.TempPathFactory) -> mutate.Bench:
     return mutate.Bench(tmp_path_factory.mktemp("bench"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", mutate.TRIALS)
 def test_what_is_not_spoiled_is_understood(bench: mutate.Bench, kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Else every trial would end with an error, and the fuzzing would test nothing."""

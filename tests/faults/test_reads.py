@@ -13,6 +13,8 @@ from ogive.core._runtime.unreadable import collect_unreadable
 from ogive.errors import ParameterError, ReadError
 from support.chaos import archive
 
+pytestmark = pytest.mark.slow
+
 KERNEL = archive.KERNEL
 DATES = ("2021-07-01", "2021-07-11", "2021-07-21", "2021-07-31")
 
@@ -65,7 +67,6 @@ def test_unreadable_pairs_are_flagged_noted_and_warned_of_once(broken, moving, c
     assert scene in warned[0]
 
 
-@pytest.mark.slow
 def test_pairs_of_other_scenes_are_bit_for_bit_those_of_a_whole_archive(broken, moving) -> None:
     whole_cube, _ = moving(DATES)
     whole = og.track(whole_cube, og.make_pairs(whole_cube), KERNEL, tile=16).compute(scheduler="synchronous")

@@ -29,6 +29,7 @@ def pixels(href: str, window: Any = WINDOW) -> Any:
     return read(OdcReader(), Asset("a", href, GRID), window, "cubic")
 
 
+@pytest.mark.slow
 def test_a_file_that_was_just_read_is_asked_for_pixels_alone(scene: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     asked = []
     with range_server(scene.parent) as server, options.using(attempts=1), cache_policy.run_scope("a"):
@@ -49,6 +50,7 @@ def test_a_file_that_was_just_read_is_asked_for_pixels_alone(scene: Path, monkey
     assert asked[4] == {"HEAD", "GET"}
 
 
+@pytest.mark.slow
 def test_a_file_that_has_changed_is_read_anew_by_the_next_run(tmp_path: Path) -> None:
     """And by whoever looks outside of runs."""
     (item,) = scenes(tmp_path, 1)
@@ -67,7 +69,6 @@ def test_a_file_that_has_changed_is_read_anew_by_the_next_run(tmp_path: Path) ->
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize(("attempts", "begun", "stall"), [(2, False, 30.0), (1, False, 4.0), (1, True, 4.0)])
 def test_only_the_last_attempts_bear_a_long_silence(
     scene: Path,

@@ -13,6 +13,8 @@ from ogive.store._template import mark_unfinished
 from ogive.testing.fakes.stores import COMPUTED, contents, lazy_velocity
 from support.error_fields import raises_with
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def path(tmp_path: Path) -> Path:

@@ -13,6 +13,8 @@ from ogive.core._datasets import check_directions
 from ogive.errors import GridError, StoreError
 from ogive.testing.velocity_cubes import velocity_cube
 
+pytestmark = pytest.mark.slow
+
 POLAR = {
     "grid_mapping_name": "polar_stereographic",
     "standard_parallel": 70.0,

@@ -112,6 +112,7 @@ def decoded(raw: np.ndarray) -> np.ndarray:
     return np.where(raw == -32767, np.nan, raw).astype(np.float32)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("layout", ["v2", "v2.2", "netcdf", "ascending y"])
 def test_a_cube_comes_out_as_a_velocity(tmp_path: Path, layout: str) -> None:
     cube = itslive(np.random.default_rng(3))
@@ -152,6 +153,7 @@ def test_a_cube_comes_out_as_a_velocity(tmp_path: Path, layout: str) -> None:
     assert "proj4text" in velocity["mapping"].attrs
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("unit", "factor"),
     [
@@ -176,6 +178,7 @@ def test_velocities_of_any_unit_are_in_meter_a_year(tmp_path: Path, unit: str, f
     np.testing.assert_array_equal(velocity["vx_error_modeled"], [34] * 6)  # which says m/yr itself
 
 
+@pytest.mark.slow
 def test_an_unknown_unit_is_refused_and_can_be_said(tmp_path: Path) -> None:
     cube = itslive(np.random.default_rng(3))
     cube["vx"].attrs["units"] = "pixel/day"
@@ -319,7 +322,6 @@ def moved(rows: int, columns: int, height: int, width: int) -> GeoBox:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize("timed", [False, True])
 def test_image_pairs_of_several_extents_share_a_grid(tmp_path: Path, timed: bool) -> None:
     boxes = [moved(0, 0, 5, 4), moved(3, 2, 6, 5), moved(-2, 1, 3, 3)]
@@ -351,6 +353,7 @@ def test_image_pairs_of_several_extents_share_a_grid(tmp_path: Path, timed: bool
     np.testing.assert_array_equal(back["vx"].values, expected)
 
 
+@pytest.mark.slow
 def test_image_pairs_off_the_lattice_are_refused(tmp_path: Path) -> None:
     paths = [tmp_path / "a.nc", tmp_path / "b.nc"]
     granule(BOX, 1, "20200101", "20200201").to_netcdf(paths[0])
@@ -442,7 +445,6 @@ def test_real_ticoi_series(data: Path) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize(("unit", "factor"), [("m year-1", 1), ("m/d", 365)])
-@pytest.mark.slow
 def test_ticoi_series_of_either_order_and_unit(tmp_path: Path, unit: str, factor: float) -> None:
     rng = np.random.default_rng(1)
     values = rng.normal(0, 10, (4, 9, 7)).astype(np.float32)
@@ -481,6 +483,7 @@ def test_ticoi_series_of_either_order_and_unit(tmp_path: Path, unit: str, factor
         og.open_velocity(tmp_path / "u.nc")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dim", ["mid_date", "second_date"])
 def test_displacements_of_ticoi_are_a_series(tmp_path: Path, dim: str) -> None:
     """Two cells of constant velocity; the second begins later, and lacks the dates of the first."""
@@ -524,6 +527,7 @@ def test_displacements_of_ticoi_are_a_series(tmp_path: Path, dim: str) -> None:
     assert alone["reference_date"].values == np.datetime64("2020-01-01", "ns")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("suffix", [".nc", ".zarr"])
 def test_errors_of_each_vector_are_kept(tmp_path: Path, suffix: str) -> None:
     velocity, _ = velocity_cube("100")
@@ -535,6 +539,7 @@ def test_errors_of_each_vector_are_kept(tmp_path: Path, suffix: str) -> None:
     np.testing.assert_allclose(both["vy_error"].values[:100], wide.fillna(7).values, rtol=1e-6)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("suffix", [".nc", ".zarr"])
 def test_generic_layout_comes_back(tmp_path: Path, suffix: str) -> None:
     velocity, _ = velocity_cube("100")
@@ -561,6 +566,7 @@ def test_an_exported_series_comes_back(tmp_path: Path) -> None:
 # --- what is not understood -------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_unknown_layouts_say_what_was_found(tmp_path: Path) -> None:
     xr.Dataset({"flags": ("y", np.zeros(3))}).to_zarr(tmp_path / "a.zarr", zarr_format=2)
     with pytest.raises(StoreError) as caught:

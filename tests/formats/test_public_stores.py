@@ -60,6 +60,7 @@ def test_a_public_container_of_azure_is_asked_without_a_login(monkeypatch, tmp_p
     assert [request.path for request in server.requests] == ["/ice/zarr.json"]
 
 
+@pytest.mark.slow
 def test_a_cube_is_read_from_a_server_that_lists_nothing(tmp_path):
     cube = velocity_cube("100")[0][["vx", "vy"]].isel(mid_date=slice(3)).drop_vars("pair_id").drop_attrs(deep=False)
     cube.to_zarr(tmp_path / "cube.zarr", zarr_format=2, consolidated=True)

@@ -24,6 +24,7 @@ def product(tmp_path):
     return write_goff(tmp_path / "NISAR_L2_PR_GOFF_001.h5", FRAME, 300.0, -400.0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("frame", "how"),
     [
@@ -57,6 +58,7 @@ def misplacement(velocity, frame):
     return max(abs(inner[name] - true).values.max() for name, true in zip(("vx", "vy"), truth, strict=True)) / 0.2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "frame",
     [
@@ -71,6 +73,7 @@ def test_a_shear_stays_in_place_although_large_chips_lie_beside_their_cells(fram
     assert misplacement(og.open_velocity(path, dem=frame.dem()), frame) < 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("how", "chip"),
     [
@@ -87,6 +90,7 @@ def test_layers_are_moved_only_for_releases_known_to_need_it(how, chip, tmp_path
     assert velocity["chip_size_width"][0, 6, 7] == chip
 
 
+@pytest.mark.slow
 def test_layers_that_cannot_be_moved_or_weighed_are_left_out(tmp_path, caplog):
     path = write_goff(tmp_path / "a.h5", FRAME, *sheared(FRAME))
     with h5py.File(path, "r+") as file:
@@ -99,6 +103,7 @@ def test_layers_that_cannot_be_moved_or_weighed_are_left_out(tmp_path, caplog):
     assert misplacement(og.open_velocity(path, dem=FRAME.dem()), FRAME) < 2
 
 
+@pytest.mark.slow
 def test_a_false_match_in_a_moved_layer_does_not_spread(product):
     with h5py.File(product, "r+") as file:
         file[f"{OFFSETS}/HH/layer3/alongTrackOffset"][6, 7] += 8
@@ -134,6 +139,7 @@ def test_the_processors_file_of_a_shear(data):
     assert abs(velocity["vy"] + 60).max() < 0.2
 
 
+@pytest.mark.slow
 def test_a_file_without_variances_is_refused(product):
     with h5py.File(product, "r+") as file:
         for layer in file[f"{OFFSETS}/HH"].values():
@@ -142,12 +148,14 @@ def test_a_file_without_variances_is_refused(product):
         og.open_velocity(product)
 
 
+@pytest.mark.slow
 def test_without_elevations_the_ground_is_flat_and_the_log_says_so(tmp_path, caplog):
     velocity = og.open_velocity(write_goff(tmp_path / "a.h5", Frame(rise=(0, 0)), 300.0, -400.0))
     np.testing.assert_allclose(velocity["v"], 500, rtol=3e-3)
     assert "without dem=" in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rise", [-0.75, -1.2, 1.5], ids=["foreshortened", "layover", "shadow"])
 def test_slopes_that_the_radar_cannot_measure_have_no_value(rise, tmp_path):
     frame = Frame(rise=(rise, 0))
@@ -156,6 +164,7 @@ def test_slopes_that_the_radar_cannot_measure_have_no_value(rise, tmp_path):
     assert (velocity["flag"] == flags.NO_DATA).all()
 
 
+@pytest.mark.slow
 def test_which_layers_enter(tmp_path):
     """A row for each case."""
     product = write_goff(tmp_path / "a.h5", FRAME, 300.0, -400.0, release="P06000", centred=True)
@@ -174,6 +183,7 @@ def test_which_layers_enter(tmp_path):
     assert column["flag"].values[4:9].tolist() == [0, flags.LOW_CORRELATION, *[flags.NO_DATA] * 3]
 
 
+@pytest.mark.slow
 def test_frames_side_by_side_in_any_tiles(product, tmp_path, monkeypatch):
     beside = write_goff(tmp_path / "b.h5", replace(FRAME, corner=(700_320, 3_400_160)), 30.0, 40.0, seed=1)
     FRAME.dem().rio.to_raster(tmp_path / "dem.tif")
@@ -236,6 +246,7 @@ def test_a_missing_part_is_named_on_opening(part, product):
         og.open_velocity(product)
 
 
+@pytest.mark.slow
 def test_files_that_are_no_offsets_in_metres(product):
     lazy = og.open_velocity(product)
     with h5py.File(product, "r+") as file:
@@ -254,6 +265,7 @@ def test_files_that_are_no_offsets_in_metres(product):
         assert "whole HDF5" in caught.value.rule
 
 
+@pytest.mark.slow
 def test_arguments_that_do_not_fit(product, tmp_path):
     with pytest.raises(GridError, match="dem: must overlap"):
         og.open_velocity(product, dem=Frame(corner=(500_000, 3_000_000)).dem())
@@ -267,6 +279,7 @@ def test_arguments_that_do_not_fit(product, tmp_path):
         og.open_velocity([product, write_goff(tmp_path / "b.h5", Frame(32646), 0.0, 0.0)])
 
 
+@pytest.mark.slow
 def test_a_radar_granule_of_itslive_beside_an_optical_one(tmp_path):
     for satellite, names in (("1A", ("vx", "vy", "vr", "va")), ("2A", ("vx", "vy"))):
         about = {"acquisition_date_img1": "20210105T11:41:02.5", "acquisition_date_img2": "20210117T11:41:02.1"}

@@ -19,9 +19,14 @@ from ogive.products.overview import coarse
 from ogive.testing.velocity_cubes import velocity_cube
 from support import long
 
-pytestmark = pytest.mark.filterwarnings(
-    "ignore:Variable time has datetime type and a bounds variable", "ignore:.*FixedLengthUTF32", "ignore:.*onsolidated"
-)
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.filterwarnings(
+        "ignore:Variable time has datetime type and a bounds variable",
+        "ignore:.*FixedLengthUTF32",
+        "ignore:.*onsolidated",
+    ),
+]
 Change = Callable[[xr.Dataset], xr.Dataset]
 DATES = ["acquisition_date_img1", "acquisition_date_img2"]
 
@@ -112,7 +117,6 @@ def test_a_part_opens_with_all_that_it_has(made: dict[str, xr.Dataset], tmp_path
 
 @pytest.mark.long
 @pytest.mark.parametrize("kind", ["velocity", "series"])
-@pytest.mark.slow
 def test_means_open_as_what_they_are(made: dict[str, xr.Dataset], tmp_path: Path, kind: str) -> None:
     over_time = made[kind].mean(along(made[kind]))
     back = og.open_velocity(netcdf(over_time, tmp_path / "map"))
@@ -159,7 +163,6 @@ def test_a_selection_by_value_keeps_the_flags(velocity: xr.Dataset, tmp_path: Pa
         np.testing.assert_array_equal(back[name], velocity[name])
 
 
-@pytest.mark.slow
 def test_dates_and_coordinate_system_that_are_lost_are_named_and_can_be_said(
     velocity: xr.Dataset, tmp_path: Path
 ) -> None:
@@ -195,7 +198,6 @@ def test_other_units_are_converted(velocity: xr.Dataset, tmp_path: Path) -> None
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_parts_of_a_store_are_saved_in_every_format(velocity: xr.Dataset, tmp_path: Path) -> None:
     path = og.write(velocity.chunk({"mid_date": 3}), tmp_path / "velocity.zarr", progress=False)
     part = og.open_velocity(path).isel(mid_date=slice(2, 4), y=slice(1, 3))
@@ -206,7 +208,6 @@ def test_parts_of_a_store_are_saved_in_every_format(velocity: xr.Dataset, tmp_pa
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_store_opens_without_its_ledger(velocity: xr.Dataset, tmp_path: Path) -> None:
     path = og.write(velocity.chunk(), tmp_path / "velocity.zarr", progress=False)
     wanted = og.open_velocity(path).compute()

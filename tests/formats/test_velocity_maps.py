@@ -68,6 +68,7 @@ def test_names_of_products_tell_dates(tmp_path: Path, name: str, first: str, sec
     assert velocity["source"].values.tolist() == [source]
 
 
+@pytest.mark.slow
 def test_units_are_those_of_the_product_the_file_or_the_caller(tmp_path: Path) -> None:
     assert_right(og.open_velocity(both(tmp_path, "20180304-20180405_velo-raw")))  # CARST: m/day, unsaid
     other = both(tmp_path, "20180304_20180405")
@@ -117,6 +118,7 @@ def test_no_coordinate_system(tmp_path: Path) -> None:
     assert grid.geobox_of(velocity).crs == CRS.from_epsg(32607)
 
 
+@pytest.mark.slow
 def test_dates_are_never_guessed(tmp_path: Path) -> None:
     path = both(tmp_path, "04032018_05042018", units="m/day")
     with pytest.raises(StoreError, match=r"must name two dates.*found none.*dates="):
@@ -133,6 +135,7 @@ def test_dates_are_never_guessed(tmp_path: Path) -> None:
         og.open_velocity(images)
 
 
+@pytest.mark.slow
 def test_many_maps_are_one_velocity(tmp_path: Path) -> None:
     moved = PLACE * Affine.translation(1, 1)
     paths = []
@@ -174,6 +177,7 @@ def cci(vx: np.ndarray, vy: np.ndarray) -> xr.Dataset:
     return xr.Dataset({**maps, "crs": ((), 0, {"spatial_ref": CRS.from_epsg(32607).to_wkt()})})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("made", [golive, cci])
 def test_plain_netcdf_maps(tmp_path: Path, made: Callable[[np.ndarray, np.ndarray], xr.Dataset]) -> None:
     place = {n: v.values for n, v in grid.coordinates(GeoBox((2, 3), PLACE, "EPSG:32607")).items()}

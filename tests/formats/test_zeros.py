@@ -7,6 +7,8 @@ from affine import Affine
 
 import ogive as og
 
+pytestmark = pytest.mark.slow
+
 WARNING = "patches of exact zeros"
 
 

@@ -51,8 +51,6 @@ MAPS = {"dhdt": {"dhdt": 1e-4, "elevation": 1e-2, "count": 0}, "strain": {"e1": 
 VECTORS = dict.fromkeys(("vx", "vy", "vx_error", "vy_error"), 0.01)
 """The variables by which series and mean maps are compared, with their tolerance [m/yr]."""
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module")
 def make() -> dict[str, Any]:
@@ -179,6 +177,7 @@ def test_finished_stores_open_whole(results) -> None:
                 np.testing.assert_array_equal(found[name], plain[name], err_msg=f"{path} {name}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("results", WITH_ERRORS, indirect=True)
 def test_fusions_areas_and_gates_keep_their_values_and_errors(results, make) -> None:
     """Their inputs are the stores of the release, so a change of the matcher or the inversion does not show here."""
@@ -205,6 +204,7 @@ def test_fusions_areas_and_gates_keep_their_values_and_errors(results, make) -> 
                 np.testing.assert_allclose(found[name], expected, rtol=rtol, atol=tolerance, err_msg=label)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("results", "output"),
     [*product(WITH_MEAN_MAP, ["no-rock"]), *product(PLAIN, ["run"]), *long(*product(WITH_ERRORS, ["run"]))],
@@ -221,6 +221,7 @@ def test_a_finished_run_is_reported_from_its_stores(results, output: str) -> Non
     assert all(ledger(path) == rows for path, rows in before.items())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("results", WITH_ERRORS, indirect=True)
 def test_a_finished_region_is_reported_with_the_columns_of_its_table(results) -> None:
     """Later releases may correct the mosaic, so the speeds need only agree within their errors."""
@@ -234,6 +235,7 @@ def test_a_finished_region_is_reported_with_the_columns_of_its_table(results) ->
     assert (after.filter(like="_error") > 0).all(axis=None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", MAPS)
 def test_an_unfinished_map_is_finished(results, make, name: str) -> None:
     path = f"{name}-unfinished.zarr"
@@ -287,6 +289,7 @@ def test_a_finished_job_keeps_its_matches(results, job: str, step: str, monkeypa
 # --- mean maps --------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("results", WITH_MEAN_MAP, indirect=True)
 @pytest.mark.parametrize("output", ["run", "no-rock"])
 def test_a_mean_map_opens_unchanged_and_gives_its_series(results, output: str) -> None:
@@ -322,6 +325,7 @@ def assert_same_series(series: xr.Dataset, released: xr.Dataset) -> None:
         np.testing.assert_allclose(series[name], released[name], rtol=0.2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("results", WITH_MEAN_MAP, indirect=True)
 def test_a_second_run_renews_the_mean_map(results, monkeypatch: pytest.MonkeyPatch) -> None:
     """Later releases may correct the map. The correction here is made up, so that the map differs in any release."""
@@ -343,6 +347,7 @@ def test_a_second_run_renews_the_mean_map(results, monkeypatch: pytest.MonkeyPat
     assert np.isfinite(open_whole("no-rock/series.zarr")["v"]).any()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("results", ["c441b2e7"], indirect=True)
 def test_the_two_lines_of_version_0_3_give_the_pairs_before_and_after_a_second_run(results) -> None:
     """That version stored the pairs without their offsets and stuck vectors removed; a second run removes them."""
@@ -359,6 +364,7 @@ def test_the_two_lines_of_version_0_3_give_the_pairs_before_and_after_a_second_r
             assert (f"{name}_stuck" in pairs) != is_renewed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("results", ["c441b2e7"], indirect=True)
 def test_corrections_of_other_pairs_are_ignored(results) -> None:
     stored = og.open_store("no-rock/velocity.zarr").compute()

@@ -54,6 +54,7 @@ def observe(t1, t2, displacement, error=5.0, noise=None):
     return Observations(t1, t2, d[0][:, None].copy(), d[1][:, None].copy(), e, e)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "rmse", "low"),
     [
@@ -77,6 +78,7 @@ def test_accuracy_and_coverage_on_synthetic_truth(name, rmse, low):
     assert 0.7 < float(series["residual"].median()) < 1.4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "seed", "rmse"), [("100", 1107, 11.0), ("500", 2507, 6.4), ("slow", 3018, 2.8)])
 def test_accuracy_and_coverage_on_other_networks(monkeypatch, name, seed, rmse):
     monkeypatch.setitem(CUBES, "other", replace(CUBES[name], seed=seed))
@@ -89,6 +91,7 @@ def test_accuracy_and_coverage_on_other_networks(monkeypatch, name, seed, rmse):
     assert width < WIDEST
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("every", "length"), [("5D", "30D"), ("3D", "7D"), ("50D", "365D")])
 def test_errors_do_not_depend_on_other_windows(every, length):
     cube, _ = velocity_cube("500", shared=0.5)
@@ -102,6 +105,7 @@ def test_errors_do_not_depend_on_other_windows(every, length):
             np.testing.assert_allclose(alone[name][0, 0, 0], together[name][w, 0, 0], rtol=1e-5)
 
 
+@pytest.mark.slow
 def test_robust_to_a_quarter_of_outliers():
     cube, _ = velocity_cube("out25")
     cube = cube.isel(y=[3], x=[3])
@@ -132,6 +136,7 @@ def test_consistent_network_of_a_season_on_knots_is_recovered():
     np.testing.assert_allclose(series["vy"][:, 0], -2 * truth, atol=0.02)
 
 
+@pytest.mark.slow
 def test_errors_per_pixel_weight_pixels():
     cube, _ = velocity_cube("100")
     cube = cube.isel(y=slice(0, 2), x=slice(0, 2))
@@ -161,6 +166,7 @@ def test_inflated_errors_do_not_erase_a_surge():
     assert rmse < 20
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["500", "2000", "8000"])
 @pytest.mark.parametrize("shared", [0.5, 0.9])
 def test_sigma_knows_errors_shared_by_images(name, shared):
@@ -178,11 +184,13 @@ def test_sigma_knows_errors_shared_by_images(name, shared):
     assert 0.5 * shared < float(series["shared"].median()) < 1.2 * shared
 
 
+@pytest.mark.slow
 def test_no_shared_errors_are_seen_where_there_are_none():
     cube, _ = velocity_cube("2000")
     assert float(invert(cube.isel(y=slice(0, 4), x=slice(0, 4)))["shared"].max()) < 0.1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "rms", "phase"), [("slow", 0.55, 8), ("noseas", 0.6, 9), ("100", 5, 6), ("500", 1, 2), ("fast", 4, 1)]
 )
@@ -203,6 +211,7 @@ def test_season_of_the_joint_model(name, rms, phase):
     assert np.sqrt(np.mean(late**2)) < phase
 
 
+@pytest.mark.slow
 def test_a_surge_does_not_pass_for_a_season():
     surge, truth = velocity_cube("surge")
     series = invert(surge.isel(y=slice(0, 4), x=slice(0, 4)), options=AdaptiveOptions(surge=2.0))
@@ -212,6 +221,7 @@ def test_a_surge_does_not_pass_for_a_season():
     assert (series["v_amp_error"] < 0.3 * amplitude[:4, :4]).all()
 
 
+@pytest.mark.slow
 def test_no_season_of_a_surge_or_of_little_data():
     surge = invert(Front(speed=50.0, jump=5000.0, jump_day=700.0).pairs(cells=4))
     short, _ = velocity_cube("500")
@@ -238,6 +248,7 @@ def test_displacement_is_the_sum_of_the_windows():
     assert np.isnan(before["dx"]).all()  # the reference lies before the data
 
 
+@pytest.mark.slow
 def test_sources_are_brought_to_their_own_scatter():
     cube, _ = velocity_cube("500")
     cube = cube.isel(y=[5], x=[5])

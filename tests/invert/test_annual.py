@@ -67,6 +67,7 @@ def misfit(series, truth):
     return float(np.sqrt(np.mean(dx**2 + dy**2) / 2)), bias, float(inside.mean())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["500", "slow", "fast", "surge", "noseas", "out25"])
 def test_better_than_the_composite_and_calibrated(name):
     series, truth, amplitude = whole_years(name)
@@ -85,6 +86,7 @@ def test_better_than_the_composite_and_calibrated(name):
     assert inside.mean() > 0.85
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["2000", "slow", "out25"])
 def test_the_trend_has_an_honest_error(name):
     series, truth = whole_years(name)[0], cubes(name)[1]
@@ -95,6 +97,7 @@ def test_the_trend_has_an_honest_error(name):
     assert np.mean(errors**2) < 4 * np.mean(miss**2)
 
 
+@pytest.mark.slow
 def test_phase_trend_and_velocity_at_the_intercept():
     series, _, _ = whole_years("2000", intercept="2019-07-02")
     _, truth = cubes("2000")
@@ -291,7 +294,6 @@ def test_composite_without_slower_satellites_and_without_sentinel_inland():
         np.testing.assert_allclose(out[name][..., 0], without[name], rtol=1e-6)
 
 
-@pytest.mark.slow
 def test_ten_pairs_give_a_year_and_nine_give_much_the_same():
     rng = np.random.default_rng(5)
     t1, t2 = network(rng, 10, "2018-11-01", "2020-03-01")
@@ -313,6 +315,7 @@ def test_ten_pairs_give_a_year_and_nine_give_much_the_same():
     np.testing.assert_array_equal(asked["vx"][:, 0], out["vx"][:, 0])
 
 
+@pytest.mark.slow
 def test_years_beyond_the_data_or_with_few_months_are_gaps():
     cube, truth = cubes("500")
     cube = cube.isel(y=[5], x=[5])
@@ -332,6 +335,7 @@ def test_years_beyond_the_data_or_with_few_months_are_gaps():
     assert bridged["vx_error"][0, 0, 0] > 2 * whole
 
 
+@pytest.mark.slow
 def test_composite_gives_partial_years_and_a_pixel_does_not_depend_on_its_neighbours():
     cube, _ = cubes("500")
     cube = cube.isel(y=slice(0, 2), x=slice(0, 3))

@@ -32,6 +32,7 @@ def measure_misfit(pairs):
     return abs(pairs["vx"] + 1j * pairs["vy"] - truth) * pairs["date_dt"] / 365
 
 
+@pytest.mark.slow
 def test_offsets_and_stuck_vectors_are_removed():
     pairs, _, corrected = make()
     is_stuck = (pairs["date_dt"].values > 200)[:, None, None] & WEST
@@ -66,6 +67,7 @@ def test_pairs_that_have_lost_their_offsets_are_not_corrected_again(strip):
     np.testing.assert_allclose(og.apply_mean_map(strip(corrected), mean)["vx"], corrected["vx"], atol=1e-3)
 
 
+@pytest.mark.slow
 def test_corrected_pairs_give_their_map_again_and_the_series_of_mean():
     pairs, mean, corrected = make()
     xr.testing.assert_allclose(og.mean_map(corrected), mean, rtol=0.01, atol=0.02)
@@ -74,6 +76,7 @@ def test_corrected_pairs_give_their_map_again_and_the_series_of_mean():
     np.testing.assert_allclose(og.invert(corrected, mean=mean)["v"], expected["v"], atol=0.05)
 
 
+@pytest.mark.slow
 def test_tiles_a_store_and_a_mask_change_no_series(tmp_path):
     pairs, mean, corrected = make()
     expected = og.invert(corrected)["v"]
@@ -86,6 +89,7 @@ def test_tiles_a_store_and_a_mask_change_no_series(tmp_path):
     np.testing.assert_allclose(og.invert(corrected.where(west))["v"], expected.where(west), atol=1e-3)
 
 
+@pytest.mark.slow
 def test_one_map_of_corrected_pairs_is_their_mean_map(tmp_path):
     pairs, mean, corrected = make()
     assert og.mosaic(pairs)["v"].values[WEST].mean() < 0.9 * SPEED
@@ -102,6 +106,7 @@ def test_one_map_of_corrected_pairs_is_their_mean_map(tmp_path):
     assert abs(og.areas.table(corrected, BOX, every=["2019-06-01", "2020-10-30"])["v"].item() - SPEED) < 5
 
 
+@pytest.mark.slow
 def test_invert_names_the_call_once_where_a_map_could_matter(caplog):
     pairs, mean, corrected = make()
     cases = [(pairs, None, 1), (pairs, mean, 0), (corrected, None, 0), (pairs.isel(y=[0], x=[0]), None, 0)]
@@ -112,6 +117,7 @@ def test_invert_names_the_call_once_where_a_map_could_matter(caplog):
         assert caplog.text.count("ogive.apply_mean_map(velocity)") == count
 
 
+@pytest.mark.slow
 def test_two_satellites_of_one_date_keep_their_own_offsets():
     sources = []
     for seed, satellite in enumerate(("2A", "8")):
@@ -137,6 +143,7 @@ def test_outlines_beside_a_map_are_refused():
         og.apply_mean_map(pairs, mean, ice=WEST)
 
 
+@pytest.mark.slow
 def test_the_methods_state_what_the_map_found_in_the_order_of_the_steps():
     _, _, corrected = make()
     series = og.invert(corrected)
@@ -156,6 +163,7 @@ def test_the_methods_state_what_the_map_found_in_the_order_of_the_steps():
     assert not {"left", "offsets", "change"} & set(plain.split())
 
 
+@pytest.mark.slow
 def test_the_drift_of_the_offsets_cancels_in_the_strain_of_a_map():
     days = np.array([180, 205, 240, 270])
     errors = []
@@ -167,6 +175,7 @@ def test_the_drift_of_the_offsets_cancels_in_the_strain_of_a_map():
     assert of_speed > 2 > 1.5 > of_strain
 
 
+@pytest.mark.slow
 def test_the_methods_of_a_fusion_do_not_deny_the_offsets_that_its_sources_lost():
     pairs, mean, _ = make()
     pairs = pairs.assign_attrs(provenance=json.dumps({"kernel": {"name": "ncc"}}))
@@ -176,6 +185,7 @@ def test_the_methods_of_a_fusion_do_not_deny_the_offsets_that_its_sources_lost()
     assert "not corrected" not in text
 
 
+@pytest.mark.slow
 def test_a_year_that_lacks_the_fast_ice_has_the_mean_of_the_whole_glacier():
     """The west is three times as fast as the east, and only pairs within a summer see it."""
     glacier = make_changing(
@@ -191,6 +201,7 @@ def test_a_year_that_lacks_the_fast_ice_has_the_mean_of_the_whole_glacier():
     assert og.areas.table(years.drop_vars("vx_mean"), BOX)["v"].item() == pytest.approx(50, abs=5)
 
 
+@pytest.mark.slow
 def test_one_short_pair_of_fast_ice_has_no_offset_to_find():
     """Any offset would be taken out of the flow."""
     pair = make_changing(np.array([100, 105]), lambda day: 3000, offset=OFFSET).pairs

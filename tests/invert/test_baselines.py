@@ -56,6 +56,7 @@ def test_fast_ice_has_no_wrong_annual_mean(method):
     assert (series["dt_max"].values[series["n_screened"].values > 0] == 50).all()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("images", "lasts"), [(SUMMERS, 100), (np.arange(0, 100, 10), 35), (np.arange(10), 3)])
 def test_a_mosaic_is_right_at_any_scale_of_baselines(images, lasts):
     velocity = velocity_of(900.0 * 100 / lasts, images, lasts=lasts)
@@ -91,6 +92,7 @@ def noisy_velocity(speed, *, chance):
     return velocity.assign(vx=velocity["vx"] + 200.0 * (sigma > 1), vx_error=sigma, vy_error=sigma)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("by_vector", [False, True])
 def test_noisy_short_pairs_do_not_veto_precise_long_ones(by_vector):
     velocity = noisy_velocity(8.0, chance=False)
@@ -141,6 +143,7 @@ def test_chunks_and_selections_do_not_matter():
     np.testing.assert_array_equal(screen(velocity)["screened"] == screening.LONG_BASELINE, dropped(velocity))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("adjust", [False, True])
 @pytest.mark.parametrize("sample", [2**22, 2000])
 def test_a_median_map_leaves_them_out_where_they_are_the_majority(adjust, sample, monkeypatch):
@@ -152,6 +155,7 @@ def test_a_median_map_leaves_them_out_where_they_are_the_majority(adjust, sample
         assert abs(median_map.map_at(cube, ["v"], adjust_pairs=adjust)["v"] - 900).max() < 30
 
 
+@pytest.mark.slow
 def test_why_names_the_baseline():
     velocity = velocity_of(900.0)
     x, y, count = float(velocity.x[1]), float(velocity.y[1]), int(dropped(velocity)[:, 1, 1].sum())
@@ -161,6 +165,7 @@ def test_why_names_the_baseline():
     assert "leave out" not in og.why(velocity_of(900.0, chance=False), x, y)
 
 
+@pytest.mark.slow
 def test_a_stake_is_not_compared_with_chance_matches():
     velocity = velocity_of(900.0)
     places = {"x": velocity.x.values, "y": velocity.y.values, "name": list("abcdefgh")}

@@ -38,6 +38,7 @@ def to_metres_per_day(pairs):
     return pairs.assign({name: (pairs[name] / 365).assign_attrs(units="m/day") for name in VECTORS})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "keep",
     [
@@ -60,6 +61,7 @@ def test_a_crop_gives_that_part_of_the_map():
     xr.testing.assert_equal(og.mean_map(pairs.isel(part)), mean.isel(part))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "mask", [lambda pairs: pairs.where(~IS_WEST), lambda pairs: edit(pairs, lambda values: values.where(~IS_WEST))]
 )
@@ -73,6 +75,7 @@ def test_masked_cells_have_no_value_and_the_others_keep_theirs(mask):
     np.testing.assert_array_equal(og.mosaic(og.apply_mean_map(mask(pairs), mean))["v"].isnull() >= WEST, True)
 
 
+@pytest.mark.slow
 def test_stuck_vectors_stay_out_of_a_selection_that_could_not_judge_them():
     _, pairs = make()
     annual = pairs.isel(mid_date=pairs["date_dt"].values > 300)
@@ -82,6 +85,7 @@ def test_stuck_vectors_stay_out_of_a_selection_that_could_not_judge_them():
         assert np.nanmin(found["v"].values[WEST]) > 0.85 * SPEED
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("factor", [1 / 365, 1.1])
 def test_scaled_vectors_give_a_scaled_map_and_series(factor):
     mean, pairs = make()
@@ -91,12 +95,14 @@ def test_scaled_vectors_give_a_scaled_map_and_series(factor):
     assert float(ratio.median()) == pytest.approx(factor, rel=0.03)
 
 
+@pytest.mark.slow
 def test_wider_errors_of_the_pairs_widen_the_map():
     mean, pairs = make()
     names = ("vx_error", "vy_error", "vx_registration_error", "vy_registration_error", "v_offset_error")
     assert (og.mosaic(edit(pairs, lambda error: 5 * error, names))["v_error"] > 1.5 * mean["v_error"]).all()
 
 
+@pytest.mark.slow
 def test_no_offset_is_estimated_again():
     """A fit would take a shift of one image for its offset, and remove it."""
     _, pairs = make()
@@ -108,6 +114,7 @@ def test_no_offset_is_estimated_again():
     np.testing.assert_array_equal(again["vx_image_offset"], pairs["vx_image_offset"])
 
 
+@pytest.mark.slow
 def test_the_map_of_a_selection_keeps_the_doubts_of_the_first_map():
     mean, pairs = make()
     stuck_errors = {name: mean[name] * 0 + 20 for name in ("vx_stuck_error", "vy_stuck_error")}
@@ -118,6 +125,7 @@ def test_the_map_of_a_selection_keeps_the_doubts_of_the_first_map():
     assert "offsets of 60 pairs from the ice, and they were removed" in og.methods(found).text
 
 
+@pytest.mark.slow
 def test_a_map_of_more_pairs_does_not_stand_for_a_selection():
     mean, pairs = make()
     summer = pairs.isel(mid_date=(pairs["date_dt"] < 50) & pairs["mid_date"].dt.month.isin([7, 8]))
@@ -125,6 +133,7 @@ def test_a_map_of_more_pairs_does_not_stand_for_a_selection():
     assert og.mosaic(og.apply_mean_map(summer, mean))["v"].median() > 1.1 * mean["v"].median()
 
 
+@pytest.mark.slow
 def test_stable_ground_corrects_what_is_left_and_restores_nothing():
     _, pairs = make()
     again = og.correct.stable_ground(pairs, ~IS_WEST.assign_coords(y=pairs["y"], x=pairs["x"]), min_count=500)
@@ -132,6 +141,7 @@ def test_stable_ground_corrects_what_is_left_and_restores_nothing():
     np.testing.assert_array_equal(again["v_offset_error"], pairs["v_offset_error"])
 
 
+@pytest.mark.slow
 def test_the_series_of_lazy_pairs_reads_none():
     mean, pairs = make()
 

@@ -12,6 +12,8 @@ from ogive.core import _columns
 from ogive.invert import _map_tasks
 from ogive.testing.velocity_cubes import velocity_cube
 
+pytestmark = pytest.mark.slow
+
 N_PAIRS = 70
 
 

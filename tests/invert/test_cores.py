@@ -15,6 +15,8 @@ from ogive.invert._mean_fit.blocks import CellFitter
 from ogive.run._steps.mean import estimate_run_map
 from ogive.testing.velocity_cubes import velocity_cube
 
+pytestmark = pytest.mark.slow
+
 _invert, _mean_map, cells = (import_module(f"ogive.invert.{n}") for n in ("_invert", "_mean_map", "_mean_fit.cells"))
 
 

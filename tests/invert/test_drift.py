@@ -20,6 +20,7 @@ def judged(velocity, truth, **options):
     return (away < 1.96 * sigma)[good].mean(), 3.92 * sigma[good].mean()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("turned", [90.0, 60.0])
 def test_a_drift_across_the_flow_is_held(turned):
     velocity, truth = velocity_cube("500")
@@ -27,6 +28,7 @@ def test_a_drift_across_the_flow_is_held(turned):
     assert share >= 0.9
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("towards", [0.0, 50.0, 140.0])
 def test_a_drift_on_stagnant_ice_is_held_in_any_direction(monkeypatch, towards):
     monkeypatch.setitem(CUBES, "stagnant", VelocityCubeSpec(700, 4, 150, 8, 11, slowest=0.5, fastest=8))
@@ -36,6 +38,7 @@ def test_a_drift_on_stagnant_ice_is_held_in_any_direction(monkeypatch, towards):
     assert width < 55  # 3 m of drift are 13 m/yr
 
 
+@pytest.mark.slow
 def test_a_drift_across_the_flow_is_removed_and_as_much_is_feared_along_it():
     velocity, truth = velocity_cube("500")
     pairs = drifting(velocity, truth, towards=None, turned=90.0)
@@ -49,6 +52,7 @@ def test_a_drift_across_the_flow_is_removed_and_as_much_is_feared_along_it():
     assert (abs(unchanged["v_drift_error"] - 13) < 3).all()
 
 
+@pytest.mark.slow
 def test_a_drift_that_a_correction_leaves_does_not_average_out():
     velocity = velocity_cube("500")[0].isel(SOME)
     plain, left = (og.invert(v) for v in (velocity, velocity.assign(v_sun_drift_error=0 * velocity["vx_error"] + 7)))

@@ -19,6 +19,7 @@ def days(series):
     return series["time_bnds"].values.astype("M8[D]").astype(str).tolist()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["annual", "adaptive", "ticoi"])
 @pytest.mark.parametrize("span", [{}, {"start": "2017-01-01", "end": "2020-01-01"}, {"end": "2019-12-31"}])
 def test_years_that_lack_some_days_are_given_and_whole_ones_keep_their_values(method, span):
@@ -28,6 +29,7 @@ def test_years_that_lack_some_days_are_given_and_whole_ones_keep_their_values(me
     assert series["vx"][1].item() == invert(pairs(), method=method, every="YS", partial=False)["vx"].item()
 
 
+@pytest.mark.slow
 def test_annual_means_of_half_years_are_flagged_and_uncertain():
     series = invert(pairs("2017-06-01", "2018-10-15"), method="annual")
     assert days(series) == [["2017-01-01", "2018-01-01"], ["2018-01-01", "2019-01-01"]]
@@ -35,6 +37,7 @@ def test_annual_means_of_half_years_are_flagged_and_uncertain():
     assert series["vx_error"].min() > 3 * invert(pairs(), method="annual")["vx_error"].max()
 
 
+@pytest.mark.slow
 def test_bounds_say_what_is_covered_and_the_rest_is_named(caplog):
     series = invert(pairs("2017-06-01", "2018-10-15"), every="QS")
     assert series.attrs["windows_left_out"] == "2017-04-01 to 2017-07-01 (24 of 91 days)"

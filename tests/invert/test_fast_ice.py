@@ -42,6 +42,7 @@ def is_contradicted(mean):
     return mean["quality"].values & Remark.CONTRADICTED != 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("speed", "lasts"), [(10_000, 11), (4000, 22), (400, 11), (200, 44)])
 def test_the_map_follows_the_shortest_pairs_against_a_stuck_majority(speed, lasts):
     pairs = make_pairs(speed * PROFILE, lasts=lasts)
@@ -59,6 +60,7 @@ def test_the_series_of_one_cell_needs_no_map():
     np.testing.assert_allclose(series["vx"], 8000, rtol=0.02)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("speed", [5, 10_000])
 def test_a_surface_that_lasts_keeps_all_its_pairs(speed):
     mean = og.mean_map(make_pairs(speed * PROFILE, lasts=np.inf))
@@ -67,6 +69,7 @@ def test_a_surface_that_lasts_keeps_all_its_pairs(speed):
     assert not is_contradicted(mean).any()
 
 
+@pytest.mark.slow
 def test_short_pairs_of_a_surge_do_not_make_the_quiet_months_stuck():
     days = np.r_[0:50:10, 70:400:30]
     way = np.minimum(days, 40) + 0.1 * np.maximum(days - 40, 0)
@@ -82,6 +85,7 @@ def test_a_shadow_that_races_through_three_images_loses():
     assert float(mean["v"].max()) < 10
 
 
+@pytest.mark.slow
 def test_two_short_pairs_give_a_mark_and_an_error_that_reaches_them():
     pairs = make_pairs(9000 * PROFILE, TWO_SHORT_PAIRS)
     mean = og.mean_map(pairs)
@@ -93,6 +97,7 @@ def test_two_short_pairs_give_a_mark_and_an_error_that_reaches_them():
     assert (abs(series["v"] - 9000 * PROFILE) < 1.96 * series["v_error"]).sum() == series["v"].count() > 0
 
 
+@pytest.mark.slow
 def test_one_short_pair_casts_doubt_only_near_ice_that_is_as_fast(monkeypatch):
     rows = np.indices(SHAPE)[0]
     pairs = make_pairs(9000.0, TWO_SHORT_PAIRS, lasts=np.where(rows >= 8, np.inf, 7))

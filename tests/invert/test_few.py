@@ -97,6 +97,7 @@ def test_screening_and_limits_hold_here_too():
     assert (answer(o, min_pairs=7)["flag"] == flags.TOO_FEW_PAIRS).all()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", sorted(METHODS))
 def test_every_method_gives_few_pairs_a_value_and_an_interval_that_holds(method):
     """One summer, or two years for annual means; 2 to 9 pairs at most of 300 cells."""

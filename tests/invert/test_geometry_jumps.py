@@ -34,6 +34,7 @@ def record():
     return pairs.assign_coords(labels), truth
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["adaptive", "annual"])
 def test_one_fit_gives_the_same_velocities_and_errors_that_hold_the_jump(record, method):
     mixed, truth = record
@@ -63,6 +64,7 @@ def test_the_response_to_a_jump_is_that_of_the_fit():
     np.testing.assert_allclose(series["v_geometry_error"], np.full((2, 1), 45.0), rtol=1e-4)
 
 
+@pytest.mark.slow
 def test_a_repeated_pair_jumps_once(record):
     mixed = record[0].isel(y=[5], x=[5, 6])
     twice = og.invert(mixed.isel(mid_date=np.tile(np.arange(100), 2)))

@@ -100,7 +100,6 @@ def test_a_gradient_of_the_phase_is_no_bias():
     np.testing.assert_allclose(late, 0, atol=1e-4)
 
 
-@pytest.mark.slow
 @settings(max_examples=10, deadline=None)
 @given(seed=st.integers(0, 9), top=st.integers(0, 4), left=st.integers(0, 4))
 def test_a_cell_depends_on_five_by_five(seed, top, left):
@@ -177,6 +176,7 @@ def test_a_guide_may_come_from_a_store_or_be_lazy_itself(pair, tmp_path):
     xr.testing.assert_identical(expected, invert(lazy, guide=invert(lazy)).compute())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "rmse", "phase"), [("100", 0.99, 0.5), ("slow", 0.99, 0.8), ("noseas", 0.99, 0.6), ("fast", 1.03, 1.03)]
 )
@@ -209,6 +209,7 @@ def test_neighbours_help_where_pairs_are_few_and_harm_nowhere(name, rmse, phase)
     assert second["vx_error"].mean() <= first["vx_error"].mean()
 
 
+@pytest.mark.slow
 def test_a_surge_keeps_its_smoothness():
     cube, _ = velocity_cube("surge")
     cube = cube.isel(y=slice(0, 5), x=slice(0, 5))

@@ -61,7 +61,6 @@ def floats(series):
     return [name for name, v in series.items() if v.dtype.kind == "f"]
 
 
-@pytest.mark.slow
 @every_method
 def test_consistent_network_of_constant_velocity_is_exact(method):
     rng = np.random.default_rng(1)
@@ -120,6 +119,7 @@ def test_options_are_checked(method, bad):
         options(**bad)
 
 
+@pytest.mark.slow
 @every_method
 def test_order_of_the_pairs_does_not_matter(method):
     cube, _ = small(method)
@@ -151,6 +151,7 @@ def test_chunks_do_not_matter(method, chunks):
     assert {name: v.dtype for name, v in whole.items()} == {name: v.dtype for name, v in lazy.items()}
 
 
+@pytest.mark.slow
 @every_method
 def test_lazy_until_computed_and_one_estimator_call_per_block(method, monkeypatch):
     cube, chosen = small(method, 4)
@@ -219,6 +220,7 @@ def test_too_few_pairs_and_gaps_are_flagged(method):
     assert np.isfinite(gap["vx"].values[gap["flag"].values == 0]).all()
 
 
+@pytest.mark.slow
 @every_method
 def test_pairs_without_a_positive_error_and_equal_errors(method):
     """Errors that are all equal must give a result, and a pair of unknown error must not enter."""
@@ -320,6 +322,7 @@ def test_what_cannot_be_inverted_is_flagged(method, spoil):
         assert np.isnan(series[name]).all()
 
 
+@pytest.mark.slow
 @every_method
 def test_repeated_pairs_give_no_worse_series(method):
     """Overlapping tiles repeat pairs, dates and all; three times the same noise is no less noise."""
@@ -335,7 +338,6 @@ def test_repeated_pairs_give_no_worse_series(method):
     assert rmse(xr.concat([cube] * 3, "mid_date", data_vars="minimal")) < 1.01 * rmse(cube)
 
 
-@pytest.mark.slow
 def test_one_pair_repeated_is_one_pair():
     cube, _ = velocity_cube("500")
     series = invert(cube.isel(mid_date=np.zeros(50, int), y=[3], x=[3]), every="10D")
@@ -343,6 +345,7 @@ def test_one_pair_repeated_is_one_pair():
     assert np.isnan(series["vx"]).all()
 
 
+@pytest.mark.slow
 @every_method
 def test_windows_outside_the_data_are_gaps(method):
     cube, _ = small(method)
@@ -374,6 +377,7 @@ def test_time_zones_become_utc(arguments):
     np.testing.assert_array_equal(bounds, np.stack([years[:-1], years[1:]], 1))
 
 
+@pytest.mark.slow
 def test_time_zones_of_acquisitions_become_utc():
     cube, _ = velocity_cube("500")
     cube = cube.isel(y=[3], x=[3])
@@ -394,6 +398,7 @@ def test_windows_from_a_list_and_from_months():
     assert len(windows(t1, t2, every="30D", start="2020-06-01", end="2020-08-30")) == 3
 
 
+@pytest.mark.slow
 @every_method
 @pytest.mark.parametrize("screening", ["default", None])
 def test_filled_vectors_do_not_count_as_measured(method, screening):

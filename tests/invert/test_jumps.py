@@ -18,6 +18,7 @@ def scores(front, method, every):
     return 0.8 * error[0] - 0.6 * error[1], series["vx_error"].values[:, 0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("method", "every"), [*YEARS, ("adaptive", "MS")])
 @pytest.mark.parametrize(
     "front",
@@ -41,6 +42,7 @@ def test_the_interval_holds_a_jump_at_the_end_of_a_window(front, method, every):
     assert sigma.mean() < 2 * max(np.sqrt(np.mean(error**2)), rounded)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("method", "every"), YEARS)
 @pytest.mark.parametrize(
     "change",

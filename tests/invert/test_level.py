@@ -25,6 +25,7 @@ def make_patchy():
     return pairs, og.mean_map(pairs)
 
 
+@pytest.mark.slow
 def test_cells_with_a_few_short_pairs_get_the_level_of_the_map_and_its_error():
     pairs, mean = make_patchy()
     alone, series = (og.invert(pairs, mean=source) for source in (None, mean))
@@ -35,6 +36,7 @@ def test_cells_with_a_few_short_pairs_get_the_level_of_the_map_and_its_error():
     assert not (series["vx_error"] < series["vx_level_error"]).any()
 
 
+@pytest.mark.slow
 def test_years_follow_the_map_and_their_trend_does_not():
     pairs = make_changing(list_days(3), lambda day: 30).pairs
     mean = og.mean_map(pairs)
@@ -53,6 +55,7 @@ def test_a_cell_that_contradicts_the_map_keeps_its_level_and_says_so():
     assert "covers both" in og.why(cell, cell["x"].item(), cell["y"].item())
 
 
+@pytest.mark.slow
 def test_the_series_of_a_selection_shows_that_selection():
     pairs, mean = make_patchy()
     some = pairs.isel(mid_date=slice(30), y=[0], x=[1])
@@ -61,6 +64,7 @@ def test_the_series_of_a_selection_shows_that_selection():
     np.testing.assert_array_equal(first["vx"], second["vx"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["adaptive", "annual"])
 def test_tables_why_and_figures_of_a_series_show_that_its_map_may_be_stuck(method):
     pairs = make_changing(list_days(2), lambda day: 0).pairs
@@ -73,6 +77,7 @@ def test_tables_why_and_figures_of_a_series_show_that_its_map_may_be_stuck(metho
     np.testing.assert_array_equal(np.isinf(read_errors(series, 0)), WEST)
 
 
+@pytest.mark.slow
 def test_what_cells_share_in_the_map_stays_in_a_mean_and_cancels_in_a_change():
     pairs = make_changing(list_days(3), lambda day: 100).pairs
     mean = og.mean_map(pairs)

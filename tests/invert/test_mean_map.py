@@ -51,6 +51,7 @@ def inside(mean, speed):
     return float((abs(mean["vx"] - speed) < 1.96 * mean["vx_error"]).mean())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["100", "slow", *long("500", "fast", "out25")])
 def test_it_is_the_mean_of_the_period(name):
     velocity, truth = velocity_cube(name, shared=0.5)
@@ -62,6 +63,7 @@ def test_it_is_the_mean_of_the_period(name):
     assert float(mean["v_error"].mean()) < 0.02 * np.hypot(vx, vy).mean()
 
 
+@pytest.mark.slow
 def test_a_surge_is_part_of_the_mean():
     velocity, truth = velocity_cube("surge")
     period = velocity["acquisition_date_img1"].values.min(), velocity["acquisition_date_img2"].values.max()
@@ -70,6 +72,7 @@ def test_a_surge_is_part_of_the_mean():
     assert float(og.mean_map(velocity)["v"].mean()) == pytest.approx(speed, rel=0.05)
 
 
+@pytest.mark.slow
 def test_stuck_pairs_are_left_out_and_the_summer_is_named():
     mean = og.mean_map(make_pairs(100.0, stuck=EAST))
     assert rmse(mean, 100) < 4
@@ -82,6 +85,7 @@ def test_stuck_pairs_are_left_out_and_the_summer_is_named():
     assert words.endswith("cover only Jul-Sep, so this is no annual mean.")
 
 
+@pytest.mark.slow
 def test_the_series_leaves_out_the_same_pairs():
     velocity = make_pairs(100.0, stuck=EAST, days=(1, 400)).isel(y=slice(0, 6), x=slice(12, 18))
     mean = og.mean_map(velocity)
@@ -94,12 +98,14 @@ def test_the_series_leaves_out_the_same_pairs():
         og.invert(velocity, mean=og.mosaic(velocity))
 
 
+@pytest.mark.slow
 def test_slow_ice_is_not_taken_for_stuck():
     mean = og.mean_map(make_pairs(4.0, noise=1.5, local=1.0))
     assert float(mean["vx"].mean()) == pytest.approx(4, abs=0.4)
     assert inside(mean, 4) > 0.93
 
 
+@pytest.mark.slow
 def test_one_noisy_short_pair_does_not_overrule_still_long_ones():
     velocity = make_pairs(0.0, noise=1.0)
     velocity = velocity.isel(mid_date=[0, *np.flatnonzero(velocity["date_dt"].values > 300)[:3]])
@@ -108,6 +114,7 @@ def test_one_noisy_short_pair_does_not_overrule_still_long_ones():
     assert rmse(og.mean_map(velocity), 0) < 2
 
 
+@pytest.mark.slow
 def test_zero_that_no_short_pair_checks_is_marked_on_ice_only():
     velocity = make_pairs(100.0, stuck=True, days=(300, 430))
     mean = og.mean_map(velocity, ice=og.masks.as_mask(EAST, velocity))
@@ -116,6 +123,7 @@ def test_zero_that_no_short_pair_checks_is_marked_on_ice_only():
     assert not (og.mean_map(make_pairs(0.0, noise=0.2))["quality"] & Remark.MAYBE_STUCK).any()
 
 
+@pytest.mark.slow
 def test_offsets_of_images_are_removed_without_rock():
     speed = np.where(EAST, 60.0, 5.0)
     free, fixed = (og.mean_map(make_pairs(speed, offset=5.0, stuck=EAST, corrected=c)) for c in (False, True))
@@ -123,6 +131,7 @@ def test_offsets_of_images_are_removed_without_rock():
     assert inside(free, speed) > 0.9
 
 
+@pytest.mark.slow
 def test_a_drift_of_all_images_stays_in_the_error():
     """One summer without rock: each draw of the offsets is one sample, whatever the number of cells."""
     means = [
@@ -133,12 +142,14 @@ def test_a_drift_of_all_images_stays_in_the_error():
     assert 0.6 < np.sqrt(np.mean(np.square(scores))) < 1.4
 
 
+@pytest.mark.slow
 def test_local_errors_of_images_do_not_average_out_with_pairs():
     mean = og.mean_map(make_pairs(30.0, noise=0.5, local=2.0))
     assert inside(mean, 30) > 0.93
     assert rmse(mean, 30) < 1
 
 
+@pytest.mark.slow
 def test_noisy_cells_draw_on_their_neighbours_and_precise_ones_do_not():
     noisy = make_pairs(30.0, noise=6.0, days=(1, 70))
     assert rmse(og.mean_map(noisy), 30) < 0.4 * rmse(og.mosaic(noisy, "weighted"), 30)
@@ -146,6 +157,7 @@ def test_noisy_cells_draw_on_their_neighbours_and_precise_ones_do_not():
     assert rmse(og.mean_map(make_pairs(stripes, noise=0.3)), stripes) < 0.2
 
 
+@pytest.mark.slow
 def test_nothing_is_shared_across_the_outline_or_a_shear_margin():
     speed = np.where(EAST, 40.0, 0.0)
     velocity = make_pairs(speed, noise=np.where(EAST, 6.0, 1.0), days=(1, 70))
@@ -155,6 +167,7 @@ def test_nothing_is_shared_across_the_outline_or_a_shear_margin():
     assert rmse(og.mean_map(make_pairs(5 * speed, noise=2.0, days=(1, 70))), 5 * speed) < 5
 
 
+@pytest.mark.slow
 def test_a_value_from_neighbours_alone_is_marked_and_a_gap_stays():
     velocity = make_pairs(100.0, stuck=True)
     is_short = velocity["date_dt"].values < 100
@@ -171,6 +184,7 @@ def test_a_value_from_neighbours_alone_is_marked_and_a_gap_stays():
     assert gap == "No mean velocity: too few pairs."
 
 
+@pytest.mark.slow
 def test_random_matches_give_no_value():
     velocity, rng = make_pairs(300.0, days=(1, 70)), np.random.default_rng(1)
     for name in ("vx", "vy"):
@@ -182,12 +196,14 @@ def test_random_matches_give_no_value():
     assert rmse(mean.where(~EAST), 300) < 5
 
 
+@pytest.mark.slow
 def test_filled_vectors_are_not_measured():
     velocity = make_pairs(50.0)
     velocity["flag"].values[:, EAST] = flags.INTERPOLATED
     assert np.array_equal(og.mean_map(velocity)["v"].isnull(), EAST)
 
 
+@pytest.mark.slow
 def test_one_precise_pair_keeps_its_vectors_and_errors():
     speed = 200 + 30.0 * np.indices(SHAPE)[1]
     pair = make_pairs(speed, noise=0.1).isel(mid_date=[0])
@@ -201,6 +217,7 @@ def test_one_cell_has_a_mean():
     assert float(mean["vx"].item()) == pytest.approx(100, abs=10)
 
 
+@pytest.mark.slow
 def test_chunks_and_the_order_of_pairs_change_no_bit(monkeypatch):
     velocity = make_pairs(np.where(EAST, 60.0, 5.0), local=1.0, offset=3.0, stuck=EAST, corrected=False)
     whole = og.mean_map(velocity)
@@ -212,12 +229,14 @@ def test_chunks_and_the_order_of_pairs_change_no_bit(monkeypatch):
     xr.testing.assert_identical(og.mean_map(shuffled.chunk(mid_date=20, y=13, x=7)), whole)
 
 
+@pytest.mark.slow
 def test_a_value_depends_on_a_fixed_reach():
     velocity, inner = make_pairs(30.0, noise=5.0, stuck=EAST), {"x": slice(REACH_CELLS, None)}
     part = og.mean_map(velocity.isel(x=slice(7, None)))
     assert part["vx"].isel(inner).equals(og.mean_map(velocity)["vx"].isel(x=slice(7 + REACH_CELLS, None)))
 
 
+@pytest.mark.slow
 def test_means_over_areas_count_the_shared_neighbours():
     box = shapely.box(500_800, 5_098_800, 501_280, 5_099_280)
     rows = []
@@ -229,6 +248,7 @@ def test_means_over_areas_count_the_shared_neighbours():
     assert np.sqrt(np.mean(misses**2)) < errors.mean() < of_cells.mean()
 
 
+@pytest.mark.slow
 def test_slow_ice_whose_long_pairs_nearly_all_stick_keeps_the_truth_in_its_interval():
     velocity = make_pairs(5.0, noise=0.3, stuck=True)
     velocity = velocity.assign({name: 10 * velocity[name] for name in ("vx_error_px", "vy_error_px")})
@@ -289,6 +309,7 @@ def read_months(velocity, **cells):
     return series, (series["time"] - np.datetime64("2019-01-01")) / np.timedelta64(1, "D")
 
 
+@pytest.mark.slow
 def test_a_season_without_rock_is_not_taken_for_offsets():
     def speed_on(day):
         return 100 + 40 * np.cos(2 * np.pi * (day - 200) / 365)
@@ -299,6 +320,7 @@ def test_a_season_without_rock_is_not_taken_for_offsets():
     assert (abs(miss) < 1.96 * series["vx_error"]).sum() > 0.9 * miss.count() > 150
 
 
+@pytest.mark.slow
 def test_quiet_ice_beside_a_surge_gets_no_false_offsets():
     is_surging = np.indices((10, 10))[1] >= 5
     velocity = make_changing(lambda day: 30 + 370 * is_surging * (day > 330), np.ones((10, 10)), offset=3.0)
@@ -317,6 +339,7 @@ def understate_offsets(velocity, factor):
     return velocity
 
 
+@pytest.mark.slow
 def test_offsets_larger_than_stated_are_found_in_full_and_widen_the_common_error():
     """Short pairs of three summers, as on a glacier whose long pairs fail. Each draw of the offsets is one sample."""
     scores = []
@@ -330,6 +353,7 @@ def test_offsets_larger_than_stated_are_found_in_full_and_widen_the_common_error
     assert np.sqrt(np.mean(np.square(scores))) < 1.75
 
 
+@pytest.mark.slow
 def test_a_shift_of_single_pairs_is_no_offset_of_an_image_and_stays_in_the_error():
     velocity = make_pairs(30.0, noise=0.3, offset=1.0, days=(1, 70), corrected=False).isel(y=slice(6))
     shifts = np.random.default_rng(0).normal(0, 3, velocity.sizes["mid_date"]) * 365 / velocity["date_dt"]
@@ -338,6 +362,7 @@ def test_a_shift_of_single_pairs_is_no_offset_of_an_image_and_stays_in_the_error
     assert remaining[1] > 3 * remaining[0]
 
 
+@pytest.mark.slow
 def test_a_moving_shadow_in_noisy_short_pairs_does_not_make_still_long_ones_stuck():
     """The short pairs of a patch all read 25 m/yr, which their errors explain."""
     velocity = make_pairs(0.0, noise=0.5)
@@ -350,6 +375,7 @@ def test_a_moving_shadow_in_noisy_short_pairs_does_not_make_still_long_ones_stuc
     assert not mean["stuck_count"].any()
 
 
+@pytest.mark.slow
 def test_fast_ice_keeps_its_speed_in_noisy_pairs():
     speed = 600 * np.exp(-(((np.indices(SHAPE)[1] - 15) / 5) ** 2))
     mean = og.mean_map(make_pairs(speed, noise=10.0, stuck=True))
@@ -361,6 +387,7 @@ def test_fast_ice_keeps_its_speed_in_noisy_pairs():
     assert float((mean["quality"][:, is_flank] & Remark.MAYBE_STUCK > 0).mean()) > 0.9
 
 
+@pytest.mark.slow
 def test_years_that_contradict_each_other_on_slow_ice_widen_the_errors_of_map_and_series():
     """On the eastern half, the pairs of the second winter read a fifth of the motion. The stated errors hide it."""
     velocity = make_pairs(18.0, noise=2.0).isel(y=slice(8))
@@ -381,6 +408,7 @@ def test_years_that_contradict_each_other_on_slow_ice_widen_the_errors_of_map_an
     assert (abs(series["v"] - 18) < 1.96 * series["v_error"]).sum() > 0.9 * series["v"].count()
 
 
+@pytest.mark.slow
 def test_very_precise_pairs_of_a_changing_glacier_have_offsets():
     """A thousand times smaller errors, as from a drone, in cells of which some have one pair alone."""
     velocity = make_changing(lambda day: 50 + 100 * (day > 400), np.tile([0.2, 0.5, 1.0], (3, 1)), offset=3.0)

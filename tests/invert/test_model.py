@@ -55,6 +55,7 @@ def rms(values):
     return float(np.sqrt(np.nanmean(np.square(values))))
 
 
+@pytest.mark.slow
 def test_errors_of_images_are_no_flow():
     series = og.invert(world(30.0), every="MS")
     assert rms(series["vx"] - 30) < 3.5
@@ -62,12 +63,14 @@ def test_errors_of_images_are_no_flow():
     assert 0.75 < float(series["shared"].median()) < 0.95  # truly 0.89
 
 
+@pytest.mark.slow
 def test_good_pairs_are_not_rejected():
     pairs = world(100.0, images=10, span=160, longest=55, image=0.69, noise=0.2, stated=1.0, cells=200)
     series = og.invert(pairs)
     assert series["n_rejected"].sum() / series["n_pairs"].sum() < 0.005
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("speed", [8.0, 30.0, 1000.0])
 def test_stuck_pairs_make_the_ice_neither_slower_nor_faster(speed):
     series = og.invert(world(speed, image=0.8, noise=1.2, stated=1.65, stuck=0.9), every="YS", partial=False)
@@ -76,12 +79,14 @@ def test_stuck_pairs_make_the_ice_neither_slower_nor_faster(speed):
     assert (series["n_screened"] > 0.3 * series["n_pairs"]).all()
 
 
+@pytest.mark.slow
 def test_noise_that_points_backwards_counts_too():
     series = og.invert(world(4.0, image=0.8, noise=1.2, stated=1.65, stuck=0.95), every="YS", partial=False)
     assert float(series["vx"].mean()) < 4.5
     assert (abs(series["vx"] - 4) < 1.96 * series["vx_error"]).mean() > 0.9
 
 
+@pytest.mark.slow
 def test_noisy_short_pairs_do_not_make_ground_at_rest_move():
     pairs = world(0.0, images=12, span=800, image=2.5, noise=1.5, stated=3.8, cells=200)
     series = og.invert(pairs, every="YS")
@@ -89,6 +94,7 @@ def test_noisy_short_pairs_do_not_make_ground_at_rest_move():
     assert float(series["v"].median()) < 6
 
 
+@pytest.mark.slow
 def test_where_long_pairs_overrule_short_ones_the_interval_holds_both():
     pairs = world(8.0, image=0.3, noise=1.2, stated=1.3, stuck=1.0)
     series = og.invert(pairs, every="YS", partial=False, screening=Screening(contrast=100.0))
@@ -96,6 +102,7 @@ def test_where_long_pairs_overrule_short_ones_the_interval_holds_both():
     assert (abs(series["vx"] - 8) < 2.5 * series["vx_error"]).mean() > 0.9
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("every", ["MS", "QS", "YS"])
 @pytest.mark.parametrize("images", [40, 130])
 def test_errors_have_the_right_size_with_shading_and_lively_ice(every, images):
@@ -108,6 +115,7 @@ def test_errors_have_the_right_size_with_shading_and_lively_ice(every, images):
     assert 0.8 < rms(series["vx_error"]) / rms(miss) < 1.4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("longest", [60, 400])
 def test_periods_and_changes_have_the_errors_of_the_model(longest):
     speed = lively(96)
@@ -124,6 +132,7 @@ def test_periods_and_changes_have_the_errors_of_the_model(longest):
         assert 0.7 < rms(mean["vx_error"]) / rms(direct["vx_error"]) < 1.4
 
 
+@pytest.mark.slow
 def test_the_offsets_of_the_mean_map_are_removed():
     speed = np.tile([0.0, 0, 20, 60, 60, 20, 0, 0], 32)
     pairs = world(speed, images=30, span=800, image=0.3, noise=0.3, offset=3.0, stated=4.3, cells=256)
@@ -135,6 +144,7 @@ def test_the_offsets_of_the_mean_map_are_removed():
     assert (abs(miss[1]) < 1.96 * helped["vx_error"]).sum() > 0.9 * miss[1].count()
 
 
+@pytest.mark.slow
 def test_the_allowance_for_shading_does_not_slow_the_mean_of_an_area():
     pairs = world(6.0, cells=64)
     x, y = pairs["x"].values, pairs["y"].values

@@ -3,11 +3,14 @@
 from itertools import product
 
 import numpy as np
+import pytest
 
 from ogive.core._jit.median import median
 from ogive.core._jit.simd import TWO
 from ogive.invert._numerics import skyline
 from ogive.invert._numerics.banded import PIVOTS, factorise, pad_width, solve
+
+pytestmark = pytest.mark.slow
 
 
 def test_bands_of_any_size():

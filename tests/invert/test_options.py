@@ -40,6 +40,7 @@ def invert(velocity, options):
     return og.invert(velocity, options=options).compute().drop_attrs()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [field.name for field in fields(AdaptiveOptions)])
 def test_an_adaptive_option_changes_the_series_or_warns(velocity, name, caplog):
     changed = invert(velocity, AdaptiveOptions(**{name: CHANGES[name]}))
@@ -47,6 +48,7 @@ def test_an_adaptive_option_changes_the_series_or_warns(velocity, name, caplog):
     assert changed.equals(invert(velocity, AdaptiveOptions())) == has_warned == (name.startswith(("huber", "tukey")))
 
 
+@pytest.mark.slow
 def test_only_the_limits_of_kappas_count(velocity, caplog):
     limits = invert(velocity, AdaptiveOptions(kappas=(0.1, 0.2)))
     assert "no effect" not in caplog.text

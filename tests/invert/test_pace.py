@@ -46,6 +46,7 @@ def measure_rms(values):
     return float(np.sqrt(np.nanmean(np.square(values))))
 
 
+@pytest.mark.slow
 def test_a_season_without_rock_comes_back_in_windows_amplitudes_and_displacements():
     glacier, mean = fit("season")
     series, miss, truth = compare(glacier, mean)
@@ -60,6 +61,7 @@ def test_a_season_without_rock_comes_back_in_windows_amplitudes_and_displacement
     assert (abs(np.hypot(series["dx"], series["dy"]) - np.cumsum(truth * days, 0)) < 2.5 * series["d_error"]).all()
 
 
+@pytest.mark.slow
 def test_the_quiet_years_of_a_surge_are_not_stuck():
     glacier, mean = fit("surge")
     np.testing.assert_allclose(mean["v"], glacier.measure_mean(mean), rtol=0.01)
@@ -70,6 +72,7 @@ def test_the_quiet_years_of_a_surge_are_not_stuck():
     assert not (series["v_amp"] > 2 * series["v_amp_error"]).any(), "a surge is no season"
 
 
+@pytest.mark.slow
 def test_stuck_pairs_of_a_surge_are_judged_by_their_own_time():
     def is_stuck(start, end):
         return (end - start > 200) & (end < 700) & WEST
@@ -86,6 +89,7 @@ def test_stuck_pairs_of_a_surge_are_judged_by_their_own_time():
     assert measure_rms(miss[-18:]) < 8
 
 
+@pytest.mark.slow
 def test_cells_that_were_seen_in_one_year_get_the_mean_of_all():
     glacier, mean = fit("trend")
     miss = (mean["v"] - glacier.measure_mean(mean)).values[WEST]
@@ -94,6 +98,7 @@ def test_cells_that_were_seen_in_one_year_get_the_mean_of_all():
     assert not mean["quality"].any()
 
 
+@pytest.mark.slow
 def test_the_annual_trend_holds_the_pace():
     glacier, mean = fit("trend")
     years = og.invert(glacier.pairs.isel(y=[3], x=[10]), mean=mean, method="annual")
@@ -122,6 +127,7 @@ def test_unseen_years_widen_errors_but_do_not_slow_fast_ice_beside_slow():
     assert float(mean["v"]) == pytest.approx(200, rel=0.1)
 
 
+@pytest.mark.slow
 def test_cells_that_snow_hides_in_winter_get_the_mean_of_the_year():
     def is_hidden(start, end):
         return ((np.minimum(season(start), season(end)) < 0.1) | (end - start > 170)) & WEST
@@ -133,6 +139,7 @@ def test_cells_that_snow_hides_in_winter_get_the_mean_of_the_year():
     assert (mean["months"].values[WEST] & 1 == 0).all()
 
 
+@pytest.mark.slow
 def test_steady_ice_keeps_the_values_that_it_has_without_a_pace():
     glacier, mean = fit("steady")
     table = og.read_pace(mean)
@@ -145,6 +152,7 @@ def test_steady_ice_keeps_the_values_that_it_has_without_a_pace():
     xr.testing.assert_equal(paced[["vx", "vy", "dx", "v_error"]], plain[["vx", "vy", "dx", "v_error"]])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("speed", [10, 60])
 def test_a_year_of_stuck_pairs_is_no_slow_year(speed):
     def is_stuck(start, end):
@@ -154,6 +162,7 @@ def test_a_year_of_stuck_pairs_is_no_slow_year(speed):
     assert (og.read_pace(mean)["trust"] == 0).all()
 
 
+@pytest.mark.slow
 def test_shading_is_no_season_but_the_interval_holds_it():
     glacier = make_changing(list_days(3), lambda day: 35 * PATTERN, shading=1.5)
     mean = og.mean_map(glacier.pairs)
@@ -162,6 +171,7 @@ def test_shading_is_no_season_but_the_interval_holds_it():
     assert (np.abs(miss) < 1.96 * series["v_error"]).mean() > 0.9
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("offset", [0.0, 2.5])
 def test_the_gain_of_quiet_ice_beside_a_surge_falls_to_zero(offset):
     glacier = make_changing(list_days(3), lambda day: 40 + 400 * (day > 600) * ~WEST, offset=offset)
@@ -170,6 +180,7 @@ def test_the_gain_of_quiet_ice_beside_a_surge_falls_to_zero(offset):
     assert measure_rms(compare(glacier, mean, {"x": [1]})[1]) < 3
 
 
+@pytest.mark.slow
 def test_each_outline_has_its_own_pace_even_where_two_touch():
     glacier = make_changing(list_days(2), lambda day: 100 * (1 + 0.3 * season(day, np.where(WEST, 120, 240))))
     mean = og.mean_map(glacier.pairs, ice=gpd.GeoSeries(HALVES, crs=32632))
@@ -191,6 +202,7 @@ def test_the_largest_outlines_get_the_samples(monkeypatch):
     assert set(_outlines.draw_sample(outline, outline >= 0, 100, for_offsets=True)[1]) == {0, 1, 2}
 
 
+@pytest.mark.slow
 def test_tiles_strips_and_the_store_change_no_bit(monkeypatch, tmp_path):
     glacier = make_changing(list_days(2), lambda day: 100 * (1 + 0.3 * season(day) * PATTERN**3), offset=1.0)
     pairs = xr.concat([glacier.pairs] * 3, "y", data_vars="minimal").assign_coords(y=5_099_960 - 80.0 * np.arange(24))
@@ -206,6 +218,7 @@ def test_tiles_strips_and_the_store_change_no_bit(monkeypatch, tmp_path):
     xr.testing.assert_identical(lazy.compute(), og.invert(some, mean=mean))
 
 
+@pytest.mark.slow
 def test_the_methods_for_comparison_and_later_pairs_get_no_pace():
     glacier, _ = fit("steady")
     some = glacier.pairs.isel(y=[0], x=[0])
@@ -223,6 +236,7 @@ def average(series, place=BOX, **options):
     return og.areas.mean(series, {"place": place}, crs=32632, **options).squeeze(drop=True)
 
 
+@pytest.mark.slow
 def test_the_mean_of_a_whole_glacier_gains_from_its_pace_and_that_of_a_part_less():
     glacier, mean = fit("steady")
     paced = og.invert(glacier.pairs, mean=mean, every="MS")
@@ -235,6 +249,7 @@ def test_the_mean_of_a_whole_glacier_gains_from_its_pace_and_that_of_a_part_less
     np.testing.assert_allclose(*years, rtol=0.15)
 
 
+@pytest.mark.slow
 def test_five_percent_between_two_summers_are_significant():
     glacier = make_changing(list_days(2), lambda day: np.where(day < 365, 150, 157.5))
     series = og.invert(glacier.pairs, mean=og.mean_map(glacier.pairs), every="MS")
@@ -244,6 +259,7 @@ def test_five_percent_between_two_summers_are_significant():
     assert row["dv"] > 3 * row["dv_error"]
 
 
+@pytest.mark.slow
 def test_a_short_speed_up_of_the_whole_glacier_is_in_its_mean():
     glacier = make_changing(list_days(3), lambda day: 25 + 35 * (np.abs(day % 365 - 166) < 15))
     series = og.invert(glacier.pairs, mean=og.mean_map(glacier.pairs), every="MS")
@@ -252,6 +268,7 @@ def test_a_short_speed_up_of_the_whole_glacier_is_in_its_mean():
     assert (abs(junes["v"] - 60) < 3 * junes["v_error"]).all()
 
 
+@pytest.mark.slow
 def test_a_new_pace_changes_the_provenance_by_which_an_update_decides_to_invert():
     glacier, mean = fit("steady")
     earlier = og.mean_map(glacier.pairs.isel(mid_date=np.arange(glacier.pairs.sizes["mid_date"]) != 50))

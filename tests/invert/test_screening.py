@@ -63,6 +63,7 @@ def test_default_leaves_out_only_outliers_on_the_synthetic_cubes(name):
     assert (screened == MISSING).sum() == int(np.isnan(cube["vx"]).sum()) > 600
 
 
+@pytest.mark.slow
 def test_default_and_no_screening_agree_where_nothing_has_decorrelated():
     cube, _ = velocity_cube("fast")
     cube = cube.isel(y=slice(0, 2), x=slice(0, 2))
@@ -87,6 +88,7 @@ def test_slower_long_pairs_of_a_season_are_kept():
     assert longest == np.inf
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("count", "found"), [(1, 0.7), (5, 0.95), (19, 0.99)])
 def test_few_long_pairs_are_left_out_if_they_are_stuck_and_only_then(count, found):
     def is_left_out(seed, **arguments):
@@ -153,6 +155,7 @@ def test_missing_errors_excluded_groups_and_speeds():
     assert gathered(o, NOTHING)[3].tolist() == gathered(o, None)[3].tolist() == [MISSING, MISSING, 0, 0]
 
 
+@pytest.mark.slow
 def test_floor_of_the_displacement_sigma():
     o = observe([0, 0], [73.0, 365.0], [1, 1], [1, 1], error=20.0)
     sigma = [displacement_sigma(o.arrays, rules_of(Screening(floor=3.0), o), j, 0) for j in (0, 1)]
@@ -214,6 +217,7 @@ def test_a_group_slower_than_sentinel_2_is_left_out():
     assert not gathered(faster, Screening(compare_groups=True))[3].any()
 
 
+@pytest.mark.slow
 @settings(deadline=None)
 @given(order=st.permutations(range(120)), factor=st.floats(0.05, 20))
 def test_order_and_unit_do_not_matter(order, factor):
@@ -227,6 +231,7 @@ def test_order_and_unit_do_not_matter(order, factor):
     np.testing.assert_array_equal(gathered(Observations(**fields), Screening())[3], expected[list(order)])
 
 
+@pytest.mark.slow
 def test_screen_marks_lazily_and_deletes_nothing():
     cube, _ = velocity_cube("100")
     rule = Screening(dt_max=100, direction="always")
@@ -244,6 +249,7 @@ def test_screen_marks_lazily_and_deletes_nothing():
     assert (series["dt_max"] == 100).all()
 
 
+@pytest.mark.slow
 def test_screen_with_errors_per_pixel_and_transposed():
     cube, _ = velocity_cube("100")
     error = (cube["vx_error"] * xr.ones_like(cube["vx"])).copy()
@@ -317,7 +323,6 @@ def test_decorrelation_is_seen_at_the_real_points(data, name):
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_decorrelation_is_seen_on_the_fast_pixels_of_the_real_cube(data):
     o = holdout.cube(data).training
     seen = (find_reasons(o, Screening()) & LONG_BASELINE > 0).any(0)
@@ -347,6 +352,7 @@ def test_an_error_that_all_pairs_share_hides_no_stuck_pair() -> None:
     np.testing.assert_array_equal(series["n_screened"], (screen(cube)["screened"] > MISSING).sum("mid_date"))
 
 
+@pytest.mark.slow
 def test_what_is_marked_is_what_an_inversion_leaves_out() -> None:
     """Also where each vector has an error of its own: one without any may not enter."""
     cube, _ = velocity_cube("500")

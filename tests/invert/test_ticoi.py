@@ -249,6 +249,7 @@ def test_regularisation_2_leaves_a_steady_change_alone():
     assert np.ptp(stiff["vx"]) < 0.5 * np.ptp(expected)
 
 
+@pytest.mark.slow
 @settings(max_examples=10, deadline=None)
 @given(seed=st.integers(0, 99), regu=st.sampled_from(["1", "1accelnotnull"]))
 def test_order_of_the_pairs_does_not_matter(seed, regu):
@@ -293,7 +294,6 @@ def test_equal_errors_all_long_pairs_and_no_short_ones_still_give_a_result():
     assert ticoi(o, edges, TicoiOptions())["n_prior"][0] == np.isfinite(o.vx[~(np.floor(o.t2 - o.t1) >= 180)]).sum()
 
 
-@pytest.mark.slow
 def test_gaps_few_pairs_and_filtered_pairs_are_flagged():
     o = network(7, pixels=4, pairs=200, dates=70, longest=60)
     start, end = 17250.0, 17330.0
@@ -333,6 +333,7 @@ def test_without_errors_all_else_is_the_same():
             np.testing.assert_array_equal(a[name], b[name])
 
 
+@pytest.mark.slow
 def test_error_is_that_of_many_repeats():
     """With weights that are all 1 the method is linear: the spread of its results is the error that it gives."""
     o = network(9, pixels=600)

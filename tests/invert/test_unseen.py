@@ -26,6 +26,7 @@ def test_the_few_pairs_of_a_fast_summer_are_no_outliers(images, year):
     assert summer["n_rejected"].median() == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("first", "last", "fast"), [(365, 731, 75), (365, 731, 500), (330, 790, 500), (380, 480, 500)])
 def test_a_year_allows_for_a_change_in_its_unseen_winters(first, last, fast):
     glacier = make_changing(SUMMERS, lambda day: np.where((first < day) & (day < last), fast, 50))
@@ -38,12 +39,14 @@ def test_a_year_allows_for_a_change_in_its_unseen_winters(first, last, fast):
         assert abs(year["v"] - truth) < 2.5 * year["v_error"] < 0.7 * truth
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("amplitude", [0, 60])
 def test_like_winters_add_no_error_to_a_year(amplitude):
     year = invert(make_changing(SUMMERS, lambda day: 200 + amplitude * season(day, 130)), every="YS").sel(time="2020")
     assert abs(year["v_timing_error"]).median() < 0.3 * year["v_error"].median()
 
 
+@pytest.mark.slow
 def test_a_map_says_that_its_pairs_leave_out_months_and_an_empty_year_gets_a_note():
     glacier = make_changing(list_days(3), lambda day: 50, hidden=lambda start, end: (start < 680) & (end > 450))
     mean = og.mean_map(glacier.pairs)
@@ -59,6 +62,7 @@ def test_a_map_says_that_its_pairs_leave_out_months_and_an_empty_year_gets_a_not
     assert years["note"].tolist() == ["", "too little cover in this period", ""]
 
 
+@pytest.mark.slow
 def test_the_map_of_a_surge_without_winter_pairs_is_uncertain_but_not_the_steady_ice_beside_it():
     glacier = make_changing(
         SUMMERS, lambda day: 200 + 1500 * (abs(day - 590) < 130) * ~WEST, hidden=lambda start, end: end - start > 120
@@ -69,12 +73,14 @@ def test_the_map_of_a_surge_without_winter_pairs_is_uncertain_but_not_the_steady
     assert mean["v_error"].values[WEST].max() < 40
 
 
+@pytest.mark.slow
 def test_a_change_that_the_offsets_may_have_spread_to_steady_ice_has_a_wide_error():
     glacier = make_changing(list_days(2), lambda day: np.where(WEST, 12, 16 + 8 * (day > 365)), offset=2.5)
     row = og.areas.change_table(invert(glacier), BOX, before=2019, after=2020).iloc[0]
     assert abs(row["dv"] - 4) < 2.5 * row["dv_error"]
 
 
+@pytest.mark.slow
 def test_an_uncertain_gain_widens_the_errors():
     pairs = make_changing(list_days(2), lambda day: 100 + 40 * season(day)).pairs
     mean = og.mean_map(pairs)
@@ -85,6 +91,7 @@ def test_an_uncertain_gain_widens_the_errors():
     assert (unknown["v_error"] / known["v_error"]).median() > 1.15
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("offset", [0.0, 2.5])
 def test_a_surge_that_only_the_pairs_of_one_winter_saw_is_in_the_map(offset):
     glacier = make_changing(SUMMERS, lambda day: 50 + 450 * (abs(day - 430) < 50), offset=offset)
@@ -92,6 +99,7 @@ def test_a_surge_that_only_the_pairs_of_one_winter_saw_is_in_the_map(offset):
     np.testing.assert_allclose(mean["v"], glacier.measure_mean(mean), rtol=0.05)
 
 
+@pytest.mark.slow
 def test_a_map_allows_for_a_surge_that_the_offsets_have_taken_up():
     glacier = make_changing(list_days(3), lambda day: 1 + 24 * (abs(day - 550) < 110), offset=2.0)
     mean = og.mean_map(glacier.pairs)

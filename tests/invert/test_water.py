@@ -37,6 +37,7 @@ ICE = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["adaptive", "ticoi"])
 @pytest.mark.parametrize("name", WATER)
 def test_months_of_water_have_no_value_and_months_of_ice_keep_theirs(name, method):
@@ -51,6 +52,7 @@ def test_months_of_water_have_no_value_and_months_of_ice_keep_theirs(name, metho
         assert valid[water == 0].mean() > 0.9 * ice[water == 0].mean() > 0.8
 
 
+@pytest.mark.slow
 def test_water_does_not_spoil_the_ice_before_it():
     front = WATER["retreat, 15 m of noise"]
     series = og.invert(front.pairs(cells=50))
@@ -61,6 +63,7 @@ def test_water_does_not_spoil_the_ice_before_it():
     assert 0.9 < (abs(error) < 1.96 * series["vx_error"].values[ice, 0]).mean() <= 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("noise", [5.0, 15.0])
 def test_years_of_water_have_no_mean_and_no_trend(noise):
     years = og.invert(Front(water=(400, np.inf), noise=noise, days=1500).pairs(cells=10), method="annual")
@@ -72,6 +75,7 @@ def test_years_of_water_have_no_mean_and_no_trend(noise):
     assert all(never[name].isnull().all() for name in ("vx", "v0", "v_amp"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ICE)
 def test_ice_that_is_hard_to_measure_is_no_water(name):
     assert og.invert(ICE[name].pairs(cells=40))["vx"].notnull().mean() > 0.95
@@ -121,6 +125,7 @@ def test_the_test_can_be_turned_off(off):
     assert (og.invert(ALWAYS.pairs(cells=2), screening=off)["n_screened"] == 0).all()
 
 
+@pytest.mark.slow
 def test_a_cell_depends_on_no_other_and_not_on_the_order_of_the_pairs():
     pairs = replace(RETREAT, noise=15.0).pairs(cells=7)
     whole = og.invert(pairs)
@@ -130,6 +135,7 @@ def test_a_cell_depends_on_no_other_and_not_on_the_order_of_the_pairs():
     xr.testing.assert_identical(og.invert(shuffled)["flag"], whole["flag"])
 
 
+@pytest.mark.slow
 def test_the_median_of_the_neighbours():
     values = np.random.default_rng(0).integers(0, 9, (300, 7)).astype(float)
     for row, skipped in product(range(300), range(7)):

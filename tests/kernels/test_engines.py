@@ -207,6 +207,7 @@ def test_chips_that_end_within_a_cell_agree_with_the_reference(chip: int, step: 
         np.testing.assert_allclose(got[name], expected[name], atol=1e-4, equal_nan=False)
 
 
+@pytest.mark.slow
 def test_large_chips_find_the_same_when_they_are_searched_everywhere(monkeypatch) -> None:
     kernel = NCC((16, 32, 64), 4, 8, backend="numba")
     noise = np.random.default_rng(0).standard_normal((3, *2 * [2 * kernel.halo() + 320])).astype("f4")
@@ -258,6 +259,7 @@ def test_larger_chips_are_searched_in_the_sweep_of_the_smallest_and_only_near_it
     assert search._done[1].mean() < 0.5
 
 
+@pytest.mark.slow
 @settings(max_examples=20)
 @given(
     geometry=st.sampled_from([((8, 16), 8, 3), (16, 12, 6), (20, 20, 2), (9, 3, 9)]),

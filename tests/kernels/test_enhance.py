@@ -54,7 +54,6 @@ def test_window_in_window_out(name, image, holes) -> None:
     assert filtered[valid].std() > 0.01
 
 
-@pytest.mark.slow
 @settings(max_examples=30)
 @given(
     name=st.sampled_from(NAMES),

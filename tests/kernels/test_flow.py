@@ -63,6 +63,7 @@ def test_relaxation_solves_the_equations() -> None:
     np.testing.assert_allclose(flow[:, 1:-1, 1:-1], expected, atol=2e-5)
 
 
+@pytest.mark.slow
 def test_sampling_is_exact_on_quadratics() -> None:
     y, x = np.mgrid[:9, :9].astype(float)
 
@@ -117,6 +118,7 @@ def test_light_that_varies_does_not_change_the_features() -> None:
 # --- exact motion ---
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kernel", [HornSchunck(search=6), HornSchunckReference()], ids=["robust", "reference"])
 def test_translation(kernel) -> None:
     one, two = moved((160, 168), lambda y, x: (1.37 + 0 * y, -2.62 + 0 * x))
@@ -128,6 +130,7 @@ def test_translation(kernel) -> None:
         assert abs(np.mean(found[name][inner]) - truth) < 0.02  # the bias of interpolation
 
 
+@pytest.mark.slow
 def test_shear_and_stretch() -> None:
     def field(y: Any, x: Any) -> Any:
         return 0.02 * (y - 90) - 0.01 * (x - 90), 0.03 * (y - 90) + 0.01 * (x - 90)
@@ -141,6 +144,7 @@ def test_shear_and_stretch() -> None:
     assert np.hypot(found["dy"] - dy, found["dx"] - dx)[inner].mean() < 0.02
 
 
+@pytest.mark.slow
 def test_motion_of_many_pixels_starts_from_correlation() -> None:
     one, two = moved((200, 200), lambda y, x: (17.3 + 0 * y, -9.6 + 0 * x))
     for start in ("orientation", "ncc"):
@@ -153,6 +157,7 @@ def test_motion_of_many_pixels_starts_from_correlation() -> None:
 # --- masks ---
 
 
+@pytest.mark.slow
 def test_rock_under_the_mask_does_not_hold_the_ice() -> None:
     pair = truth_pair("M1", 256)
     ice = np.zeros((256, 256), bool)
@@ -170,6 +175,7 @@ def test_rock_under_the_mask_does_not_hold_the_ice() -> None:
     assert np.isnan(found["dx_error"][y > 128]).all()
 
 
+@pytest.mark.slow
 def test_what_only_smoothness_says_is_kept_on_demand_and_flagged() -> None:
     one, two = moved((200, 200), lambda y, x: (1.4 + 0 * y, -0.8 + 0 * x))
     clear = np.ones((200, 200), bool)
@@ -189,6 +195,7 @@ def test_what_only_smoothness_says_is_kept_on_demand_and_flagged() -> None:
     np.testing.assert_array_equal(kept["dy"][measured], plain["dy"][measured])
 
 
+@pytest.mark.slow
 def test_the_effective_resolution_grows_where_there_is_less_texture() -> None:
     one, two = moved((200, 200), lambda y, x: (0.4 + 0 * y, -0.8 + 0 * x))
     noise = np.random.default_rng(0).standard_normal((2, 200, 200)) * 0.8
@@ -198,6 +205,7 @@ def test_the_effective_resolution_grows_where_there_is_less_texture() -> None:
     assert np.median(clear["dx_error"][inner]) < np.median(noisy["dx_error"][inner])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kernel", [HornSchunck(search=3), FlowNet(search=3), Raft(search=3)], ids=type)
 def test_where_an_image_shows_nothing_no_field_is_looked_for(kernel, monkeypatch) -> None:
     """As in the many blocks of a large area that a scene does not reach, or that lie under cloud."""
@@ -306,7 +314,6 @@ def test_pairs_that_cannot_be_made(arguments, message) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_cube_of_dense_flow(moving) -> None:
     """10 m pixels, 10 days: (2, -3) m/day are (-2, -3) px, down and to the right."""
     cube, _ = moving()

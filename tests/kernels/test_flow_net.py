@@ -48,7 +48,6 @@ def test_translation(step) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_shear_and_stretch() -> None:
     def field(y: Any, x: Any) -> Any:
         return 0.02 * (y - 90) - 0.01 * (x - 90), 0.03 * (y - 90) + 0.01 * (x - 90)
@@ -63,7 +62,6 @@ def test_shear_and_stretch() -> None:
 
 # Measured over eight seeds: benchmarks/matching/flow.json.
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize(("level", "rmse"), [("glacier", 0.15), ("easy", 0.06), ("annual", 0.25)])
 def test_error_bias_and_sigma_on_synthetic_glaciers(level, rmse) -> None:
     pairs = [flow_pair(level, seed, 192) for seed in (1, 2)]
@@ -75,7 +73,6 @@ def test_error_bias_and_sigma_on_synthetic_glaciers(level, rmse) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_what_is_masked_has_a_flag_and_no_vector() -> None:
     one, two = moved((200, 200), lambda y, x: (1.4 + 0 * y, -0.8 + 0 * x))
     kernel = FlowNet()
@@ -210,7 +207,6 @@ def test_a_missing_package_is_named_with_the_line_that_installs_it(copied, monke
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_nothing_is_loaded_before_it_runs() -> None:
     line = (
         "import sys, ogive; ogive.kernels.KERNELS['flow_net']().halo();"
@@ -221,7 +217,6 @@ def test_nothing_is_loaded_before_it_runs() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_store_says_which_weights_made_it(moving) -> None:
     cube, _ = moving()
     velocity = og.track(cube, og.make_pairs(cube, days=[9, 11]), FlowNet(search=5))
@@ -289,7 +284,6 @@ SMALL_RAFT = learn.recipe_of("raft", steps=3, chapter=2, repeats=2, batch=1, siz
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize(("recipe", "last"), [(TINY(), "parts.last"), (SMALL_RAFT, "parts.answer")])
 def test_training_that_is_interrupted_ends_with_the_same_bits(recipe, last, tmp_path, monkeypatch, clock) -> None:
     whole = learn.train(recipe, tmp_path / "whole", report=lambda line: None)
@@ -306,7 +300,6 @@ def test_training_that_is_interrupted_ends_with_the_same_bits(recipe, last, tmp_
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_trained_network_is_a_kernel(tmp_path, monkeypatch) -> None:
     monkeypatch.setattr(learn, "Recipe", TINY)
     monkeypatch.setattr("ogive.learn.card.SEEDS", range(100, 101))

@@ -26,7 +26,6 @@ from support.cupy_on_cpu import CuPy, install
 from support.error_fields import raises_with
 from support.items import GRID
 
-pytestmark = pytest.mark.slow
 KERNEL = NCC(16, 7, 8, backend="cupy")
 
 
@@ -75,6 +74,7 @@ def test_a_worker_that_has_promised_a_card_warns_once(monkeypatch, caplog) -> No
     assert caplog.text.count("no GPU works") == 1
 
 
+@pytest.mark.slow
 def test_without_a_card_nothing_is_written(moving, tmp_path) -> None:
     cube, _ = moving()
     with pytest.raises(GpuError, match="needs CuPy"):
@@ -82,6 +82,7 @@ def test_without_a_card_nothing_is_written(moving, tmp_path) -> None:
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.slow
 def test_a_worker_with_one_card_takes_a_block_for_each_thread_and_is_tried_first(moving, tmp_path) -> None:
     cube, _ = moving()
     lazy = og.track(cube, og.make_pairs(cube), KERNEL)
@@ -108,12 +109,14 @@ def test_a_store_of_usual_batches_goes_on_and_what_is_made_of_it_needs_no_card(m
     assert resources_of(stored) == {}
 
 
+@pytest.mark.slow
 def test_auto_leaves_chips_of_many_blocks_to_the_cpu() -> None:
     working()
     kernels = NCC(), NCC(64, 8, 12), NCC(33, 8, 1)
     assert [kernel._backend() for kernel in kernels] == ["cupy", "cupy", "numba"]
 
 
+@pytest.mark.slow
 def test_a_scene_goes_up_once_for_all_its_pairs_and_goes_with_its_window() -> None:
     cupy = working()
     SHELF.shrink(0)
@@ -127,6 +130,7 @@ def test_a_scene_goes_up_once_for_all_its_pairs_and_goes_with_its_window() -> No
     assert SHELF.bytes == 0
 
 
+@pytest.mark.slow
 def test_a_block_holds_all_pairs_of_its_area(moving) -> None:
     cube, _ = moving(tuple(f"2021-07-{day:02d}" for day in range(1, 22)), grid=GRID[:64, :64])
     lazy = og.track(cube, og.make_pairs(cube, days=(0.5, 30)), KERNEL)
@@ -134,6 +138,7 @@ def test_a_block_holds_all_pairs_of_its_area(moving) -> None:
     assert any("nvrtc" in name for name in json.loads(lazy.attrs["provenance"])["versions"]) or sys.platform == "darwin"
 
 
+@pytest.mark.slow
 def test_scenes_take_half_of_a_small_card_and_give_the_same_bits() -> None:
     working()
     pairs = list(combinations(scenes(3), 2))
@@ -143,6 +148,7 @@ def test_scenes_take_half_of_a_small_card_and_give_the_same_bits() -> None:
     assert 0 < SHELF.bytes <= 1_000_000
 
 
+@pytest.mark.slow
 def test_a_full_card_gets_smaller_tiles_and_at_last_an_error() -> None:
     cupy, pair = working(), scenes(2)
     expected = bits(pair)
@@ -163,6 +169,7 @@ def test_tiles_of_a_wide_search_cover_all_cells_within_their_memory() -> None:
     assert (covered == 1).all()
 
 
+@pytest.mark.slow
 def test_few_of_many_threads_are_on_the_card_at_once(monkeypatch) -> None:
     monkeypatch.setattr(device, "STREAMS", 2)
     cupy = working()

@@ -138,7 +138,6 @@ def test_it_is_a_kernel_with_the_outputs_that_blocks_expect(kernel, found) -> No
     np.testing.assert_allclose(result["corr"], 1, atol=1e-4)
 
 
-@pytest.mark.slow
 @costly_in_long_runs
 def test_a_whole_pixel_shift_is_found_exactly(kernel) -> None:
     for dy, dx in ((2, -3), (0, 3)):
@@ -150,7 +149,6 @@ def test_a_whole_pixel_shift_is_found_exactly(kernel) -> None:
         assert (result["flag"] == 0).all()
 
 
-@pytest.mark.slow
 def test_a_sub_pixel_shift_is_found(kernel, found) -> None:
     result = found(kernel, 1.3, -0.6)
     # The quadric's own bias is 0.03 px; strain and noise are none.
@@ -158,7 +156,6 @@ def test_a_sub_pixel_shift_is_found(kernel, found) -> None:
     np.testing.assert_allclose(result["dx"], -0.6, atol=0.08)
 
 
-@pytest.mark.slow
 @costly_in_long_runs
 def test_gain_and_offset_of_either_image_change_nothing(kernel, scene, found) -> None:
     shape = shape_of(kernel)
@@ -172,7 +169,6 @@ def test_gain_and_offset_of_either_image_change_nothing(kernel, scene, found) ->
             np.testing.assert_allclose(result[name], expected[name], atol=tolerance)
 
 
-@pytest.mark.slow
 @costly_in_long_runs
 def test_swapping_the_images_negates_the_displacement(kernel, scene, found) -> None:
     shape = shape_of(kernel)
@@ -183,7 +179,6 @@ def test_swapping_the_images_negates_the_displacement(kernel, scene, found) -> N
     assert abs(np.median(there["dx"] + back["dx"])) < 0.04
 
 
-@pytest.mark.slow
 @costly_in_long_runs
 def test_transposing_the_images_transposes_the_answer(kernel, scene) -> None:
     shape = shape_of(kernel)
@@ -198,7 +193,6 @@ def test_transposing_the_images_transposes_the_answer(kernel, scene) -> None:
         np.testing.assert_allclose(turned[name].T, upright[other], rtol=1e-3, atol=1e-3)
 
 
-@pytest.mark.slow
 @costly_in_long_runs
 def test_nothing_to_match_gives_nan_and_a_reason(kernel, scene) -> None:
     image = scene(shape_of(kernel))
@@ -245,7 +239,6 @@ def test_what_lies_under_the_mask_has_no_influence(kernel, scene) -> None:
         same_bits(results[0], other)
 
 
-@pytest.mark.slow
 @costly_in_long_runs
 def test_a_mask_changes_no_bit_where_it_masks_nothing(kernel, scene, found) -> None:
     shape = shape_of(kernel)
@@ -260,7 +253,6 @@ def test_a_mask_changes_no_bit_where_it_masks_nothing(kernel, scene, found) -> N
     same_bits(unseen, expected, np.s_[1:, 1:])
 
 
-@pytest.mark.slow
 @of_fixed_search(name for name in SUBJECTS if LONG or name not in COSTLY)
 def test_a_displacement_beyond_the_search_is_flagged_never_silent(kernel, scene) -> None:
     shape = shape_of(kernel)
@@ -275,7 +267,6 @@ def test_a_displacement_beyond_the_search_is_flagged_never_silent(kernel, scene)
     assert (inside["flag"] == 0).all()
 
 
-@pytest.mark.slow
 @of_fixed_search(name for name in SUBJECTS if LONG or name not in COSTLY)
 def test_a_peak_beside_what_the_mask_forbids_is_on_a_rim(kernel, scene) -> None:
     """Image 2 is masked where the chips have gone: the best of what is left must not pass for the answer."""
@@ -294,7 +285,6 @@ def test_a_peak_beside_what_the_mask_forbids_is_on_a_rim(kernel, scene) -> None:
     np.testing.assert_allclose(result["dy"][2], dy, atol=0.35)
 
 
-@pytest.mark.slow
 @costly_in_long_runs
 def test_the_smallest_window_works_and_one_pixel_less_raises(kernel, scene) -> None:
     least = 2 * kernel.halo() + kernel.step
@@ -308,7 +298,6 @@ def test_the_smallest_window_works_and_one_pixel_less_raises(kernel, scene) -> N
             kernel.prepare(one[cut], np.ones(one[cut].shape, bool))
 
 
-@pytest.mark.slow
 @costly_in_long_runs
 def test_more_margin_than_the_halo_changes_no_bit(kernel, scene) -> None:
     cells = (CELLS[0] + 2, CELLS[1] + 2)
@@ -324,7 +313,6 @@ def test_more_margin_than_the_halo_changes_no_bit(kernel, scene) -> None:
     same_bits({name: value[1:-1, 1:-1] for name, value in large.items()}, small)
 
 
-@pytest.mark.slow
 @costly_in_long_runs
 def test_two_threads_give_the_same_bits_and_leave_their_input_alone(kernel, scene) -> None:
     shape = shape_of(kernel)
@@ -425,7 +413,6 @@ def test_a_band_that_tells_nothing_new_changes_nothing(multiband, scene, found) 
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_band_without_texture_leaves_the_work_to_the_others(multiband, scene) -> None:
     shape = shape_of(multiband, (3, 24))
     every, flat = np.ones(shape, bool), np.full(shape, 0.4, np.float32)
@@ -444,7 +431,6 @@ def test_a_band_without_texture_leaves_the_work_to_the_others(multiband, scene) 
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_what_one_band_lacks_is_masked_in_all(multiband, scene) -> None:
     shape = shape_of(multiband)
     images = [np.stack([image, image]) for image in (scene(shape), scene(shape, 1.3, -0.6))]

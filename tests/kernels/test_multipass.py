@@ -18,7 +18,6 @@ from ogive.testing.pairs import truth_pair
 from support import long
 from support.cuda import Cpu
 
-pytestmark = pytest.mark.slow
 SIZE = 400
 Y, X = np.mgrid[:SIZE, :SIZE].astype(float)
 ROWS = 3.5 + 8 * np.arange(SIZE // 8)
@@ -61,6 +60,7 @@ def off(answers, dx, dy=0.0):
     return np.hypot(answers["dx"] - np.reshape(dx, (-1, 1)), answers["dy"] - dy)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shift", [(0, 1), (-20, 27), (45, -3), (-8, 150)])
 def test_any_displacement_within_the_range_is_found(shift) -> None:
     answers = match(*noisy(texture(1), np.roll(texture(1), shift, (0, 1))))
@@ -69,6 +69,7 @@ def test_any_displacement_within_the_range_is_found(shift) -> None:
     assert not (off(answers, shift[1], shift[0]) > 1).any()
 
 
+@pytest.mark.slow
 def test_the_range_follows_the_baseline_and_beyond_it_is_a_gap() -> None:
     assert [KERNEL.search_range(days, 10.0) for days in (1, 10, 20, 400)] == [32, 55, 110, 192]
     assert KERNEL.search_range(10, 30.0) == 32 < KERNEL.search_range(1, 0.05) == 192
@@ -77,6 +78,7 @@ def test_the_range_follows_the_baseline_and_beyond_it_is_a_gap() -> None:
     assert np.isfinite(match(*pair, KERNEL, 110)["dx"]).mean() > 0.7
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("sigma", "kernel"),
     [
@@ -93,6 +95,7 @@ def test_unrelated_images_give_no_vector(sigma, kernel) -> None:
     assert np.isnan(answers["dx"]).all()
 
 
+@pytest.mark.slow
 def test_unrelated_real_images_give_no_vector(data) -> None:
     with rasterio.open(data / "imagery/yahtse_landsat8_2016/LC80630182016200LGN00_B8_yahtse.TIF") as file:
         image = file.read(1)
@@ -101,6 +104,7 @@ def test_unrelated_real_images_give_no_vector(data) -> None:
     assert np.isnan(answers["dx"]).all()
 
 
+@pytest.mark.slow
 def test_a_guide_breeds_no_matches_where_the_surface_is_new() -> None:
     """Beside ice that is found, every pass searches around its displacement."""
     later = np.where(Y < 200, np.roll(texture(1), 12, 1), texture(5))
@@ -112,6 +116,7 @@ def test_a_guide_breeds_no_matches_where_the_surface_is_new() -> None:
     assert not valid[ROWS > 200 + 32].any()
 
 
+@pytest.mark.slow
 def test_a_larger_chip_does_not_bridge_ice_with_a_new_surface() -> None:
     """It would find the rock on both sides, and call the ice still."""
     later = np.where(abs(Y - 200) < 32, texture(5), texture(1))
@@ -121,6 +126,7 @@ def test_a_larger_chip_does_not_bridge_ice_with_a_new_surface() -> None:
     assert valid[abs(ROWS - 200) < 8].mean() < 0.05
 
 
+@pytest.mark.slow
 def test_a_guide_that_is_right_on_coarse_pixels_alone_breeds_none() -> None:
     """Cloud shadows keep their large shapes and drift; nothing of the size of a chip matches."""
     shadows = 0.5 * texture(6, 8.0)
@@ -128,6 +134,7 @@ def test_a_guide_that_is_right_on_coarse_pixels_alone_breeds_none() -> None:
     assert np.isnan(answers["dx"]).all()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("width", "shift"), [(32, 3), (32, 25), (64, 50), (96, 120)])
 def test_a_narrow_glacier_that_slides_past_rock_keeps_sharp_margins(width, shift) -> None:
     pair, truth = glacier(width, lambda across: shift + 0 * across)
@@ -139,6 +146,7 @@ def test_a_narrow_glacier_that_slides_past_rock_keeps_sharp_margins(width, shift
     assert (error[from_margin > 8] > 1).mean() < 0.005
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shift", [2.5, 7.4])
 def test_a_jump_does_not_ring_in_the_cells_beside_it(shift) -> None:
     pair, truth = glacier(160, lambda across: shift + 0 * across)
@@ -146,12 +154,14 @@ def test_a_jump_does_not_ring_in_the_cells_beside_it(shift) -> None:
     assert abs(bias).max() < 0.05
 
 
+@pytest.mark.slow
 def test_a_narrow_glacier_in_masked_rock_is_kept() -> None:
     pair, truth = glacier(24, lambda across: 5 + 0 * across, middle=204)
     error = off(match(*(np.where(abs(Y - 204) < 12, image, np.nan) for image in pair)), truth)
     assert (error[truth > 0, 3:-4] < 0.3).mean() > 0.95
 
 
+@pytest.mark.slow
 def test_a_shear_margin_is_measured_where_rigid_chips_leave_a_gap() -> None:
     pair, truth = glacier(SIZE, lambda across: 10 + np.clip(0.25 * across * SIZE / 2, -10, 10))
     margin = np.s_[abs(ROWS - 200) < 24, 3:-6]
@@ -161,6 +171,7 @@ def test_a_shear_margin_is_measured_where_rigid_chips_leave_a_gap() -> None:
     assert (error > 2).mean() < 0.005
 
 
+@pytest.mark.slow
 def test_curved_flow_is_not_smoothed() -> None:
     pair, truth = glacier(80, lambda across: 6 * (1 - across**2))
     rigid, deformed = (match(*pair, kernel)["dx"] - truth[:, None] for kernel in (NCC(), KERNEL))
@@ -169,6 +180,7 @@ def test_curved_flow_is_not_smoothed() -> None:
     assert abs(deformed[middle].mean()) < 0.08
 
 
+@pytest.mark.slow
 def test_half_chips_follow_a_bend_and_leave_even_flow_alone() -> None:
     pair, truth = glacier(120, lambda across: 2 * abs(1 - across**4) ** 1.5)
     rigid, answers = match(*pair, NCC()), match(*pair)
@@ -180,6 +192,7 @@ def test_half_chips_follow_a_bend_and_leave_even_flow_alone() -> None:
     assert (answers["chip"][rock] == 32).mean() > 0.9
 
 
+@pytest.mark.slow
 def test_a_cell_that_takes_the_chip_of_a_neighbour_has_their_difference_in_its_error() -> None:
     pair, truth = glacier(128, lambda across: 8 + 1.5 * (1 - across**2))
     answers = match(*pair)
@@ -190,6 +203,7 @@ def test_a_cell_that_takes_the_chip_of_a_neighbour_has_their_difference_in_its_e
     assert (error < 1.96 * sigma)[copied].mean() > 0.8
 
 
+@pytest.mark.slow
 def test_a_larger_chip_takes_over_in_noise_and_only_there() -> None:
     one, two = noisy(texture(1), np.roll(texture(1), (2, 9), (0, 1)), noise=np.where(X < 200, 0.1, 1.7))
     answers, alone = match(one, two), match(one, two, dataclasses.replace(KERNEL, chip=32))
@@ -201,6 +215,7 @@ def test_a_larger_chip_takes_over_in_noise_and_only_there() -> None:
     assert (alone["chip"] == 16).mean() < 0.05
 
 
+@pytest.mark.slow
 def test_a_larger_chip_does_not_reach_under_a_mask() -> None:
     hole = (abs(Y - 204) < 16) & (abs(X - 204) < 16)
     answers = match(np.where(hole, np.nan, texture(1)), np.roll(texture(1), 3, 1))
@@ -208,6 +223,7 @@ def test_a_larger_chip_does_not_reach_under_a_mask() -> None:
     assert np.isfinite(answers["dx"][25, [20, 30]]).all()
 
 
+@pytest.mark.slow
 def test_a_larger_chip_does_not_carry_the_shore_onto_the_water() -> None:
     one, two = (np.where(X < 200, texture(1), 0.1 * texture(waves)) for waves in (3, 4))
     valid = np.isfinite(match(one, two)["dx"])
@@ -215,6 +231,7 @@ def test_a_larger_chip_does_not_carry_the_shore_onto_the_water() -> None:
     assert valid[:, ROWS > 200 + 20].sum() == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", ["P1", *long("P2")])
 def test_it_is_as_accurate_as_a_search_that_knows_the_speed(case) -> None:
     pair = truth_pair(case, SIZE)
@@ -229,6 +246,7 @@ def test_it_is_as_accurate_as_a_search_that_knows_the_speed(case) -> None:
     assert 0.92 < (abs(error) < 1.96 * sigma).mean() < 0.98
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("chip", "step"), [(32, 32), (32, 4), (21, 7), *long((24, 12), (32, 20), ((16, 32, 64), 8))])
 def test_vectors_belong_to_the_middles_of_any_cells(chip, step) -> None:
     pair, _ = glacier(SIZE, lambda across: 8 * across)
@@ -240,6 +258,7 @@ def test_vectors_belong_to_the_middles_of_any_cells(chip, step) -> None:
     assert abs(np.nanmedian(error)) < 0.008  # half a pixel off would be 0.02
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("settings", [{}, *long({"step": 4}, {"step": 32}, {"chip": 16}, {"chip": 64})])
 @pytest.mark.parametrize("shift", [-38, 38])
 def test_the_cells_and_the_texture_that_are_left_out_change_no_bit(settings, shift, monkeypatch) -> None:
@@ -272,6 +291,7 @@ def rough_pair(size):
     return np.float32(one), np.float32(np.where(texture(8, 20.0, size) > 1.8, np.nan, two))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "kernel", [Multipass(max_shift=64), *long(KERNEL, Multipass(chip=(21, 41), step=7), Multipass(step=32))]
 )

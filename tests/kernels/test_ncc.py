@@ -75,6 +75,7 @@ def test_backends_agree_with_the_reference(geometry, backend) -> None:
     assert found > 6
 
 
+@pytest.mark.slow
 @settings(max_examples=25)
 @given(
     geometry=st.sampled_from(GEOMETRIES[:6]),
@@ -119,6 +120,7 @@ def test_blocks_in_on_and_beside_the_rim_of_clouds_have_the_sums_of_the_referenc
         np.testing.assert_array_equal(values, got[name][:, 3:], err_msg=name)
 
 
+@pytest.mark.slow
 def test_stripes_of_landsat_7_leave_enough_to_match() -> None:
     """A third of each image is missing, in other places."""
     scene, (y, x) = fractal_scene(240, seed=4), np.mgrid[20:220, 20:220].astype(float)
@@ -149,7 +151,6 @@ def surfaces(data: Path) -> dict[str, tuple[dict[str, Any], dict[str, NDArray[An
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_numba_finds_the_peaks_of_surfaces_made_with_opencv(data) -> None:
     """The same 27, through a whole match; OpenCV's windows lack the last row and column of displacements."""
     inside = 0
@@ -209,7 +210,6 @@ def _reference_surface(chip: bytes, search: bytes, *widths: int) -> NDArray[np.f
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize("surface", [numba_surface, reference_surface])
 def test_both_backends_reproduce_surfaces_made_with_opencv(data, surface) -> None:
     """63 of the 72: those with the mean taken out as they are, those with it by the mean put back. The other nine are
@@ -265,6 +265,7 @@ def test_ties_go_to_the_first_in_row_order(data) -> None:
             assert float(peak[4]) == pytest.approx(np.abs(surface).mean(), rel=1e-6)
 
 
+@pytest.mark.slow
 @given(
     dy=st.floats(-0.9, 0.9),
     dx=st.floats(-0.9, 0.9),
@@ -353,6 +354,7 @@ def test_a_search_by_orientation_finds_more_through_light_and_cloud() -> None:
     assert abs(mixed.nmad - plain.nmad) < 0.003
 
 
+@pytest.mark.slow
 def test_unrelated_images_seldom_pass_and_never_with_large_chips() -> None:
     y, x = np.arange(320)[:, None], np.arange(320)
     images = [fractal_scene(320, seed=s)(y, x).astype(np.float32) for s in (1, 2)]
@@ -380,6 +382,7 @@ def test_peak_locking_stays_below_the_limit_of_the_fast_mode() -> None:
     assert 0.005 < worst <= 0.03
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("chip", [32, 64])
 def test_both_masks_keep_the_margin_down_to_four_pixels(chip) -> None:
     pair = truth_pair("M1", 320)
@@ -397,7 +400,6 @@ def test_both_masks_keep_the_margin_down_to_four_pixels(chip) -> None:
         assert np.mean(np.hypot(ey[row], ex[row]) < 0.2) < 0.1
 
 
-@pytest.mark.slow
 def test_chips_in_a_block_without_data_say_so_and_its_neighbours_stay_accurate() -> None:
     pair = cached_pair("P1")
     image1, image2 = pair.image1[192:608, 192:608], pair.image2[192:608, 192:608]

@@ -64,7 +64,6 @@ def compile_with(nvrtc: ctypes.CDLL, source: str, *options: str) -> tuple[int, s
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize("architecture", ARCHITECTURES)
 def test_the_source_compiles_for_every_device_and_spills_no_register(nvrtc, architecture) -> None:
     target = f"--gpu-architecture=sm_{architecture}"
@@ -163,7 +162,6 @@ WAYS = {
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize("way", WAYS)
 def test_it_finds_what_numba_finds(device, way) -> None:
     kernel = replace(WAYS[way], backend="numba")
@@ -228,7 +226,6 @@ def test_how_the_work_is_cut_up_changes_no_bit(device, monkeypatch, limits) -> N
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_eight_threads_give_one_answer(device) -> None:
     expected = bits(device)
     with ThreadPoolExecutor(8) as pool:
@@ -239,7 +236,6 @@ def test_eight_threads_give_one_answer(device) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize("kernel", [SMALL, NCC(48, 7, 16, refine="affine")], ids=["translation", "affine"])
 def test_the_order_of_the_threads_changes_no_bit(kernel) -> None:
     assert bits(Cpu(backwards=True), kernel) == bits(Cpu(), kernel)
@@ -275,7 +271,6 @@ def run(name: str, *args: Any, threads: int = 4, shared: int = 0) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_threads_meet_at_barriers() -> None:
     x = Cpu().put(np.zeros(4, np.float32))
     run("mirror", x, 4, shared=16)
@@ -339,7 +334,6 @@ def test_without_a_compiler_the_error_says_what_to_install(monkeypatch) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_the_benchmark_runs_without_a_gpu_and_says_so(tmp_path, monkeypatch, capsys) -> None:
     file = tmp_path / "gpu.json"
     script = ROOT / "benchmarks/matching/gpu.py"

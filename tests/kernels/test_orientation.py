@@ -137,6 +137,7 @@ def test_an_image_without_texture_is_flat_and_a_masked_one_has_no_data() -> None
 # --- light ---
 
 
+@pytest.mark.slow
 def test_neither_contrast_nor_haze_nor_a_bright_edge_changes_anything() -> None:
     """Multiplied by a smooth field of light and with haze added, the directions and so the answers stay."""
     surface = fractal_scene(200, seed=3)
@@ -184,7 +185,6 @@ def test_under_changed_light_and_cloud_fewer_points_are_lost_than_with_ncc() -> 
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_peak_locking_is_a_third_of_what_the_surface_itself_would_give() -> None:
     worst = max(
         score(cached_pair(f"S{k:02d}", 256), OrientationCorrelation(chip=32, search=3)).bias for k in range(0, 17, 2)
@@ -192,6 +192,7 @@ def test_peak_locking_is_a_third_of_what_the_surface_itself_would_give() -> None
     assert 0.005 < worst < 0.02
 
 
+@pytest.mark.slow
 def test_unrelated_images_seldom_pass() -> None:
     y, x = np.arange(320)[:, None], np.arange(320)
     images = [fractal_scene(320, seed=s)(y, x).astype(np.float32) for s in (1, 2)]
@@ -203,6 +204,7 @@ def test_unrelated_images_seldom_pass() -> None:
         assert np.isfinite(found["dy"]).mean() < passed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("chip", [32, 64])
 def test_both_masks_keep_the_margin_down_to_four_pixels(chip) -> None:
     pair = cached_pair("M1", 320)

@@ -76,6 +76,7 @@ def pair_of(shape: tuple[int, int], dy: float, dx: float) -> list[NDArray[np.flo
     return [surface(y, x).astype(np.float32), surface(y - dy, x - dx).astype(np.float32)]
 
 
+@pytest.mark.slow
 def test_the_fit_is_the_maximum_of_the_weighted_spectrum() -> None:
     """One chip, by the definition: tapers, full complex transforms, and a search over a fine grid of slopes."""
     chip, start = 24, (1.31, -0.58)
@@ -107,6 +108,7 @@ def test_the_fit_is_the_maximum_of_the_weighted_spectrum() -> None:
     np.testing.assert_allclose(got[0], best + whole, atol=0.0006)
 
 
+@pytest.mark.slow
 def test_a_vector_does_not_depend_on_its_company() -> None:
     images = pair_of((140, 150), 0.4, 1.7)
     valid = np.random.default_rng(0).random(images[0].shape) > 0.002
@@ -124,6 +126,7 @@ def test_a_vector_does_not_depend_on_its_company() -> None:
     assert turned[::-1].tobytes() == together.tobytes()
 
 
+@pytest.mark.slow
 def test_a_fit_that_is_lost_leaves_its_start() -> None:
     one, two = pair_of((80, 80), 0.0, 0.0)
     kernel = PhaseCorrelation(32, 4, 8)
@@ -138,6 +141,7 @@ def test_a_fit_that_is_lost_leaves_its_start() -> None:
     np.testing.assert_allclose(got[1], 0, atol=0.02)
 
 
+@pytest.mark.slow
 def test_what_masks_leave_too_little_of_keeps_the_quadric_and_says_so() -> None:
     one, two = pair_of((96, 96), 0.4, -0.3)
     valid = np.ones(one.shape, bool)
@@ -155,6 +159,7 @@ def test_what_masks_leave_too_little_of_keeps_the_quadric_and_says_so() -> None:
     assert np.abs(got["valid_fraction"] - 5 / 6).max() < 0.03
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("chip", [32, 64])
 def test_both_masks_keep_the_margin_down_to_four_pixels(chip) -> None:
     pair = cached_pair("M1", 320)
@@ -170,6 +175,7 @@ def test_both_masks_keep_the_margin_down_to_four_pixels(chip) -> None:
     assert found["valid_fraction"][beside].min() < 0.65
 
 
+@pytest.mark.slow
 def test_chip_used_and_errors_are_told() -> None:
     one, two = pair_of((120, 128), 0.4, -0.3)
     valid = np.ones(one.shape, bool)

@@ -143,7 +143,6 @@ def twice(tmp_path_factory) -> Raft:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_the_kernel_finds_what_the_network_finds_on_the_whole(shipped, twice) -> None:
     """Square by square, looked up on demand, without what is beyond reach: as PyTorch in one piece."""
     kernel, halo = twice, twice.halo()
@@ -199,7 +198,6 @@ def test_translation(step) -> None:
 
 # Measured over eight seeds of 256 px: benchmarks/matching/flow.json.
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize(("level", "alone", "finished"), [("annual", 0.6, 0.4), ("easy", 0.25, 0.1)])
 def test_error_and_sigma_on_synthetic_glaciers(level, alone, finished) -> None:
     pairs = [flow_pair(level, 1, 160)]
@@ -219,7 +217,6 @@ def test_a_tile_with_its_halo_has_the_bits_of_the_whole(twice) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_what_is_masked_has_a_flag_and_no_vector() -> None:
     surface, (y, x) = fractal_scene(160, seed=4), np.mgrid[:160, :160].astype(float)
     clear = np.ones((160, 160), bool)

@@ -105,6 +105,7 @@ def slow_icgn(
     return dy, dx, (sample @ t) / np.sqrt((t @ t) * (sample @ sample))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("chip", [7, 16, 21, 32])
 @pytest.mark.parametrize("holes", [0.0, 0.1])
 def test_one_chip_is_registered_as_by_the_slow_form(chip, holes) -> None:
@@ -156,6 +157,7 @@ def test_failures_keep_the_start_and_say_so() -> None:
     assert at(15.5)["dy"][0, 0] == 15.5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("e", [(0.01, -0.006, 0.004, 0.008), (-0.05, 0.03, 0.06, -0.04)])
 def test_a_sheared_chip_samples_what_scipy_samples(e) -> None:
     image = np.random.default_rng(1).standard_normal((80, 80)).astype(np.float32)
@@ -170,6 +172,7 @@ def test_a_sheared_chip_samples_what_scipy_samples(e) -> None:
     np.testing.assert_allclose(got + level, expected, atol=2e-5)
 
 
+@pytest.mark.slow
 def test_the_offset_of_a_deformed_chip_is_what_its_translation_is_off() -> None:
     size, chip, found = 128, 48, []
     y0, work = (size - chip) // 2, planes(chip)
@@ -447,6 +450,7 @@ def test_the_error_told_holds_under_cloud_and_changed_light(chip) -> None:
     covered(e, sigma)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("chip", [16, 32])
 @pytest.mark.parametrize("smooth", [0.0, 0.7])
 def test_the_error_told_holds_in_white_and_in_correlated_noise(chip, smooth) -> None:
@@ -466,7 +470,6 @@ def test_the_error_told_holds_in_white_and_in_correlated_noise(chip, smooth) -> 
     assert 0.9 < (np.abs(e) < 1.96 * sigma).mean() < 0.985
 
 
-@pytest.mark.slow
 def test_peak_locking() -> None:
     worst = []
     for k in range(0, 17, 2):
@@ -478,6 +481,7 @@ def test_peak_locking() -> None:
     assert 0.001 < max(worst) <= 0.008
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["translation", "fixed", "affine"])
 def test_strain_is_found(mode) -> None:
     size, e = 256, (0.012, -0.008, 0.006, -0.01)
@@ -496,7 +500,6 @@ def test_strain_is_found(mode) -> None:
     assert rms((got["dy"] - truth)[cells]) < 0.006
 
 
-@pytest.mark.slow
 def test_small_chips_fit_no_strain_of_their_own() -> None:
     truth = named("P2", 16)
     cut = np.s_[20:40, 20:40]
@@ -512,7 +515,6 @@ def test_small_chips_fit_no_strain_of_their_own() -> None:
 # --- masks ---
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("chip", [32, 64])
 def test_both_masks_keep_the_margin(chip) -> None:
     pair = cached_pair("M1", 320)
@@ -555,7 +557,6 @@ def masked_case(seed: int) -> tuple[Case, tuple[NDArray[np.bool_], NDArray[np.bo
     return truth, valid, chips  # type: ignore[return-value]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["translation", "fixed", "affine"])
 def test_any_crop_with_its_halo_gives_the_same_bits(mode) -> None:
     truth, valid, chips = masked_case(1)
@@ -603,7 +604,6 @@ def test_any_crop_with_its_halo_gives_the_same_bits(mode) -> None:
     assert compared > 500
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["translation", "affine"])
 def test_a_mask_that_no_chip_sees_changes_no_bit(mode) -> None:
     truth = part_of_the_stream()
@@ -664,6 +664,7 @@ def test_scenes_make_only_what_their_role_needs() -> None:
     assert RefinementScene(one.image, np.ones(one.image.shape, bool)).usable is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("guess", [False, True])
 def test_a_wrong_guess_of_the_sheared_chips_changes_no_bit(guess: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     kernel = NCC(chip=32, search=4, step=8, backend="numba")
@@ -679,6 +680,7 @@ def test_a_wrong_guess_of_the_sheared_chips_changes_no_bit(guess: bool, monkeypa
 # --- sums that chips share ---
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("chip", "step"), [(32, 8), (32, 4), (64, 8)])
 @pytest.mark.parametrize("noise", [0.0, 0.3])
 def test_shared_sums_give_the_vectors_and_errors_of_single_chips(chip, step, noise) -> None:

@@ -11,7 +11,6 @@ from ogive.kernels import Multipass, _ncc_cpu
 from ogive.kernels._multipass import short_search
 from ogive.kernels._multipass.lattice import Image, Lattice, Search, Searcher
 
-pytestmark = pytest.mark.slow
 REFERENCE = partial(_ncc_cpu.match, fine=None, slow=True)
 CELLS = (7, 9)
 
@@ -26,6 +25,7 @@ def make_pair(size):
     return [Image(image * valid, valid) for image in images]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("chip", "step", "limit"),
     [(32, 8, 5), (64, 8, 8), (32, 4, 4), (16, 8, 17), (32, 16, 5), (32, 10, 5), (21, 7, 3), (17, 23, 5), (16, 8, 2)],
@@ -63,6 +63,7 @@ def test_a_cell_has_the_same_bits_alone_and_among_others() -> None:
             np.testing.assert_array_equal(alone[..., cell], among[..., cell])
 
 
+@pytest.mark.slow
 def test_the_default_kernel_never_enters_the_general_engine(monkeypatch) -> None:
     monkeypatch.delattr(_ncc_cpu, "match")
     kernel = Multipass(max_shift=32, backend="numba")

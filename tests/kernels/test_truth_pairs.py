@@ -40,6 +40,7 @@ def test_checksum_of_the_alpine_case(data):
     assert sums(pair) == (3493403917, 3493236556)
 
 
+@pytest.mark.slow
 def test_image_2_at_the_displaced_place_shows_image_1():
     # Only noise (1/20) and the interpolation of image 2 at displaced places part the two.
     pair = truth_pair("P1", 160)
@@ -52,6 +53,7 @@ def test_image_2_at_the_displaced_place_shows_image_1():
     assert (pair.image2[16:144, 16:144] - one).std() > 0.7 * one.std()  # without the field they differ
 
 
+@pytest.mark.slow
 def test_margin_moves_only_above_the_edge():
     pair = truth_pair("M1", 128)
     dy, dx = pair.displacement(np.array([63.0, 64.0]), 5.0)
@@ -63,6 +65,7 @@ def test_margin_moves_only_above_the_edge():
     assert ice.std() > 4 * rock.std()
 
 
+@pytest.mark.slow
 def test_locking_cases_are_uniform():
     for name, dx in (("S00", 0.0), ("S04", 0.25), ("S16", 1.0)):
         got = truth_pair(name, 64).displacement(np.arange(3.0), np.arange(3.0))

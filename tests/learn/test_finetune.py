@@ -173,7 +173,6 @@ def test_closure_is_zero_along_the_path() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_masked_pixels_have_no_part(cube: xr.Dataset, start: Path) -> None:
     one, two, _ = shifted(1.4, -0.8)
     ok1, ok2 = (torch.from_numpy(np.random.default_rng(k).random((1, 64, 64)) > 0.01) for k in (1, 2))
@@ -217,7 +216,6 @@ def test_scenes_are_held_out_as_a_whole() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_held_out_scenes_are_never_learned_from(cube, pairs, start, tmp_path, monkeypatch) -> None:
     asked: list[tuple[bool, Any]] = []
     read: dict[bool, set[int]] = {True: set(), False: set()}
@@ -248,7 +246,6 @@ def test_held_out_scenes_are_never_learned_from(cube, pairs, start, tmp_path, mo
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_an_interruption_changes_no_bit(cube, pairs, start, tmp_path, monkeypatch, clock) -> None:
     learn = functools.partial(tuned.finetune, cube, pairs, weights=str(start), tuning=QUICK, report=lambda line: None)
     whole = learn(tmp_path / "mine")
@@ -276,7 +273,6 @@ def test_an_interruption_changes_no_bit(cube, pairs, start, tmp_path, monkeypatc
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_files_appear_together_or_not_at_all(cube, pairs, start, tmp_path, monkeypatch) -> None:
     def torn(net: Any, recipe: Any, stem: Path) -> Any:
         files.write(net, stem)
@@ -298,7 +294,6 @@ def test_files_appear_together_or_not_at_all(cube, pairs, start, tmp_path, monke
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_better_on_dates_that_it_has_not_seen(world, cube, pairs, start, tmp_path) -> None:
     """The motion of the held-out dates is known here: what is better by closure is better by the truth."""
     tuning = replace(QUICK, steps=12, every=4, size=96, synthetic=2, rate=1e-3)
@@ -330,7 +325,6 @@ def test_better_on_dates_that_it_has_not_seen(world, cube, pairs, start, tmp_pat
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_what_is_not_better_is_not_kept(cube, pairs, start, tmp_path) -> None:
     lines: list[str] = []
     result = tuned.finetune(
@@ -380,7 +374,6 @@ def test_command(world, start, tmp_path, monkeypatch) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_several_bands_from_learning_to_the_store(world, start, tmp_path, monkeypatch) -> None:
     """The run file names bands; the kernel that it names compares one, so the command takes its own."""
     monkeypatch.setattr(tuned, "Tuning", lambda **given: replace(QUICK, **given))

@@ -9,8 +9,6 @@ from ogive.learn._fronts import samples
 from ogive.structure._fronts import network
 from ogive.testing.calving import Fjord
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory):

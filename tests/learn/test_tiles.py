@@ -128,7 +128,6 @@ def test_nothing_leaks_from_a_split_into_another(moving, tmp_path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_glaciers_on_the_same_ground_are_one_for_the_splits(source, tmp_path) -> None:
     table = learn.export_tiles([source, replace(source, glacier="there")], tmp_path / "a", **OPTIONS)
     by_year = table.assign(year=table["date1"].dt.year).groupby("year")["split"].nunique()
@@ -153,6 +152,7 @@ ACROSS = st.dictionaries(st.integers(0, 4).map(lambda k: (k, k + 1)), st.integer
 RATIOS = st.sampled_from([(0.81, 0.09, 0.10), (0.2, 0.4, 0.4), (0.9, 0.0, 0.1)])
 
 
+@pytest.mark.slow
 @settings(max_examples=40)
 @given(within=WITHIN, across=ACROSS, ratios=RATIOS, seed=st.integers(0, 3))
 def test_splits_are_as_near_to_the_ratios_as_whole_years_allow(within, across, ratios, seed) -> None:
@@ -214,7 +214,6 @@ def test_eight_turns_are_eight_different_ones_and_four_bring_a_tile_back() -> No
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_the_same_bytes_whatever_the_chunks(source, tmp_path, monkeypatch) -> None:
     learn.export_tiles([source], tmp_path / "a", **OPTIONS)
     chunks = {"y": 17, "x": 23}
@@ -244,7 +243,6 @@ def test_a_window_is_read_once_for_all_its_pairs(moving, tmp_path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_more_tiles_than_a_shard_holds(source, tmp_path, monkeypatch) -> None:
     learn.export_tiles([source], tmp_path / "a", **OPTIONS)
     monkeypatch.setattr(store, "SHARD", 5)
@@ -257,7 +255,6 @@ def test_more_tiles_than_a_shard_holds(source, tmp_path, monkeypatch) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_an_export_that_fails_leaves_nothing(source, tmp_path, monkeypatch) -> None:
     real, calls = tiles.tiles_of, []
 
@@ -284,7 +281,6 @@ def full_disk(_: Any) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_what_was_interpolated_is_no_label(source, tmp_path) -> None:
     velocity = source.velocity.copy(deep=True)
     velocity["interp_mask"][:, ::2] = 1
@@ -334,7 +330,6 @@ def test_one_summer_only_trains(source, tmp_path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_stores_are_not_overwritten_and_not_guessed(source, tmp_path) -> None:
     learn.export_tiles([source], tmp_path / "a", **OPTIONS)
     with pytest.raises(StoreError, match="already exists"):
@@ -355,7 +350,6 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> World:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_the_demo_glacier(world: World, tmp_path: Path) -> None:
     cube = og.open_cube(world.items)
     pairs = og.make_pairs(cube, days=(10, 60))
@@ -382,7 +376,6 @@ def test_the_demo_glacier(world: World, tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_labels_of_real_scenes_bring_their_pixels_together(data: Path, tmp_path: Path) -> None:
     """Yahtse, two Landsat scenes: image 2 moved back by the labels is more like image 1 than image 2 as it is."""
     cube = og.open_cube(local_items(data / "imagery/yahtse_landsat8_2016"))

@@ -129,6 +129,7 @@ def expected_median(velocity: xr.Dataset, name: str) -> np.ndarray:
     return out
 
 
+@pytest.mark.slow
 @given(
     hnp.arrays(
         np.float64, st.tuples(st.integers(1, 4), st.integers(1, 7)), elements=st.floats(-1e3, 1e3) | st.just(np.nan)
@@ -158,6 +159,7 @@ def test_map_at_rejects_what_is_not_a_map(velocity: xr.Dataset) -> None:
         export.map_at(velocity, ["v"], when=5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cog", [True, False])
 def test_geotiff_round_trip(velocity: xr.Dataset, tmp_path: Path, cog: bool) -> None:
     path = export.to_geotiff(velocity.chunk({"mid_date": 2, "y": 10}), tmp_path / "v.tif", cog=cog)
@@ -224,6 +226,7 @@ def test_netcdf_round_trip(velocity: xr.Dataset, tmp_path: Path) -> None:
         assert "_FillValue" not in raw["flag"].attrs
 
 
+@pytest.mark.slow
 def test_netcdf_opens_in_gdal(velocity: xr.Dataset, tmp_path: Path) -> None:
     path = export.to_netcdf(velocity, tmp_path / "v.nc")
     with rasterio.open(f"netcdf:{path}:vx") as image:
@@ -234,6 +237,7 @@ def test_netcdf_opens_in_gdal(velocity: xr.Dataset, tmp_path: Path) -> None:
         assert np.array_equal(image.read(2), velocity["vx"].values[1], equal_nan=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("origin", ["memory", "store", "netCDF"])
 def test_flags_in_netcdf_have_the_type_of_their_variable(velocity: xr.Dataset, tmp_path: Path, origin: str) -> None:
     velocity["interp_mask"].attrs = ATTRIBUTES["interp_mask"]
@@ -253,6 +257,7 @@ def test_flags_in_netcdf_have_the_type_of_their_variable(velocity: xr.Dataset, t
         assert file["vx"].attrs["bands"].tolist() == [4, 8]
 
 
+@pytest.mark.slow
 def test_netcdf_has_one_time_and_its_coordinate_system_apart(series: xr.Dataset, tmp_path: Path) -> None:
     series["time"].attrs = {"standard_name": "time"}
     moved = series.assign(dx=series["vx"]).assign_coords(reference_date=np.datetime64("2020-01-01", "ns"))
@@ -268,6 +273,7 @@ def test_netcdf_has_one_time_and_its_coordinate_system_apart(series: xr.Dataset,
         assert back["vx"].rio.crs.to_epsg() == 32646
 
 
+@pytest.mark.slow
 def test_netcdf_bounds_follow_cf(series: xr.Dataset, tmp_path: Path) -> None:
     path = export.to_netcdf(series, tmp_path / "s.nc")
     with xr.open_dataset(path, engine="h5netcdf", decode_times=False) as raw:
@@ -281,6 +287,7 @@ def test_netcdf_bounds_follow_cf(series: xr.Dataset, tmp_path: Path) -> None:
         assert (back["kappa"].values == 1).all()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("suffix", [".csv", ".parquet"])
 def test_table_of_all_valid_pixels(velocity: xr.Dataset, tmp_path: Path, suffix: str) -> None:
     lazy = velocity.chunk({"mid_date": 2, "y": 10, "x": 31})
@@ -331,6 +338,7 @@ def test_bad_points_write_nothing(velocity: xr.Dataset, tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.slow
 def test_itslive_layout(velocity: xr.Dataset, tmp_path: Path) -> None:
     path = export.to_itslive(velocity, tmp_path / "cube.zarr", author="The authors")
     store = zarr.open_consolidated(str(path), zarr_format=2)
@@ -382,6 +390,7 @@ def test_itslive_values_with_masking_on_and_off(velocity: xr.Dataset, tmp_path: 
     assert np.array_equal(back["x"].values, velocity["x"].values)
 
 
+@pytest.mark.slow
 def test_itslive_dates_carry_the_token(velocity: xr.Dataset, tmp_path: Path) -> None:
     back = xr.open_zarr(export.to_itslive(velocity, tmp_path / "cube.zarr"), decode_timedelta=False)
     token = (back["mid_date"].values - back["date_center"].values) / np.timedelta64(1, "us")
@@ -390,6 +399,7 @@ def test_itslive_dates_carry_the_token(velocity: xr.Dataset, tmp_path: Path) -> 
     assert late.max() <= np.timedelta64(1, "us")
 
 
+@pytest.mark.slow
 def test_itslive_opens_in_gdal(velocity: xr.Dataset, tmp_path: Path) -> None:
     path = export.to_itslive(velocity, tmp_path / "cube.zarr")
     with rasterio.open(f'ZARR:"{path}":/vx') as image:
@@ -401,6 +411,7 @@ def test_itslive_opens_in_gdal(velocity: xr.Dataset, tmp_path: Path) -> None:
         assert np.array_equal(band.mask, np.isnan(velocity["vx"].values[2]))
 
 
+@pytest.mark.slow
 def test_itslive_never_wraps_around(velocity: xr.Dataset, tmp_path: Path) -> None:
     velocity["vx"][0, 0, 0], velocity["vy"][0, 0, 0] = 70_000.0, 1.0
     velocity["vx"][0, 0, 1], velocity["vy"][0, 0, 1] = 0.0, 0.0
@@ -455,7 +466,6 @@ WRITERS = [
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize(("write", "name"), WRITERS)
 def test_an_earlier_export_is_replaced_unless_forbidden(
     velocity: xr.Dataset, tmp_path: Path, write: object, name: str
@@ -501,7 +511,6 @@ STREAMS = [WRITERS[1], WRITERS[2], WRITERS[4]]
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize(("write", "name"), STREAMS)
 def test_cubes_pass_through_in_blocks(tmp_path: Path, write: Callable[..., object], name: str) -> None:
     """Memory stays well below one variable of the cube. In a process of its own: here garbage is collected late."""

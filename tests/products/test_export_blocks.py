@@ -35,6 +35,7 @@ def series(monkeypatch):
     return xr.Dataset(maps, dates | grid.georeference(BOX)).chunk(y=20, x=25)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("when", "sample"), [(1, 2**21), (None, 2**21), (None, 200)])
 def test_a_geotiff_has_the_bits_of_the_whole_map(series, tmp_path, monkeypatch, when, sample):
     monkeypatch.setattr(median_map, "_MAX_SAMPLE_CELLS", sample)
@@ -47,6 +48,7 @@ def test_a_geotiff_has_the_bits_of_the_whole_map(series, tmp_path, monkeypatch, 
     assert list(tmp_path.iterdir()) == [path]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("all_dates", [False, True])
 def test_points_keep_their_spacing_across_blocks(series, tmp_path, monkeypatch, all_dates):
     def write(name):
@@ -72,6 +74,7 @@ def test_outlines_beside_the_map_are_refused(series, tmp_path):
     assert not list(tmp_path.iterdir())
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(os.name == "nt", reason="Windows has no named pipes in folders")
 def test_a_pipe_gets_the_file(series, tmp_path):
     os.mkfifo(pipe := tmp_path / "pipe.tif")

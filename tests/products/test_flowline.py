@@ -79,6 +79,7 @@ def test_a_line_goes_round_a_whirl_once() -> None:
     assert line["distance"].max() == pytest.approx(2 * np.pi * 300, abs=75)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sigma", [0.5, 5.0, 50.0])
 def test_lines_reach_the_terminus_and_do_not_follow_the_noise_beyond_it(sigma: float) -> None:
     y, x = places()
@@ -110,7 +111,6 @@ def test_bends_are_not_taken_for_noise_on_a_map_of_ice_alone() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("file", "units"),
     [

@@ -42,6 +42,7 @@ def noise(box: GeoBox, pairs: int = 3, seed: int = 0) -> np.ndarray:
     return np.random.default_rng(seed).normal(0, 100, (2, pairs, *map(int, box.shape)))
 
 
+@pytest.mark.slow
 def test_one_grid_keeps_the_bits_and_the_order() -> None:
     own, _ = velocity_cube("100")
     shuffled = own.isel(mid_date=np.random.default_rng(0).permutation(100))
@@ -57,6 +58,7 @@ def test_one_grid_keeps_the_bits_and_the_order() -> None:
     assert both.attrs["kind"] == "velocity"
 
 
+@pytest.mark.slow
 def test_an_inversion_of_both_is_that_of_all_pairs() -> None:
     own, _ = velocity_cube("100")
     halves = [own.isel(mid_date=slice(0, 60)), own.isel(mid_date=slice(60, None))]
@@ -109,6 +111,7 @@ def test_vectors_are_turned_as_displacements(crs: str) -> None:
     assert np.hypot(ex, ey) == pytest.approx(5, rel=0.05)
 
 
+@pytest.mark.slow
 def test_stacks_keep_the_days_of_their_pairs() -> None:
     """The images of a stack lie further apart than those of each of its pairs, whose displacement it has."""
     pairs = velocity(UTM, *noise(UTM, 2))
@@ -122,6 +125,7 @@ def test_stacks_keep_the_days_of_their_pairs() -> None:
     assert "stack_count" not in fuse([pairs, pairs])
 
 
+@pytest.mark.slow
 def test_errors_follow_the_axes() -> None:
     x, y = pyproj.Transformer.from_crs(32606, 3413, always_xy=True).transform(500_000, 6_785_000)
     box = GeoBox((2, 2), Affine(120, 0, x, 0, -120, y), "EPSG:3413")
@@ -169,6 +173,7 @@ def test_the_same_bits_for_any_tiling() -> None:
     assert np.isfinite(whole["vx"]).any()
 
 
+@pytest.mark.slow
 def test_only_what_is_needed_is_read() -> None:
     read: list[tuple[int, ...]] = []
 
@@ -188,6 +193,7 @@ def test_only_what_is_needed_is_read() -> None:
     assert len(set(read)) < 12
 
 
+@pytest.mark.slow
 def test_cells_that_a_source_does_not_cover_say_so() -> None:
     vx, vy = noise(UTM)
     vx[0, 0, 0] = np.nan
@@ -199,6 +205,7 @@ def test_cells_that_a_source_does_not_cover_say_so() -> None:
     np.testing.assert_array_equal(both["vx"].values[3:, :, 3:], vx[:, :, :-3].astype(np.float32))
 
 
+@pytest.mark.slow
 def test_errors_of_vectors_stay_errors_of_vectors() -> None:
     one = velocity(UTM, *noise(UTM))
     spread = one["vx"] * 0 + 7
@@ -263,6 +270,7 @@ def test_points_of_two_sources_in_spring(data: Path) -> None:
     assert (spring["v"].values[1:] > 500).all()
 
 
+@pytest.mark.slow
 def test_corrected_pairs_keep_the_parts_of_their_errors() -> None:
     own = make_valley(4).velocity
     own = own.assign({f"{name}_smoothing_error": own[f"{name}_error_px"] / 2 for name in ("vx", "vy")})
@@ -276,6 +284,7 @@ def test_corrected_pairs_keep_the_parts_of_their_errors() -> None:
     assert (both["vx_registration_error"][count:] <= other["vx_error"].values).all()
 
 
+@pytest.mark.slow
 def test_raw_matches_keep_the_smoothing_of_their_chips() -> None:
     """The fusion has no chips, so a correction after it cannot add this error, which no number of pairs reduces."""
     pairs = make_valley(6).velocity[["vx", "vy", "vx_error", "vy_error", "vx_error_px", "vy_error_px"]]

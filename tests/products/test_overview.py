@@ -144,6 +144,7 @@ def test_nothing_else_is_replaced(tmp_path: Path) -> None:
         overview(source, tmp_path / "o.zarr", pixels=3)
 
 
+@pytest.mark.slow
 def test_an_unfinished_overview_is_none(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     source = stores.lazy_velocity((4, 64, 48), (2, 32, 24)).assign(vy=lambda ds: ds["vx"])
     path = overview(source, tmp_path / "o.zarr", pixels=16, progress=False)
@@ -159,7 +160,6 @@ def test_where_overviews_lie() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_cube_of_others(data: Path, tmp_path: Path) -> None:
     """An ITS_LIVE cube: the overview of a few pairs is what numpy says of the same cells."""
     cube = og.open_velocity(data / "cubes" / "itslive_v2_single_glacier_se_tibet.zarr")

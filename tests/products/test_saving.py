@@ -30,6 +30,7 @@ def with_speed(pairs, speed):
     return pairs.assign({name: pairs[name].copy(data=0 * pairs[name].values + v) for name, v in values.items()})
 
 
+@pytest.mark.slow
 def test_a_new_map_has_no_old_overviews_or_statistics(pairs, tmp_path):
     path = og.export.to_geotiff(with_speed(pairs, 100), tmp_path / "v.tif", cog=False)
     with rasterio.Env(TIFF_USE_OVR=True), rasterio.open(path, "r+") as file:
@@ -59,6 +60,7 @@ def test_a_figure_is_saved_twice(tmp_path, name):
     assert len(contents) == 2
 
 
+@pytest.mark.slow
 def test_inputs_stores_and_edited_exports_stay(pairs, tmp_path):
     (scene := tmp_path / "scene.tif").write_text("pixels")
     table = og.export.to_points(pairs, tmp_path / "a.csv")
@@ -85,12 +87,14 @@ def test_without_a_cache_an_export_is_written_and_then_kept(pairs, tmp_path):
         og.export.to_geotiff(pairs, path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("speed", "is_lost"), [(0.4, True), (0, False), (40.4, False)])
 def test_rounding_to_zero_is_announced(pairs, tmp_path, caplog, speed, is_lost):
     og.export.to_itslive(with_speed(pairs, speed), tmp_path / "a.zarr")
     assert ("rounds to whole m/yr" in caplog.text) == is_lost
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lengths", ["ground", "map"])
 def test_every_export_keeps_its_lengths(pairs, tmp_path, lengths):
     data = pairs.assign_attrs(lengths=lengths)
@@ -102,6 +106,7 @@ def test_every_export_keeps_its_lengths(pairs, tmp_path, lengths):
     assert pyogrio.read_info(og.export.to_geopackage(data, tmp_path / "a.gpkg"))["layer_metadata"]["lengths"] == lengths
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("suffix", ["csv", "parquet", "gpkg"])
 @pytest.mark.parametrize("kind", ["pairs", "series", "mosaic"])
 def test_point_tables_come_back(pairs, tmp_path, suffix, kind):
@@ -122,6 +127,7 @@ def test_point_tables_come_back(pairs, tmp_path, suffix, kind):
     assert all(np.abs(back[name].values - data[name].values).max() <= np.timedelta64(1, "ms") for name in dates)
 
 
+@pytest.mark.slow
 def test_a_table_names_unit_and_system_and_may_not_mix_them(pairs, tmp_path):
     points = {name: (float(pairs["x"][k]), float(pairs["y"][k])) for name, k in (("A", 2), ("B", 5))}
     path = og.export.to_points(pairs, tmp_path / "a.csv", points)
@@ -141,6 +147,7 @@ def test_a_figure_replaces_a_tiff_figure_without_a_receipt(tmp_path):
     assert path.read_bytes() != before
 
 
+@pytest.mark.slow
 def test_the_arrows_of_one_map_are_read_back(pairs, tmp_path):
     back = og.open_velocity(og.export.to_geopackage(pairs, tmp_path / "map.gpkg"))
     np.testing.assert_array_equal(back["vx"], og.export.map_at(pairs, ["vx"])["vx"])

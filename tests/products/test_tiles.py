@@ -43,6 +43,7 @@ def spoil(velocity, at, reason=flags.LOW_CORRELATION):
     velocity["vx"][at], velocity["vy"][at], velocity["flag"][at] = np.nan, np.nan, reason
 
 
+@pytest.mark.slow
 def test_neighbouring_tiles_extend_the_grid_and_keep_their_flags(caplog):
     east, west = tile(box_at(0), 10), tile(box_at(-12, row=-2), 20)
     spoil(east, (0, 0, 0))
@@ -54,6 +55,7 @@ def test_neighbouring_tiles_extend_the_grid_and_keep_their_flags(caplog):
     assert not caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("other", "lost"),
     [
@@ -80,6 +82,7 @@ def test_a_rim_of_less_than_a_cell_is_no_loss(caplog):
     assert not caplog.text
 
 
+@pytest.mark.slow
 def test_grids_that_make_no_sense(caplog):
     own = tile(box_at(0), 10)
     with pytest.raises(ParameterError, match=r'like: .*"all".*union'):
@@ -92,6 +95,7 @@ def test_grids_that_make_no_sense(caplog):
     assert "wholly outside the grid" in caplog.text
 
 
+@pytest.mark.slow
 def test_a_cell_takes_the_copy_farthest_from_its_edge_or_the_one_with_a_vector():
     west, east = tile(box_at(0), 10), tile(box_at(4), 20, seconds=200)
     spoil(west, (0, 10, 4))
@@ -131,6 +135,7 @@ LANDSAT = {"satellite": "8", "orbit_img1": "195028"}
 PLEIADES = {"satellite": "1A", "mission_img1": "PH", "mission_img2": "PH"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("first", "second", "count"),
     [
@@ -154,6 +159,7 @@ def test_only_copies_are_dropped(first, second, count):
     assert counts(both) == np.unique(both["vx"].count("mid_date")).tolist() == [count]
 
 
+@pytest.mark.slow
 def test_names_tell_measurements_apart_and_neighbouring_runs_are_copies():
     own, other = tile(box_at(0), 10, history=RUN), RUN | {"kernel": {"chip": 48}}
     assert counts(og.fuse([own, own], names=["a", "b"])) == [6]
@@ -162,6 +168,7 @@ def test_names_tell_measurements_apart_and_neighbouring_runs_are_copies():
     assert counts(og.fuse([og.fuse([own, tile(box_at(0), 20, history=other)])])) == [6]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["mean", "median", "weighted"])
 def test_a_mosaic_counts_a_pair_that_was_concatenated_twice_once(method):
     own, copy = tile(box_at(0), 10), tile(box_at(0), 40, seconds=3).isel(mid_date=[0, 0, 1])

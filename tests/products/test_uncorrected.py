@@ -13,6 +13,8 @@ from ogive.view import layers
 from support import LONG
 from support.coasts import GLACIER, VALLEY, mask_of, matches, scatter
 
+pytestmark = pytest.mark.slow
+
 LABELS = {"none": "no stable ground", "some": "no stable ground in 2 of 6 pairs", "all": "", "unknown": ""}
 COUNTS = {"none": "6 of 6", "some": "2 of 6", "all": "0 of 6", "unknown": None}
 

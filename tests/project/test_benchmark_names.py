@@ -4,6 +4,8 @@ import ast
 import symtable
 from pathlib import Path
 
+import pytest
+
 from support import ROOT
 
 
@@ -32,6 +34,7 @@ def list_borrowed_names(path: Path) -> list[tuple[Path, str]]:
     return borrowed
 
 
+@pytest.mark.slow
 def test_benchmarks_take_only_names_that_exist_from_each_other() -> None:
     borrowed = {entry for path in (ROOT / "benchmarks").rglob("*.py") for entry in list_borrowed_names(path)}
     defined = {path: list_globals(path) for path, _ in borrowed}

@@ -36,7 +36,6 @@ def altered(folder: Path, name: str, factor: float) -> Path:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_quick_run_fills_every_table(tmp_path) -> None:
     file = tmp_path / "figures.json"
     printed = programs.run(SHARED_PAIRS + TRACKING, "--quick", "--json", file)
@@ -92,7 +91,6 @@ def test_the_baseline_is_of_a_full_run() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_run_that_is_slower_than_the_baseline_fails_and_says_where(tmp_path) -> None:
     name = "chip 32, R 8, quadric"
     for factor, status in ((1.0, 0), (1.2, 0), (1.3, 1), (0.5, 0)):
@@ -119,7 +117,6 @@ def test_quick_and_full_runs_are_not_compared(tmp_path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_quick_run_of_the_inversion_is_right_where_no_clock_is_read(tmp_path) -> None:
     file = tmp_path / "figures.json"
     programs.run(programs.benchmark("series.inversion"), "--quick", "--json", file)

@@ -18,7 +18,7 @@ from ogive import catalog, filters, flags, grid, validate
 from ogive.kernels import Custom
 from ogive.scenes.local import local_items
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.slow, pytest.mark.real]
 PUBLISHED = np.array([1.755, -0.55])
 CELL, WINDOW = 32, 256
 
@@ -80,7 +80,6 @@ def peak_of(spectrum: NDArray[np.complex128]) -> tuple[float, float]:
     return float(peak[0]), float(peak[1])
 
 
-@pytest.mark.slow
 def test_the_shift_is_that_of_an_independent_method(cube: xr.Dataset, velocity: xr.Dataset) -> None:
     found = np.array([[*phase_correlation(a, b), *np.nanmedian(m, axis=(1, 2))] for a, b, m in windows(cube, velocity)])
     agree = (np.abs(found[:, :2] - PUBLISHED) < 0.5).all(1)
@@ -88,7 +87,6 @@ def test_the_shift_is_that_of_an_independent_method(cube: xr.Dataset, velocity: 
     np.testing.assert_allclose(np.median(found[agree, 2:], 0), np.median(found[agree, :2], 0), atol=0.05)
 
 
-@pytest.mark.slow
 def test_the_published_shift(velocity: xr.Dataset) -> None:
     """0.08 px from the published number in each axis, which carries a bias of its own.
 
@@ -121,7 +119,6 @@ MARGIN = WINDOW // 4
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_the_published_estimator_finds_the_published_shift(cube: xr.Dataset) -> None:
     """As a kernel of its own in the same cube, grid and signs: the known shift within 0.05 px in the median."""
     kernel = Custom(plain_correlation, step=WINDOW // 2, chip=WINDOW, margin=MARGIN)
@@ -132,7 +129,6 @@ def test_the_published_estimator_finds_the_published_shift(cube: xr.Dataset) -> 
     np.testing.assert_allclose(np.median(found[:, agree], axis=1), PUBLISHED, atol=0.05)
 
 
-@pytest.mark.slow
 def test_clouds_are_flagged_rather_than_wrong(velocity: xr.Dataset) -> None:
     moved = displacements(velocity)
     valid = np.isfinite(moved[0])
@@ -143,7 +139,6 @@ def test_clouds_are_flagged_rather_than_wrong(velocity: xr.Dataset) -> None:
     np.testing.assert_array_equal(flags.invalid(velocity["flag"].values), ~valid)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("factor", "moved", "most"), [(2, (3, -1), 0.01), (2, (4, 0), 0.01), (4, (3, -5), 0.06)])
 def test_exact_shifts_of_the_same_texture(cube: xr.Dataset, factor: int, moved: tuple[int, int], most: float) -> None:
     """Means over factor x factor pixels, taken `moved` pixels apart, are shifted by exactly moved / factor.

@@ -53,6 +53,7 @@ def test_the_checksum_of_a_raster_sees_values_and_georeferencing_but_no_compress
     assert len({hash_raster(), *others}) == 5
 
 
+@pytest.mark.slow
 def test_the_checksum_of_a_cube_sees_values_coordinates_and_units_but_no_packing(tmp_path):
     def hash_cube(last=2.5, x=1.0, units="m/yr", **encoding):
         cube = xr.Dataset({"vx": ("x", [np.nan, last], {"units": units})}, {"x": [0.0, x]})
@@ -108,6 +109,7 @@ def test_stakes_keep_their_longest_intervals_and_are_numbered_downhill(sources):
     np.testing.assert_allclose(stakes[["east", "north"]][:2], [[600_000, 200_000], [672_000, 165_000]], atol=1)
 
 
+@pytest.mark.slow
 def test_kaskawulsh_is_cut_and_in_metres_per_year_and_its_stations_move_forward_in_time(sources):
     rasters = {"vx": [[9, 0.101, -9999]], "vy": [[9, -1, -9999]], "errx": [[0.1, 0.2, 0.6]], "erry": [[1, 1, -9999]]}
     for prefix in ("LS8-061018", "Sen2-Orb14"):
@@ -189,6 +191,7 @@ def test_the_channels_of_a_volcano_are_summed_and_its_orbits_are_named(sources, 
     np.testing.assert_allclose(offset, [-2500, 2500])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "site"), [("longavi", LONGAVI), ("san_pedro", SAN_PEDRO), ("tatara", TATARA)])
 def test_landsat_pixels_come_back_from_their_enlargement(sources, name, site):
     left, top, right, bottom = site.window

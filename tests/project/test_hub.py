@@ -33,8 +33,6 @@ WAIT = 240.0
 """Longest wait for anything [s]."""
 GATEWAY = "/services/dask-gateway"
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module")
 def proxy() -> Path:
@@ -63,6 +61,7 @@ def user(hub: hubs.Hub) -> Iterator[HubUser]:
     ends_with(hub, before)
 
 
+@pytest.mark.slow
 def test_a_closed_terminal_ends_the_hub(proxy: Path, tmp_path: Path) -> None:
     listening = partial(signal.signal, signal.SIGHUP, signal.SIG_DFL)  # these tests may run under nohup
     command = [sys.executable, "-m", "support.hub", "--folder", str(tmp_path)]  # what `make hub` starts
@@ -122,6 +121,7 @@ def run_all(page: Any) -> None:
     page.get_by_role("menuitem", name="Run All Cells", exact=True).click()
 
 
+@pytest.mark.slow
 @pytest.mark.real
 def test_a_day_in_the_browser(hub: hubs.Hub, user: HubUser) -> None:
     """Log in, land where to begin, map Yahtse on a cluster into the bucket; then a colleague opens the result."""
@@ -280,6 +280,7 @@ def test_the_dask_panel_finds_the_dashboard(hub: hubs.Hub, user: HubUser, own: A
         assert seen.outside == []
 
 
+@pytest.mark.slow
 def test_the_gateway_refuses_who_has_no_token(hub: hubs.Hub, user: HubUser) -> None:
     def status(headers: dict[str, str]) -> int:
         return requests.get(f"{hub.url}{GATEWAY}/api/v1/clusters/", headers=headers, timeout=WAIT).status_code
@@ -293,6 +294,7 @@ def test_the_gateway_refuses_who_has_no_token(hub: hubs.Hub, user: HubUser) -> N
         cluster.connect("gateway", address=f"{hub.url}{GATEWAY}", auth=JupyterHubAuth("0" * 32), timeout=WAIT)
 
 
+@pytest.mark.slow
 def test_the_hub_refuses_a_wrong_password_and_keeps_its_own(hub: hubs.Hub) -> None:
     with pytest.raises(PermissionError, match="refused mathilde: 403"):
         HubUser(hub, "mathilde", "wrong")

@@ -17,7 +17,7 @@ from ogive.testing.velocity_cubes import velocity_cube
 
 ITS_LIVE = "ITS_LIVE, a NASA MEaSUREs project (its-live.jpl.nasa.gov)"
 # The warnings of other packages are theirs to mend.
-pytestmark = pytest.mark.filterwarnings("default")
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("default")]
 
 
 @pytest.fixture(scope="module")
@@ -65,14 +65,12 @@ def assert_same_pairs(cube: Any, velocity: xr.Dataset, atol: float) -> None:
     assert cube.ds.rio.crs.to_epsg() == 32645
 
 
-@pytest.mark.slow
 def test_ticoi_opens_the_itslive_layout(velocity: xr.Dataset, tmp_path: Path) -> None:
     cube = ticoi(export.to_itslive(velocity, tmp_path / "cube.zarr", author=ITS_LIVE))
     assert cube.author == "ITS_LIVE"
     assert_same_pairs(cube, velocity, 0)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("suffix", [".nc", ".zarr"])
 def test_ticoi_opens_its_generic_layout(velocity: xr.Dataset, tmp_path: Path, suffix: str) -> None:
     cube = ticoi(export.to_ticoi(velocity, tmp_path / f"cube{suffix}"))
@@ -83,7 +81,6 @@ def test_ticoi_opens_its_generic_layout(velocity: xr.Dataset, tmp_path: Path, su
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_ticoi_inverts_what_we_export(velocity: xr.Dataset, tmp_path: Path) -> None:
     """One pixel through both chains: the same glacier comes out."""
     import ticoi.core as core
@@ -111,7 +108,6 @@ def test_ticoi_inverts_what_we_export(velocity: xr.Dataset, tmp_path: Path) -> N
     assert theirs == pytest.approx(float(ours["v"][0, 0, 0]) * days / 365, rel=0.05)
 
 
-@pytest.mark.slow
 def test_ticoi_opens_a_series(velocity: xr.Dataset, tmp_path: Path) -> None:
     series = og.invert(velocity.isel(y=slice(4), x=slice(4)), every="60D")
     cube = ticoi(export.to_ticoi(series, tmp_path / "series.nc"))
@@ -121,7 +117,6 @@ def test_ticoi_opens_a_series(velocity: xr.Dataset, tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize("suffix", [".zarr", ".nc"])
 def test_ticoi_opens_ours_as_an_itslive_cube(suffix: str, store: Path, velocity: xr.Dataset, tmp_path: Path) -> None:
     import ticoi.cube_data_classxr as module
@@ -131,7 +126,6 @@ def test_ticoi_opens_ours_as_an_itslive_cube(suffix: str, store: Path, velocity:
     assert_same_pairs(ticoi(path), velocity, atol=0)
 
 
-@pytest.mark.slow
 def test_errors_of_speed_are_those_of_itslive(data: Path) -> None:
     """Theirs are whole metres a year, and of rounded components, which shows where hardly anything moves."""
     path, cells = data / "cubes" / "itslive_v2_single_glacier_se_tibet.zarr", {"y": slice(10, 20), "x": slice(20, 30)}
@@ -157,7 +151,6 @@ def test_published_code_for_itslive_cubes_runs_on_a_store(store: Path, velocity:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize("layout", ["copy", "store"])
 def test_itslive_exports_our_cube(
     layout: str, store: Path, velocity: xr.Dataset, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -202,7 +195,6 @@ def test_gdal_opens_ours(velocity: xr.Dataset, tmp_path: Path) -> None:
             np.testing.assert_allclose(band.compressed(), velocity["vx"].values[4][~band.mask], atol=0.0011)
 
 
-@pytest.mark.slow
 def test_chunks_that_were_never_written_are_missing(velocity: xr.Dataset, tmp_path: Path) -> None:
     """Zarr v2 (for others) and v3 (ours): what is not there is NaN, never 0 m/yr; ogive knows that ours lost it."""
     layouts = {
@@ -232,7 +224,6 @@ def test_chunks_that_were_never_written_are_missing(velocity: xr.Dataset, tmp_pa
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_real_clip_opens_in_ticoi_after_us(data: Path, tmp_path: Path) -> None:
     """The re-written mapping of the real clip stops TICOI; through ogive it opens."""
     source = data / "cubes" / "itslive_v2_single_glacier_se_tibet.zarr"

@@ -7,7 +7,7 @@ import pytest
 
 from support import programs
 
-pytestmark = [pytest.mark.long, pytest.mark.real, pytest.mark.slow]
+pytestmark = [pytest.mark.long, pytest.mark.real]
 
 
 @pytest.fixture(scope="module")

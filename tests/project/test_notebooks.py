@@ -304,7 +304,6 @@ def test_draws(executed: Callable[[str], Any], name: str, start: str) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.real
 def test_scaling_out_needs_no_gateway(executed: Callable[[str], Any]) -> None:
     """On a hub it runs in `test_hub.py`."""
@@ -312,7 +311,6 @@ def test_scaling_out_needs_no_gateway(executed: Callable[[str], Any]) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_the_whole_range_needs_no_gateway(executed: Callable[[str], Any]) -> None:
     """On a hub it runs in `test_hub.py`."""
     check_whole_range(executed("whole_range"), "local")
@@ -359,7 +357,6 @@ def test_the_table_of_speeds_follows_its_rule() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.real
 def test_spring_speed_is_right(executed: Callable[[str], Any]) -> None:
     """Every April against the exact mean of that April, in published years and in the own one."""
@@ -374,7 +371,6 @@ def test_spring_speed_is_right(executed: Callable[[str], Any]) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.real
 def test_spring_speed_of_an_outlet_holds_against_relief_and_melange(executed: Callable[[str], Any]) -> None:
     notebook = executed("spring_speed")
@@ -393,7 +389,6 @@ def test_spring_speed_of_an_outlet_holds_against_relief_and_melange(executed: Ca
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.real
 def test_a_mean_of_pairs_is_worse_than_the_inversion(executed: Callable[[str], Any]) -> None:
     rows = re.findall(r"^\d+ +(20\d\d) +([\d.]+) +([\d.]+) +([\d.]+)$", text(executed("spring_speed"), "naive"), re.M)
@@ -411,7 +406,6 @@ def test_spring_speed_finds_the_slowdown_of_jakobshavn(data: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_annual_velocities_are_right(executed: Callable[[str], Any]) -> None:
     """Bias, mean and root of squares at the stakes; every scene of one summer with every one of the next."""
     notebook = executed("annual_velocities")
@@ -434,7 +428,6 @@ def test_annual_velocities_are_right(executed: Callable[[str], Any]) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_ice_discharge_is_within_its_error_of_under_five_percent(executed: Callable[[str], Any]) -> None:
     notebook = executed("ice_discharge")
     value, error, truth = numbers(notebook, "annual = ", r"discharge (\S+) ± (\S+) Gt/yr .*\ntruth +(\S+) Gt/yr")
@@ -445,7 +438,6 @@ def test_ice_discharge_is_within_its_error_of_under_five_percent(executed: Calla
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_ice_discharge_finds_the_thinning_and_the_balance(executed: Callable[[str], Any]) -> None:
     notebook = executed("ice_discharge")
     mean, error = numbers(notebook, "mean dh/dt", r"dh/dt (\S+) ± (\S+) m/yr")
@@ -460,7 +452,6 @@ def test_ice_discharge_finds_the_thinning_and_the_balance(executed: Callable[[st
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.real
 def test_crevasses_lie_across_fast_stretching_and_not_across_slow(executed: Callable[[str], Any]) -> None:
     notebook = executed("crevasses")

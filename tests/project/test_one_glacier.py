@@ -8,7 +8,7 @@ import pytest
 
 from support import ROOT
 
-pytestmark = [pytest.mark.real, pytest.mark.slow, pytest.mark.long]
+pytestmark = [pytest.mark.real, pytest.mark.long]
 
 
 def test_the_series_of_argentiere_follows_its_seasons_within_its_errors(tmp_path):

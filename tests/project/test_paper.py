@@ -107,6 +107,7 @@ def test_every_scene_of_a_summer_with_every_scene_of_the_next(first, second, cou
     assert pairs.attrs["rules"]["season"] == ((6, 10) if lat > 0 else (12, 4))
 
 
+@pytest.mark.slow
 def test_summer_knows_its_hemisphere(moving) -> None:
     north, _ = moving(("2020-07-01", "2020-12-30", "2021-07-02"))
     south, _ = moving(("2020-07-01", "2020-12-30", "2021-07-02", "2022-01-10"), grid=SOUTH)
@@ -143,6 +144,7 @@ def test_the_explorer_keeps_the_word_summer() -> None:
 # --- masks ---
 
 
+@pytest.mark.slow
 def test_steep_ground_is_not_stable(tmp_path: Path) -> None:
     heights = np.where(np.arange(50) < 25, 10.0 * np.arange(50), 250.0)  # 45 degrees, then flat
     dem = xr.DataArray(np.tile(heights, (40, 1)), PLACE, ("y", "x"), attrs={"grid_mapping": "mapping"})
@@ -168,6 +170,7 @@ def test_steep_ground_is_not_stable(tmp_path: Path) -> None:
         masks.slope(dem.drop_vars("mapping").drop_attrs(), BOX)
 
 
+@pytest.mark.slow
 def test_a_mask_before_matching_changes_nothing_far_inside(moving) -> None:
     """What the literature does first, and here is done last: both ways are there, and agree where both can."""
     cube, _ = moving(("2021-07-01", "2021-07-11"))
@@ -200,6 +203,7 @@ def test_the_median_filter_is_scipy_s_where_all_is_valid() -> None:
     np.testing.assert_allclose(found["v"], np.hypot(found["vx"], found["vy"]), rtol=1e-6)
 
 
+@pytest.mark.slow
 def test_the_median_filter_knows_gaps_and_chunks() -> None:
     velocity = noisy_flow()
     found = filters.median(velocity, window=5, min_neighbours=3)
@@ -243,6 +247,7 @@ def three_pairs() -> xr.Dataset:
     )
 
 
+@pytest.mark.slow
 def test_mosaics_counted_by_hand() -> None:
     velocity = three_pairs()
     mean, median, weighted = (og.mosaic(velocity, m) for m in ("mean", "median", "weighted"))
@@ -270,11 +275,13 @@ def test_mosaics_counted_by_hand() -> None:
         og.mosaic(velocity.isel(mid_date=[]))
 
 
+@pytest.mark.slow
 def test_a_mosaic_counts_beyond_65536() -> None:
     many = three_pairs().isel(mid_date=np.zeros(70_000, int))
     assert og.mosaic(many)["count"].values.tolist() == [[70_000, 70_000]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["mean", "median", "weighted"])
 def test_a_mosaic_is_lazy_and_knows_no_chunks(method) -> None:
     velocity = noisy_flow().assign(vx_error=("mid_date", [1.0, 2.0, 3.0]), vy_error=("mid_date", [2.0, 2.0, 1.0]))
@@ -342,6 +349,7 @@ def test_the_nine_published_numbers_alone() -> None:
         og.validate.stake_scores(pd.DataFrame({"v_gps": GPS}))
 
 
+@pytest.mark.slow
 def test_samples_of_a_plane_are_exact_and_gaps_are_kept() -> None:
     """A plane of vx in x and y: bilinear and the mean of nine know it everywhere, the point only at its centre."""
     y, x = np.asarray(PLACE["y"])[:, None], np.asarray(PLACE["x"])
@@ -367,6 +375,7 @@ def test_samples_of_a_plane_are_exact_and_gaps_are_kept() -> None:
     assert og.validate.stake_table(single, {"m": one})["v_m"][0] == pytest.approx(100 + 0.2 * 113 + 0.1 * 222)
 
 
+@pytest.mark.slow
 def test_stakes_beside_mosaics_tell_of_their_pairs() -> None:
     velocity = noisy_flow().isel(y=slice(4, 16), x=slice(4, 16))
     at = np.argwhere(np.isfinite(velocity["vx"].values).all(0))[40]

@@ -30,12 +30,10 @@ def said(*command: object) -> str:
     return done.stdout
 
 
-@pytest.mark.slow
 def test_programs_that_follow_the_cf_conventions(folder: Path) -> None:
     said(READERS / "cf/bin/python", ROOT / "tests/support/readers_cf.py", folder, "cf_xarray", "iris", "checker")
 
 
-@pytest.mark.slow
 def test_gdal_has_place_unit_and_nodata(folder: Path) -> None:
     """QGIS opens what its GDAL opens."""
     python = READERS / "gdal/bin/python"
@@ -51,7 +49,6 @@ def test_gdal_has_place_unit_and_nodata(folder: Path) -> None:
                 np.testing.assert_array_equal(np.array(found["values"], float), expected[name])
 
 
-@pytest.mark.slow
 def test_map_widgets_read_stores(folder: Path) -> None:
     program = READERS / "readers.mjs"
     program.write_text((ROOT / "tests/support/readers.mjs").read_text())  # beside the packages that it imports

@@ -114,6 +114,7 @@ def convert(serve, tmp_path, monkeypatch):
     monkeypatch.setitem(real_data.CONVERTERS, "tables", write_tables)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("convert")
 def test_a_set_is_converted_once_and_a_lost_file_is_made_again(serve, tmp_path):
     for _ in range(2):
@@ -185,6 +186,7 @@ def test_real_sets_are_made_from_their_published_files(data, tmp_path, monkeypat
             assert hash_content(tmp_path / "data" / file.path) == hash_content(data / file.path)
 
 
+@pytest.mark.slow
 def test_every_set_states_its_source_licence_credit_and_checksums():
     entries = yaml.safe_load((real_data.LISTS / "sets.yaml").read_text(encoding="utf-8"))
     for data_set in real_data.read_sets():

@@ -78,7 +78,6 @@ items = [make_item(k, date) for k, date in enumerate(("2021-07-01", "2021-07-11"
 """Ice that moves 3 m a day to the west, in pixels of 10 m."""
 
 
-@pytest.mark.slow
 def test_a_sensor(tree: Path) -> None:
     follow(tree, "A sensor")
     program = """
@@ -94,7 +93,6 @@ print(len(items), *velocity["mission_img1"].values, *velocity["satellite_img1"].
     assert run(tree, WORLD + program).split() == ["2", "M", "1"]
 
 
-@pytest.mark.slow
 def test_an_archive(tree: Path) -> None:
     follow(tree, "An archive")
     program = """
@@ -104,7 +102,6 @@ print(og.catalog.endpoints()["myarchive"].collections["sentinel-2-l2a"], *og.cat
     assert run(tree, program).split() == ["s2-l2a", "https://stac.example.org/v1"]
 
 
-@pytest.mark.slow
 def test_a_matching_kernel(tree: Path) -> None:
     follow(tree, "A matching kernel")
     program = """
@@ -119,7 +116,6 @@ print(np.nanmedian(og.open_velocity("velocity.zarr")["vx"]))
     assert float(run(tree, WORLD + program)) == pytest.approx(-3 * 365, abs=1)
 
 
-@pytest.mark.slow
 def test_a_filter(tree: Path) -> None:
     follow(tree, "A filter")
     program = """
@@ -152,7 +148,6 @@ for year, slope in ((2015, 1), (2020, 2)):
 """Two planes that rise by 1 m and 2 m a pixel, with one void at the edge of a tile."""
 
 
-@pytest.mark.slow
 def test_a_kind_of_result(tree: Path) -> None:
     follow(tree, "A kind of result")
     (usage,) = re.findall(r"^```python\n(.*?)^```$", SECTIONS["A kind of result"], re.MULTILINE | re.DOTALL)

@@ -10,13 +10,14 @@ import rasterio
 from support import ROOT
 from support.rhone import NEEDS_DATA, PUBLISHED, run_study
 
-pytestmark = [pytest.mark.slow, NEEDS_DATA]
+pytestmark = NEEDS_DATA
 
 PAGE = (ROOT / "docs/rhone.md").read_text(encoding="utf-8")
 NUMBER = re.compile(r" *(-?\d+(?:\.\d+)?)")
 SEASONAL, MAYBE_STUCK = 1, 32
 
 
+@pytest.mark.slow
 def test_the_files_come_as_published_and_with_their_credit() -> None:
     study = run_study()
     files = list(PUBLISHED.glob("*/*"))

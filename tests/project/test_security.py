@@ -219,6 +219,7 @@ def test_a_server_leads_to_no_other_host(world: World, tmp_path: Path, how: str)
         assert asked == []
 
 
+@pytest.mark.slow
 def test_a_cube_asks_only_the_hosts_of_its_images(world: World, tmp_path: Path) -> None:
     folder = world.items_file.parent
     with range_server(folder) as images, range_server(folder) as others:
@@ -303,7 +304,6 @@ def test_the_source_executes_and_unpickles_nothing() -> None:
 BOMB = "a: &a [x, x, x]\n" + "".join(f"{b}: &{b} [*{a}, *{a}, *{a}]\n" for a, b in zip("abcdefgh", "bcdefghi"))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("text", [BOMB, "a: !!python/object/apply:os.system ['true']", "[" * 5000])
 def test_yaml_is_plain_and_small(tmp_path: Path, text: str) -> None:
     path = tmp_path / "x.yaml"
@@ -456,7 +456,6 @@ def test_a_password_in_an_address_of_an_image_is_refused_unsaid(world: World) ->
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_the_audit_finds_what_is_too_old(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     path = ROOT / ".ci/audit.py"
     spec = importlib.util.spec_from_file_location("audit", path)

@@ -71,7 +71,6 @@ def pages(site: Path) -> dict[str, Page]:
     return {str(p.relative_to(site)): Page(p.read_text()) for p in sorted(site.rglob("*.html"))}
 
 
-@pytest.mark.slow
 def test_every_page_has_a_place_in_the_navigation() -> None:
     def leaves(node: Any) -> list[str]:
         if isinstance(node, str):
@@ -84,7 +83,6 @@ def test_every_page_has_a_place_in_the_navigation() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_nothing_is_fetched_from_elsewhere(site: Path, pages: dict[str, Page]) -> None:
     assert len(pages) > len(list(DOCS.glob("*.md")))
     for name, page in pages.items():
@@ -96,7 +94,6 @@ def test_nothing_is_fetched_from_elsewhere(site: Path, pages: dict[str, Page]) -
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize("method", ["tracking", "flow", "inversion"])
 def test_equations_are_mathml(pages: dict[str, Page], method: str) -> None:
     text = (DOCS / f"{method}.md").read_text()
@@ -110,7 +107,6 @@ def test_equations_are_mathml(pages: dict[str, Page], method: str) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_links_within_the_site_lead_somewhere(site: Path, pages: dict[str, Page]) -> None:
     dead = {
         (name, link)
@@ -122,7 +118,6 @@ def test_links_within_the_site_lead_somewhere(site: Path, pages: dict[str, Page]
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_the_reference_has_whole_docstrings(pages: dict[str, Page]) -> None:
     words = "Velocity to search around"  # of an argument of `track`
     assert words in pages["api/index.html"].text
@@ -130,7 +125,6 @@ def test_the_reference_has_whole_docstrings(pages: dict[str, Page]) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_no_markdown_is_left_in_a_page(pages: dict[str, Page]) -> None:
     for name, page in pages.items():
         assert "```" not in page.text, name
@@ -139,7 +133,6 @@ def test_no_markdown_is_left_in_a_page(pages: dict[str, Page]) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_pages_and_notebooks_beside_the_folder_are_there(site: Path, pages: dict[str, Page]) -> None:
     assert {"ARCHITECTURE/index.html", "SECURITY/index.html", "deploy/index.html"} <= set(pages)
     assert (ROOT / "README.md").read_text().splitlines()[-1] in pages["index.html"].text
@@ -150,7 +143,6 @@ def test_pages_and_notebooks_beside_the_folder_are_there(site: Path, pages: dict
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_figures_come_from_their_script(tmp_path: Path) -> None:
     spec = importlib.util.spec_from_file_location("figures", DOCS / "figures.py")
     assert spec is not None

@@ -6,6 +6,7 @@ from benchmarks.maps import stakes
 import ogive as og
 
 
+@pytest.mark.slow
 @pytest.mark.real("truth/glamos_stakes", "truth/glamos_stakes/rhone_pairs.zarr", "imagery/swiss_s2_rhone")
 def test_the_map_of_rhone_holds_the_stakes_within_tight_errors(data):
     """The pairs are stored, so a change of the matcher or the filters does not show here."""
@@ -19,6 +20,7 @@ def test_the_map_of_rhone_holds_the_stakes_within_tight_errors(data):
     assert scores["median 1σ"] < 5.5
 
 
+@pytest.mark.slow
 @pytest.mark.real("truth/glamos_stakes", "truth/glamos_stakes/rhone_pairs.zarr", "imagery/swiss_s2_rhone")
 def test_a_year_of_stuck_pairs_does_not_stop_the_tongue_with_confidence(data):
     """A stake at 2,355 m moved 28 to 33 m/yr in each year. Two of the three long pairs of its cell read under 10."""

@@ -36,7 +36,6 @@ def run_blocks(first: str, caplog: pytest.LogCaptureFixture) -> dict[str, Any]:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_the_page_runs_against_local_servers(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -66,7 +65,6 @@ def test_the_page_runs_against_local_servers(
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_the_page_runs_without_a_network(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:

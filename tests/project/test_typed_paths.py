@@ -56,7 +56,6 @@ def import_full_name(name: str) -> str:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_mypy_finds_every_documented_name(tmp_path) -> None:
     statements = sorted({statement for text in read_documents() for statement in list_statements(text)})
     assert len(statements) > 100

@@ -150,7 +150,6 @@ def test_a_pangeo_image_keeps_its_packages_but_for_obstore() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_every_dependency_is_imported() -> None:
     imported = ""
     for path in (ROOT / "src" / "ogive").rglob("*.py"):

@@ -16,7 +16,7 @@ from ogive.scenes.local import local_items, write_items
 from support import ROOT
 from support.mirror import mirror
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.slow, pytest.mark.real]
 DOCS = ROOT / "docs"
 
 
@@ -55,7 +55,6 @@ def trunk(config: run.RunConfig, raw: xr.Dataset) -> xr.DataArray:
     return mask
 
 
-@pytest.mark.slow
 def test_one_pair_of_whole_scenes(raw: xr.Dataset) -> None:
     assert dict(raw.sizes) == {"mid_date": 1, "y": 135, "x": 212}
     assert float(raw["date_dt"][0]) == pytest.approx(16, abs=0.01)
@@ -63,7 +62,6 @@ def test_one_pair_of_whole_scenes(raw: xr.Dataset) -> None:
     assert raw["date_center"].values[0] == pd.Timestamp(raw["date_center"].values[0]).floor("us")
 
 
-@pytest.mark.slow
 def test_rock_stands_still_after_the_correction(
     config: run.RunConfig, raw: xr.Dataset, velocity: xr.Dataset, finished: run.RunResult
 ) -> None:
@@ -85,7 +83,6 @@ def test_rock_stands_still_after_the_correction(
     assert (np.abs(velocity["vx"].values[0][still.values]) < 3 * error).mean() > 0.9
 
 
-@pytest.mark.slow
 def test_errors_of_single_vectors_cover_withheld_rock(
     config: run.RunConfig, raw: xr.Dataset, velocity: xr.Dataset
 ) -> None:
@@ -97,7 +94,6 @@ def test_errors_of_single_vectors_cover_withheld_rock(
     assert 0.92 < scores["coverage_95"] < 0.98
 
 
-@pytest.mark.slow
 def test_a_band_pass_is_no_better_on_real_rock(config: run.RunConfig, finished: run.RunResult) -> None:
     cube = og.open_cube(local_items(finished.report.parents[1]), "pan")
     pairs, spread = og.make_pairs(cube, days=(15, 17)), {}
@@ -111,7 +107,6 @@ def test_a_band_pass_is_no_better_on_real_rock(config: run.RunConfig, finished: 
     assert spread["high_pass"] < spread["band_pass"]
 
 
-@pytest.mark.slow
 def test_the_trunk_is_seen_and_gaps_are_explained(raw: xr.Dataset, velocity: xr.Dataset, trunk: xr.DataArray) -> None:
     valid = np.isfinite(velocity["vx"].values[0])
     assert valid[trunk.values].mean() > 0.9
@@ -123,7 +118,6 @@ def test_the_trunk_is_seen_and_gaps_are_explained(raw: xr.Dataset, velocity: xr.
     assert ((velocity["flag"].values[0][trunk.values] & flags.RIM) > 0).mean() < 0.01
 
 
-@pytest.mark.slow
 def test_the_outline_holds_ice_only(config: run.RunConfig, raw: xr.Dataset, trunk: xr.DataArray) -> None:
     assert config.stable.rock is not None
     rock = masks.outlines(config.stable.rock, raw, crs=config.stable.crs)
@@ -132,7 +126,6 @@ def test_the_outline_holds_ice_only(config: run.RunConfig, raw: xr.Dataset, trun
     assert float((rock & trunk).sum() / trunk.sum()) < 0.005
 
 
-@pytest.mark.slow
 def test_speed_along_the_trunk(config: run.RunConfig, velocity: xr.Dataset) -> None:
     profile = view.speed_profile(velocity, config.profile, spacing=100.0)[1].set_index("distance")
     basin, front = profile.loc[0:8000], profile.loc[14000:17000]
@@ -146,7 +139,6 @@ def test_speed_along_the_trunk(config: run.RunConfig, velocity: xr.Dataset) -> N
     assert profile.loc[12000:13000, "v"].isna().all()  # the icefall
 
 
-@pytest.mark.slow
 def test_smaller_chips_see_the_same_motion(raw: xr.Dataset, trunk: xr.DataArray, finished: run.RunResult) -> None:
     """The speed of the trunk is not an artefact of the chip: another size, raw matches against raw matches."""
     cube = og.open_cube(local_items(finished.report.parents[1]), "pan")
@@ -163,7 +155,6 @@ def test_smaller_chips_see_the_same_motion(raw: xr.Dataset, trunk: xr.DataArray,
         assert abs(np.median(difference[both])) < 20  # [m/yr], of 5000
 
 
-@pytest.mark.slow
 def test_the_report_reads_well(finished: run.RunResult) -> None:
     text = finished.report.read_text()
     assert "1 pair of 2 scenes" in text
@@ -173,7 +164,6 @@ def test_the_report_reads_well(finished: run.RunResult) -> None:
     assert (finished.report.parent / "map.png").stat().st_size > 100_000
 
 
-@pytest.mark.slow
 def test_the_tutorial_shows_what_its_code_gives(data: Path, tmp_path: Path) -> None:
     with mirror(tmp_path / "mirror"):
         names = runpy.run_path(str(DOCS / "first_map.py"))["run_page"](og.fetch_tutorial(tmp_path))

@@ -19,8 +19,6 @@ from ogive.testing.radar import make_radar_world, radar_series, write_rtc
 from support.matching import match
 from support.servers import remote_range_server
 
-pytestmark = pytest.mark.slow
-
 
 def stacked(kernel, power):
     return kernel.match_stack(list(pairwise(kernel.prepare(im, np.isfinite(im)) for im in 10 * np.log10(power))))
@@ -33,6 +31,7 @@ def test_speckle_has_its_looks_and_fades(looks):
     np.testing.assert_allclose(np.corrcoef(power)[0], [1, 0.8**2, 0.8**4], atol=0.04)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("coherence", "goal"), [(0.7, 0.10), (0.0, 0.25)])
 def test_stacks_meet_the_goal_and_know_their_errors(coherence, goal):
     power = radar_series((480, 480), 4, dy=0.37, dx=-1.82, coherence=coherence)
@@ -48,6 +47,7 @@ def test_stacks_meet_the_goal_and_know_their_errors(coherence, goal):
     assert 0.91 < np.mean(abs(error) < 1.96 * sigma) < 0.99
 
 
+@pytest.mark.slow
 def test_speckle_alone_is_not_taken_for_motion():
     assert np.isnan(stacked(Speckle(), radar_series((480, 480), 4, texture=0, coherence=0))["dx"]).mean() > 0.99
 
@@ -70,6 +70,7 @@ def world(tmp_path_factory):
     return folder, vx.reshape(-1, 16).mean(1)[:, None]
 
 
+@pytest.mark.slow
 def test_stacks_are_the_default_with_the_same_bits_in_any_tiles(world):
     cube = og.open_cube(og.local_items(world[0]))
     pairs = og.make_pairs(cube)
@@ -82,6 +83,7 @@ def test_stacks_are_the_default_with_the_same_bits_in_any_tiles(world):
         assert "stack_count" not in og.track(cube, pairs, **single)
 
 
+@pytest.mark.slow
 def test_scenes_on_a_server_give_the_same_vectors(world, tmp_path):
     items = list(og.local_items(world[0]))[1:]
     expected = og.track(og.open_cube(items), og.make_pairs(items))["vx"].values
@@ -93,6 +95,7 @@ def test_scenes_on_a_server_give_the_same_vectors(world, tmp_path):
     np.testing.assert_allclose(og.open_velocity(tmp_path / "v.zarr")["vx"], expected, rtol=1e-3, atol=0.1)
 
 
+@pytest.mark.slow
 def test_the_run_file_of_init_takes_radar_and_its_step_is_no_flow(world, tmp_path, monkeypatch):
     folder, vx = world
     text = runfile.template().replace("source: earth-search", f"source: {folder}").replace("stack: null", "stack: 999D")

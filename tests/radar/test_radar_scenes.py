@@ -84,6 +84,7 @@ def test_no_rule_pairs_another_orbit_direction_or_polarisation(other):
         og.make_pairs(items[:2], same_orbit=False)
 
 
+@pytest.mark.slow
 def test_two_satellites_are_paired_on_request_and_stacked_in_one_order():
     items = [rtc(6 * k, satellite="AC"[k % 2]) for k in range(5)]
     assert og.make_pairs(items)["date_dt"].tolist() == [12, 12, 12]
@@ -150,6 +151,7 @@ def test_slices_are_one_scene_without_a_seam_and_each_is_signed(tmp_path):
         assert_decibels(image(items, sign=lambda href: href.replace("locked", "")))
 
 
+@pytest.mark.slow
 def test_a_slice_in_the_next_zone_lands_in_its_place(tmp_path):
     power = 1 + np.indices(POWER.shape).sum(0) / 10
     whole = rtc(href=write_rtc(tmp_path / "whole.tif", power))
@@ -200,6 +202,7 @@ def test_opera_bursts_lose_their_layover_and_shadow(tmp_path):
     assert_decibels(image(items), np.where(mask > 0, np.nan, DB))
 
 
+@pytest.mark.slow
 def test_gcov_from_a_folder_and_from_items(tmp_path):
     for cycle, look in enumerate(("Left", "Left", "Right")):
         write_gcov(tmp_path, cycle, look)
@@ -246,6 +249,7 @@ def test_bad_files_are_named_and_the_rest_is_taken(tmp_path):
         assert cure in items.extra_fields[LEFT_OUT][str(path)]
 
 
+@pytest.mark.slow
 def test_pairs_across_the_onset_of_melt_are_left_out(tmp_path):
     wet = POWER.copy()
     wet[20:40] /= 5

@@ -193,6 +193,7 @@ def test_uncertain_cells_are_not_the_fastest_and_a_small_part_gives_no_mean():
     assert describe_speed(found, has_outlines=True).endswith("too little was measured for a mean")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("width", "strips", "warns"), [(15, False, True), (15, True, False), (60, False, False)])
 def test_square_chips_on_narrow_ice_get_a_warning(tmp_path, caplog, width, strips, warns):
     valley = Valley(tmp_path, [(60, width, 100.0)])
@@ -202,6 +203,7 @@ def test_square_chips_on_narrow_ice_get_a_warning(tmp_path, caplog, width, strip
     assert ("narrower than the square chips that matched it (320 m)" in caplog.text) == warns
 
 
+@pytest.mark.slow
 def test_a_narrow_glacier_is_not_hidden_by_a_wide_one(tmp_path, caplog):
     valley = Valley(tmp_path, [(0, 170, 100.0)])
     left, bottom, _, _ = valley.outlines().total_bounds
@@ -245,6 +247,7 @@ def test_in_a_terminal_a_long_step_takes_one_line(monkeypatch):
     assert len(last) > len(still)
 
 
+@pytest.mark.slow
 def test_steps_of_a_later_version_are_cited_too(moving):
     cube, _ = moving()
     matches = og.track(cube, og.make_pairs(cube), og.NCC(chip=16, search=3, step=8))
@@ -260,6 +263,7 @@ def test_steps_of_a_later_version_are_cited_too(moving):
         assert re.search(f"ogive 0.1.0 .* after the matching used ogive {og.__version__}", og.methods(later).text)
 
 
+@pytest.mark.slow
 def test_pairs_that_are_corrected_after_a_fusion_are_not_called_uncorrected(moving):
     cube, _ = moving(vy=0.0, vx=0.1)
     matches = og.track(cube, og.make_pairs(cube), og.NCC(chip=16, search=3, step=8)).compute()

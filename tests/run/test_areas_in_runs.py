@@ -34,6 +34,8 @@ from ogive.testing.velocity_cubes import velocity_cube
 from support.images import valley, write_images
 from support.runs import plain_report
 
+pytestmark = pytest.mark.slow
+
 SPEED = 300.0
 TRUNK = box(420600, 5148500, 422000, 5148900)
 ROCK = box(420600, 5149500, 422000, 5149700)
@@ -90,7 +92,6 @@ def copied(result: run.RunResult, tmp_path: Path) -> Iterator[Path]:
         yield shutil.copytree(result.report.parent, tmp_path / "result")
 
 
-@pytest.mark.slow
 def test_a_run_writes_the_means_and_their_change(result: run.RunResult) -> None:
     files = {path.name: path for path in result.files}
     assert sorted(files) == sorted(path.name for path in (result.report.parent / "areas").iterdir())
@@ -108,7 +109,6 @@ def test_a_run_writes_the_means_and_their_change(result: run.RunResult) -> None:
     assert len(json.loads(result.to_json())["files"]) == len(files)
 
 
-@pytest.mark.slow
 def test_the_report_shows_them_and_the_errors(result: run.RunResult) -> None:
     page = result.report.read_text()
     titles = ("Mean speed of the glaciers", "Means of the gates", "Change of speed", "Change of polygons")
@@ -122,7 +122,6 @@ def test_the_report_shows_them_and_the_errors(result: run.RunResult) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_errors_that_fail_their_check_lead_the_report(
     result: run.RunResult, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -141,7 +140,6 @@ def test_errors_that_fail_their_check_lead_the_report(
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize("find", [True, False])
 def test_the_program_and_the_run_file_repeat_the_run(folder: Path, copied: Path, find: bool) -> None:
     config = load(folder, output=str(copied), stable={"find": find}, areas={"gates": {"gate": GATE}})
@@ -161,7 +159,6 @@ def test_the_program_and_the_run_file_repeat_the_run(folder: Path, copied: Path,
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_measure_takes_geometries(folder: Path, copied: Path) -> None:
     settings = {name: SECTIONS[name] for name in ("kernel", "pairs", "correct", "invert")}
     areas = {"glaciers": gpd.read_file(folder / "glaciers.gpkg")[1:], "lines": {"a": LineString(GATE)}, "every": "20D"}
@@ -171,7 +168,6 @@ def test_measure_takes_geometries(folder: Path, copied: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_file_that_has_gone_costs_only_its_table(copied: Path) -> None:
     (copied / "run.json").write_text((copied / "run.json").read_text().replace("glaciers.gpkg", "gone.gpkg"))
     result = run.report(copied)
@@ -214,7 +210,6 @@ def test_a_result_never_replaces_its_input(folder: Path, tmp_path: Path) -> None
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_the_commands_give_the_tables_of_the_run(folder: Path, result: run.RunResult, tmp_path: Path) -> None:
     output = result.report.parent
     outlines = folder / "glaciers.gpkg"
@@ -232,7 +227,6 @@ def test_the_commands_give_the_tables_of_the_run(folder: Path, result: run.RunRe
     assert "significantly faster" in invoke("change", output, *periods).stdout
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [

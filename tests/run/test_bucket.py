@@ -28,7 +28,6 @@ from support.pods import HOME, pods
 from support.runs import answer_only, blank_pictures, plain_report
 from support.valley import Valley, write
 
-pytestmark = pytest.mark.slow
 SETTINGS = {"kernel": {"max_shift": 32}, "cube": {"buffer": 3000}, "progress": False}
 
 
@@ -93,6 +92,7 @@ def invoke(*words):
     return result.stdout
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("no_pictures")
 def test_a_bucket_gets_the_files_of_a_folder_and_another_machine_goes_on(bucket, tmp_path, monkeypatch):
     valley = make_valley(tmp_path)
@@ -196,6 +196,7 @@ def test_workers_without_the_users_home_get_copies_of_images_and_dems(bucket, tm
     assert {"20220601.tif", "dem_2012-07-01.tif", "ice.gpkg"} <= copies
 
 
+@pytest.mark.slow
 def test_a_changed_file_is_copied_again_and_a_lost_copy_is_no_lost_scene(bucket, tmp_path):
     file, folder = tmp_path / "a.tif", bucket / "copies"
 
@@ -215,6 +216,7 @@ def test_a_changed_file_is_copied_again_and_a_lost_copy_is_no_lost_scene(bucket,
         find_readable(str(file))
 
 
+@pytest.mark.slow
 def test_a_path_in_a_bucket_is_a_text_for_other_libraries(bucket):
     path = bucket / "some" / "file.txt"
     assert isinstance(path, BucketPath)

@@ -23,8 +23,6 @@ from ogive.track.ladder import ladder_pairs
 from support.runs import plain_report, skip_error_check
 from support.valley import LEFT, TOP, Valley
 
-pytestmark = pytest.mark.slow
-
 OWN, NEIGHBOUR = LEFT + 1200, LEFT + 5000
 POINT = {"x": NEIGHBOUR, "y": TOP - 1000}
 
@@ -53,6 +51,7 @@ def measure(valley, **settings):
     return og.measure(valley.outlines()["rgi_id"][0], **list_settings(valley, **settings))
 
 
+@pytest.mark.slow
 def test_a_glacier_gets_its_speed_and_its_neighbour_a_flag(valley, caplog):
     result = measure(valley, points={"beside": (POINT["x"], POINT["y"])})
     pairs, mean, series = (data.compute() for data in (result.open_velocity(), result.open_map(), result.open_series()))
@@ -88,6 +87,7 @@ def test_a_place_that_is_named_too_late_gets_a_warning(valley, caplog):
     assert "needs cells beyond" in caplog.text
 
 
+@pytest.mark.slow
 def test_only_an_outline_limits_the_cells(valley):
     outline = valley.outlines().to_crs(4326).geometry[0]
     query = {"source": str(valley.folder / "images"), "aoi": shapely.geometry.mapping(outline)}
@@ -120,6 +120,7 @@ def test_a_run_that_an_earlier_version_began_keeps_its_method():
     assert Choices(begun_since_0_2=True).kernel(config) == og.Multipass()
 
 
+@pytest.mark.slow
 def test_a_dense_run_is_thinned_in_each_orbit_and_a_new_image_adds_pairs():
     dates = pd.date_range("2023-01-02", "2024-12-25", freq="10D")
     items = [*lattice.tile_items("32TLR", dates, orbit=65), *lattice.tile_items("32TLR", dates.shift(3, "D"), orbit=8)]
@@ -142,6 +143,7 @@ def test_a_dense_run_is_thinned_in_each_orbit_and_a_new_image_adds_pairs():
     assert thin_run_pairs(sparse, cube, choices) is sparse
 
 
+@pytest.mark.slow
 def test_a_thinned_run_is_resumed_and_updated(tmp_path):
     valley = Valley(tmp_path, [(16, 32, 30.0)], (64, 64))
     valley.images(*range(0, 140, 10))

@@ -13,6 +13,8 @@ from ogive.run._change import describe_change
 from ogive.run._html import figures
 from support.changing import BOX, WEST, list_days, make_changing, season
 
+pytestmark = pytest.mark.slow
+
 AREA = shapely.box(*BOX)
 CHANGES = {
     "steady": (2, lambda day: 100, "^$"),

@@ -24,6 +24,7 @@ def test_many_images_are_checked_across_the_flow():
     assert "| RMSE (m/yr) |" in to_markdown(table)
 
 
+@pytest.mark.slow
 def test_errors_that_fail_get_a_factor_and_advice():
     velocity, _, _ = make_valley(9, honest=False)
     text, table, failed = check_errors(velocity, velocity, None, None)
@@ -36,6 +37,7 @@ def test_errors_that_fail_get_a_factor_and_advice():
     assert check_errors(widened, widened, None, None).table["errors"].item() == "consistent"
 
 
+@pytest.mark.slow
 def test_a_check_of_what_sized_the_errors_says_so():
     raw, ice, rock = make_valley(9, honest=False)
     raw = raw.drop_vars(["vx_registration_error", "vy_registration_error"])
@@ -61,6 +63,7 @@ def test_few_images_and_stagnant_ice_are_checked_on_withheld_ground(images, movi
     assert "not independent: this ground was chosen by the same pairs" in found.text
 
 
+@pytest.mark.slow
 def test_no_check_comes_with_a_reason():
     raw, ice, rock = make_valley(2)
     text, table, failed = check_errors(raw, raw, None, ice)

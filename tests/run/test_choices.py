@@ -92,12 +92,14 @@ def scenes(days: Any, **columns: Any) -> pd.DataFrame:
     )
 
 
+@pytest.mark.slow
 def test_pairs_grow_with_the_scenes_and_not_with_their_square() -> None:
     pairs = ladder_pairs(scenes(np.arange(0, 3650, 5)))
     assert pairs.groupby("i1").size().max() == 11
     assert set(pairs.loc[pairs["i1"] == 0, "date_dt"]) == {5, 10, 15, 20, 30, 35, 55, 60, 360, 365, 370}
 
 
+@pytest.mark.slow
 def test_clear_scenes_are_preferred_and_other_rules_hold() -> None:
     table = scenes([0, 15, 20, 25], cloud_cover=[0, 90, 5, 10])
     assert ladder_pairs(table, [(5, 25, 2)]).query("i1 == 0")["date_dt"].tolist() == [20, 25]
@@ -106,6 +108,7 @@ def test_clear_scenes_are_preferred_and_other_rules_hold() -> None:
     assert len(ladder_pairs(table, rules=og.PairRules(max_per_scene=1))) == 2
 
 
+@pytest.mark.slow
 def test_scenes_in_no_range_form_a_chain_and_tiles_of_one_overpass_no_pair() -> None:
     assert ladder_pairs(scenes([0, 700, 1500, 11000]))["date_dt"].tolist() == [700, 800, 9500]
     assert ladder_pairs(scenes([0, 0.25]))["date_dt"].tolist() == [0.25]
@@ -121,7 +124,6 @@ def test_fast_ice_gets_short_pairs_and_a_long_one_for_each_scene(tmp_path: Path)
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_slow_ice_gets_pairs_of_a_year_and_its_speed(tmp_path: Path) -> None:
     write_images(tmp_path / "images", TWO_SUMMERS, valley(20.0), offset=0.5)
     result = measure(tmp_path)
@@ -141,7 +143,6 @@ def test_a_scene_with_both_gets_both(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_chosen_pairs_stay_within_a_fixed_search_and_given_ones_stay(tmp_path: Path) -> None:
     write_images(tmp_path / "images", TWO_SUMMERS, valley(600.0))
     # 600 m/yr are 8 px in 50 days.
@@ -186,7 +187,6 @@ def test_two_images_give_a_map_and_no_series(tmp_path: Path, days: int, pixel: f
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_period_shorter_than_a_window_gives_no_series_until_an_update(tmp_path: Path) -> None:
     write_images(tmp_path / "images", [0, 6, 12], valley(900.0))
     assert "no window" in measure(tmp_path).notes["Time series"]
@@ -199,7 +199,6 @@ def test_a_period_shorter_than_a_window_gives_no_series_until_an_update(tmp_path
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_the_range_grows_with_the_ice_unless_it_is_given(tmp_path: Path) -> None:
     """240 px in two years."""
     ice = slice(128, 384)
@@ -244,7 +243,6 @@ def test_found_ground_is_neither_water_nor_steep(finished: Path, tmp_path: Path)
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_uncorrected_pairs_are_named_everywhere(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     write_images(tmp_path / "images", [0, 16], valley(900.0))
     titles = []
@@ -266,7 +264,6 @@ def test_uncorrected_pairs_are_named_everywhere(tmp_path: Path, caplog: pytest.L
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_the_command_maps_two_images_and_says_what_is_missing(tmp_path: Path) -> None:
     write_images(tmp_path / "images", [0, 16], valley(900.0))
     (tmp_path / "run.yaml").write_text("output: result\nsearch: {source: images}\nstable: {find: false}\n")
@@ -284,7 +281,6 @@ def test_the_command_maps_two_images_and_says_what_is_missing(tmp_path: Path) ->
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_ice_that_leaves_a_fixed_search_is_reported(tmp_path: Path) -> None:
     write_images(tmp_path / "images", [0, 16], valley(4000.0))
     with mock.patch.object(summary, "write", DRAW):
@@ -294,7 +290,6 @@ def test_ice_that_leaves_a_fixed_search_is_reported(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_an_interrupted_run_keeps_its_choices(finished: Path, tmp_path: Path) -> None:
     shutil.copytree(finished / "images", tmp_path / "images")
 
@@ -313,7 +308,6 @@ def test_an_interrupted_run_keeps_its_choices(finished: Path, tmp_path: Path) ->
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_an_update_keeps_old_pairs_and_measures_a_surge(finished: Path, tmp_path: Path) -> None:
     folder = shutil.copytree(finished, tmp_path / "job")
     # From day 30 to day 40 the ice moves ten times as far as before.
@@ -329,7 +323,6 @@ def test_an_update_keeps_old_pairs_and_measures_a_surge(finished: Path, tmp_path
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_pair_that_lost_its_place_can_still_be_repaired(tmp_path: Path) -> None:
     write_images(tmp_path / "images", [0, 20, 24], valley(900.0))
     quick = {"kernel": {"search": 16, "refine": "quadric"}, "invert": None}
@@ -344,7 +337,6 @@ def test_a_pair_that_lost_its_place_can_still_be_repaired(tmp_path: Path) -> Non
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_cluster_and_the_program_of_a_session_give_the_same_stores(finished: Path, tmp_path: Path) -> None:
     shutil.copytree(finished / "images", tmp_path / "images")
     with og.cluster.connect("local", workers=1, processes=False, silence_logs=50) as client:
@@ -358,7 +350,6 @@ def test_a_cluster_and_the_program_of_a_session_give_the_same_stores(finished: P
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize("kernel", [{}, {"chip": 24}])
 def test_a_run_of_the_version_that_chose_nothing_continues_as_it_began(tmp_path: Path, kernel: dict[str, int]) -> None:
     """That version left matches of NCC alone in the folder until they were finished."""
@@ -381,6 +372,7 @@ def test_a_run_of_the_version_that_chose_nothing_continues_as_it_began(tmp_path:
     assert not (output / "choices.json").exists()
 
 
+@pytest.mark.slow
 def test_measure_takes_what_search_and_a_run_file_take(tmp_path: Path) -> None:
     images = write_images(tmp_path / "images", [0, 10, 400], valley(900.0))
     area = gpd.GeoSeries([box(420500, 5148000, 422000, 5149500)], crs=32632)

@@ -19,6 +19,8 @@ from support import long
 from support.images import valley, write_images
 from support.runs import plain_report
 
+pytestmark = pytest.mark.slow
+
 AREA = (420000.0, 5147440.0, 422560.0, 5150000.0)
 ALL, WEST, EAST = (0, 256), (0, 128), (128, 256)
 
@@ -72,7 +74,6 @@ def test_ground_without_annual_pairs_gets_other_long_ones(tmp_path: Path) -> Non
     assert pair_days(cube, DEFAULT_BASELINES) - pair_days(cube, DEFAULT_BASELINES, None) == {(0, 600), (10, 600)}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_earlier", [False, *long(True)])
 def test_a_begun_run_keeps_its_pairs(tmp_path: Path, is_earlier: bool) -> None:
     images = write_strips(tmp_path / "images", {0: ALL, 13: WEST, 19: WEST, 25: ALL})

@@ -17,6 +17,8 @@ from ogive.run import summary
 from ogive.run.demo import demo
 from ogive.testing.plan import WorldSpec
 
+pytestmark = pytest.mark.slow
+
 # Slow ice, because a small glacier of the usual speed would shear more than any real one.
 SPEC = WorldSpec(
     size_km=(2.2, 2.8),
@@ -49,7 +51,6 @@ def files(folder: Path) -> dict[str, bytes]:
     return found
 
 
-@pytest.mark.slow
 def test_pairs_are_right(result: run.RunResult) -> None:
     table = result.tables["Pairs against truth"].set_index("ground")
     ice, rock = table.loc["ice"], table.loc["rock"]
@@ -63,7 +64,6 @@ def test_pairs_are_right(result: run.RunResult) -> None:
         assert 0.7 < ground["in 95 %"] <= 1
 
 
-@pytest.mark.slow
 def test_series_and_map_are_right(result: run.RunResult) -> None:
     table = result.tables["Series against truth"]
     assert list(table["ground"]) == ["ice"] * 2 + ["rock"] * 2
@@ -76,7 +76,6 @@ def test_series_and_map_are_right(result: run.RunResult) -> None:
     assert provenance.read(result.open_velocity())["kernel"]["name"] == "multipass"
 
 
-@pytest.mark.slow
 def test_stable_ground_stands_still_after_the_correction(result: run.RunResult) -> None:
     before, after = result.tables["Stable ground"].to_dict("records")
     for axis in ("vx_median", "vy_median"):
@@ -84,7 +83,6 @@ def test_stable_ground_stands_still_after_the_correction(result: run.RunResult) 
     assert after["vectors"] > 100
 
 
-@pytest.mark.slow
 def test_stores_are_complete(result: run.RunResult) -> None:
     assert result.series is not None
     for path in (result.matches, result.velocity, result.series):
@@ -99,7 +97,6 @@ def test_stores_are_complete(result: run.RunResult) -> None:
     assert "Pairs against truth" in told["tables"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", ["map.png", "series.png"])
 def test_pictures_show_something(result: run.RunResult, name: str) -> None:
     pixels = image.imread(result.report.parent / name)[..., :3]
@@ -123,7 +120,6 @@ class Links(HTMLParser):
         self.loaded += [value or "" for name, value in attrs if name == "href" and tag == "link"]
 
 
-@pytest.mark.slow
 def test_report_stands_alone(result: run.RunResult) -> None:
     text = result.report.read_text()
     page = Links(text)
@@ -137,7 +133,6 @@ def test_report_stands_alone(result: run.RunResult) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_second_call_matches_nothing_again(
     result: run.RunResult, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -167,7 +162,6 @@ def test_a_second_call_matches_nothing_again(
     assert files(tmp_path / "other" / "result") == before
 
 
-@pytest.mark.slow
 def test_another_seed_is_another_world(result: run.RunResult, tmp_path: Path) -> None:
     config = run.load(result.report.parents[1] / "run.yaml")
     assert config.search.aoi == "RGI60-00.00001"

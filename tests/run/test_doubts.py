@@ -54,6 +54,7 @@ def test_yearly_scenes_of_an_icefall_give_a_lower_bound(tmp_path):
     assert "offsets" not in methods
 
 
+@pytest.mark.slow
 def test_glaciers_that_flow_against_each_other_do_not_average_zero():
     """No offset of the images can stop both."""
     pairs = make_changing(np.array([180, 205, 240, 270]), lambda day: np.where(WEST, 25, -25), offset=8.0).pairs
@@ -62,6 +63,7 @@ def test_glaciers_that_flow_against_each_other_do_not_average_zero():
     assert row["v"] > 20
 
 
+@pytest.mark.slow
 def test_stagnant_ice_without_rock_gets_no_significant_mean():
     pairs = make_changing(np.array([180, 205, 240, 270]), lambda day: 0, offset=8.0).pairs
     row = og.areas.table(og.mean_map(pairs), BOX).iloc[0]

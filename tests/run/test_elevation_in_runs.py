@@ -178,7 +178,6 @@ def test_every_flag_of_the_maps_has_plain_words(result: run.RunResult) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_finished_run_is_left_alone_and_its_stores_are_known(result: run.RunResult, folder: Path) -> None:
     before = times_of(result.report.parent)
     with mock.patch("ogive.elevation.coregister", side_effect=AssertionError):
@@ -193,7 +192,6 @@ def test_a_finished_run_is_left_alone_and_its_stores_are_known(result: run.RunRe
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_the_report_needs_no_dem_and_shows_nothing_outdated(copied: Path) -> None:
     output = copied / "velocity"
     with mock.patch("ogive.elevation.open_dems", side_effect=AssertionError):
@@ -208,7 +206,6 @@ def test_the_report_needs_no_dem_and_shows_nothing_outdated(copied: Path) -> Non
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_means_of_an_earlier_method_are_shown_until_they_are_renewed(copied: Path) -> None:
     output, config = copied / "velocity", run.load(copied / "run.yaml")
     path, record = output / "elevation_change.csv", records.load_record(output, "elevation")
@@ -223,7 +220,6 @@ def test_means_of_an_earlier_method_are_shown_until_they_are_renewed(copied: Pat
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_removing_or_adding_the_section_matches_nothing_and_leaves_nothing_stale(copied: Path) -> None:
     output = copied / "velocity"
     kept = times_of(output, "[mvs][ae][tlr]*.zarr/**/*")
@@ -247,7 +243,6 @@ def test_removing_or_adding_the_section_matches_nothing_and_leaves_nothing_stale
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_an_interrupted_update_resumes_and_the_discharge_follows_the_series(copied: Path) -> None:
     output, path = copied / "velocity", change(copied, SMALL, end="2022-08")
     before = pd.read_csv(output / "discharge.csv")["end"].max()
@@ -264,7 +259,6 @@ def test_an_interrupted_update_resumes_and_the_discharge_follows_the_series(copi
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_overwrite_and_a_result_that_fails(copied: Path) -> None:
     west, south, *_ = MASS.glacier.geobox(60.0).boundingbox
     gates = {"007": LINE, "rock": [west + 300, south + 300]}
@@ -276,7 +270,6 @@ def test_overwrite_and_a_result_that_fails(copied: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_single_dem_gives_the_surface_for_an_estimate(copied: Path) -> None:
     section = {"dems": ["dems/dem_20220901.tif"], "thickness": "velocity"}
     run.analyse(run.load(change(copied, section)), progress=False)
@@ -349,6 +342,7 @@ def test_paths_start_at_the_run_file_and_words_stay_words(tmp_path: Path, monkey
     assert json.loads(keywords.model_dump_json())["elevation"]["gates"]["a"]["coordinates"] == LINE
 
 
+@pytest.mark.slow
 def test_the_template_offers_the_section_and_a_region_refuses_it(tmp_path: Path) -> None:
     assert all(f"\n  # {name}: " in runfile.template() for name in ElevationSection.model_fields)
     assert "elevation" not in run.RunConfig.model_validate(yaml.safe_load(runfile.template())).model_dump()
@@ -361,7 +355,6 @@ def test_the_template_offers_the_section_and_a_region_refuses_it(tmp_path: Path)
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_new_max_rate_reaches_the_trend(copied: Path) -> None:
     again = run.run(run.load(change(copied, {"dems": "dems/*.tif", "max_rate": 40})), progress=False)
     assert '"max_rate":40.0' in again.open_dhdt().attrs["provenance"].replace(" ", "")

@@ -20,8 +20,6 @@ from ogive.run.config import RunConfig
 from support.runs import answer_only, plain_report
 from support.valley import LEFT, TEXTURE, TOP, Valley, write
 
-pytestmark = pytest.mark.slow
-
 PIXELS = GeoBox.from_bbox((LEFT, TOP - 2400, LEFT + 2400, TOP), "EPSG:32632", resolution=10)
 
 
@@ -66,6 +64,7 @@ def read_speeds(result):
     return speed["v"], pd.read_csv(result.report.parent / "glaciers.csv")["v"].item(), speed["v_fastest"]
 
 
+@pytest.mark.slow
 def test_a_calving_glacier_is_in_doubt_until_the_advice_is_followed(fjord, tmp_path):
     before = measure(fjord, "RGI60-07.00001", tmp_path, outlines=fjord / "rgi.gpkg")
     assert read_speeds(before)[0] > 600
@@ -84,12 +83,14 @@ def test_a_calving_glacier_is_in_doubt_until_the_advice_is_followed(fjord, tmp_p
     assert not result.open_map()["glacier"].sel(y=slice(TOP - 1480, None)).any()
 
 
+@pytest.mark.slow
 def test_named_water_is_not_the_fastest_ice_of_a_run_without_outlines(fjord, tmp_path):
     result = measure(fjord, None, tmp_path, stable={"water": fjord / "sea.gpkg"})
     assert result.tables["Speed"]["v_fastest"].item() < 1000, "the melange has 1460, and one row of cells is mixed"
     assert "Calving front" not in result.notes
 
 
+@pytest.mark.slow
 def test_what_lies_beyond_a_front_is_no_ice(fjord, tmp_path):
     front = shapely.LineString([(LEFT + 700, TOP - 1440), (LEFT + 1700, TOP - 1440)])
     centreline = shapely.LineString([(LEFT + 1200, TOP - 300), (LEFT + 1200, TOP - 2400)])
@@ -117,6 +118,7 @@ def test_random_matches_are_water_only_where_the_ice_ends(fjord, rows, is_water)
     assert ice_outlines(config, mean).area.sum() == pytest.approx(6400 * (160 if is_water else 240), rel=1e-3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("area", ["file", "Testferner", "G1"])
 def test_a_download_of_glims_gives_the_glacier_of_the_nearest_survey(tmp_path, area):
     valley = Valley(tmp_path, [(60, 40, 200.0), (130, 20, 50.0)], (96, 240), power=20)
@@ -133,6 +135,7 @@ def test_a_download_of_glims_gives_the_glacier_of_the_nearest_survey(tmp_path, a
     assert "of 2016, which is nearer to the images than 2 other versions (1850, 2003)" in result.summary["Ice"]
 
 
+@pytest.mark.slow
 def test_a_pin_beside_the_outline_changes_nothing(tmp_path):
     valley = Valley(tmp_path, [(60, 40, 200.0)], (96, 240), power=20)
     valley.images(0, 30)
@@ -154,6 +157,7 @@ def test_outlines_that_cannot_be_read_are_refused_before_the_matching(fjord, tmp
     assert not (tmp_path / "out").exists()
 
 
+@pytest.mark.slow
 def test_ice_without_any_rock_runs_with_its_outline_as_without_it(tmp_path):
     for day in (0, 30, 60):
         image = ndimage.shift(TEXTURE[:240, :240], (0, 200 * day / 3650), mode="grid-wrap")

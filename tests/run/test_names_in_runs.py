@@ -28,6 +28,7 @@ def cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
         yield folder
 
 
+@pytest.mark.slow
 def test_a_name_becomes_the_id_and_the_title() -> None:
     config = RunConfig(search=SearchSection(aoi="Aletsch"))
     assert (config.search.aoi, config.title) == (ALETSCH, f"Grosser Aletschgletscher ({ALETSCH})")
@@ -53,6 +54,7 @@ def test_an_output_may_be_named_after_its_glacier(tmp_path: Path) -> None:
     assert make_config({"search": {"aoi": "aletsch"}, "output": "aletsch"}, "measure").search.aoi == ALETSCH
 
 
+@pytest.mark.slow
 def test_a_run_keeps_its_glacier_when_more_outlines_arrive(cache: Path) -> None:
     Path("old").mkdir()
     Path("old/run.json").write_text(RunConfig(search={"aoi": "Aletsch"}).model_dump_json(), encoding="utf-8")

@@ -68,6 +68,7 @@ def screen(folder: Path, **options: Any) -> list[str]:
     return find_overcast(items, og.open_cube(items), None)
 
 
+@pytest.mark.slow
 def test_cloud_between_clear_scenes_is_found(tmp_path):
     white = np.full_like(GROUND, 5.0)
     images = {0: cloud(0), 5: GROUND, 10: cloud(1), 15: white, 20: cloud(2), 25: GROUND, 30: cloud(3)}
@@ -93,6 +94,7 @@ def test_no_clear_scene_is_lost(case, tmp_path):
     assert screen(write(tmp_path, CLEAR[case])) == []
 
 
+@pytest.mark.slow
 def test_an_unreadable_scene_is_not_called_overcast(tmp_path):
     items = og.local_items(write(tmp_path, {0: GROUND, 10: GROUND, 20: GROUND}))
     (tmp_path / f"{name_of(10)}.tif").write_bytes(b"damaged")
@@ -109,6 +111,7 @@ def count_pairs(config: run.RunConfig) -> int:
     return run.prepare(config)[1].sizes["mid_date"]
 
 
+@pytest.mark.slow
 def test_a_run_says_why_it_left_a_scene_out_and_never_decides_again(tmp_path, caplog):
     config = make_config(tmp_path)
     with answer_only():
@@ -122,6 +125,7 @@ def test_a_run_says_why_it_left_a_scene_out_and_never_decides_again(tmp_path, ca
     assert reason.startswith("overcast")
 
 
+@pytest.mark.slow
 def test_a_run_of_an_earlier_release_keeps_its_overcast_scenes(tmp_path):
     config = make_config(tmp_path)
     with answer_only(), mock.patch("ogive.run._prepare.find_overcast", return_value=[]):
@@ -133,6 +137,7 @@ def test_a_run_of_an_earlier_release_keeps_its_overcast_scenes(tmp_path):
     assert count_pairs(config) == n_pairs > 3
 
 
+@pytest.mark.slow
 def test_a_run_that_ignores_clouds_keeps_all_scenes(tmp_path):
     assert count_pairs(make_config(tmp_path, cube={"cloud_mask": False})) > 3
 

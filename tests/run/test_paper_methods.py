@@ -50,6 +50,7 @@ def test_the_package_cites_all_its_references_and_no_others():
     assert set(re.findall(r'[@"]([a-z]+\d{4}|ogive)\b', source)) | of_sensors == set(load_references())
 
 
+@pytest.mark.slow
 def test_step_by_step_work_is_described_as_it_was_done(moving, tmp_path):
     cube, _ = moving()
     velocity = og.track(cube, og.make_pairs(cube), og.NCC(chip=16, search=3, step=8)).compute()
@@ -68,6 +69,7 @@ def test_step_by_step_work_is_described_as_it_was_done(moving, tmp_path):
         methods(velocity).write(tmp_path / "paper")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("east", "described_as_moved"), [(60.0, True), (0.0, False)])
 def test_images_that_a_run_has_moved_are_counted(tmp_path, east, described_as_moved):
     og.write(lazy_velocity(), tmp_path / "matches.zarr")

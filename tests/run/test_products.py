@@ -14,6 +14,8 @@ from ogive.run._steps.scenes import list_matched_scenes
 from ogive.scenes.local import write_items
 from support.chaos import archive
 
+pytestmark = pytest.mark.slow
+
 SETTINGS = {"kernel": {"name": "ncc", "chip": 16, "search": 4, "step": 8}, "pairs": {"days": [1, 12]}, "invert": None}
 
 
@@ -76,7 +78,6 @@ def test_without_a_readable_product_the_best_one_is_flagged(items, caplog):
     assert f"scene {best.id} is unreadable" in caplog.text
 
 
-@pytest.mark.slow
 def test_a_run_keeps_its_products_until_it_is_overwritten(items):
     back, late, dead = (reprocess(item) for item in (items[1], items[2], items[3]))
     Path(back.assets["nir"].href).unlink()
@@ -97,7 +98,6 @@ def test_a_run_keeps_its_products_until_it_is_overwritten(items):
     assert list_matched_scenes("out") == list_ids([items[0], back, late, dead])
 
 
-@pytest.mark.slow
 def test_a_copy_of_a_left_out_product_stays_out(items):
     best = reprocess(items[1])
     others = [items[0], *items[2:]]
@@ -106,7 +106,6 @@ def test_a_copy_of_a_left_out_product_stays_out(items):
     assert list_matched_scenes("out") == list_ids(others)
 
 
-@pytest.mark.slow
 def test_matches_that_were_begun_on_another_elevation_model_are_finished(items, caplog):
     for item in items[:2]:
         item.datetime = item.datetime.replace(year=2020)
@@ -119,7 +118,6 @@ def test_matches_that_were_begun_on_another_elevation_model_are_finished(items, 
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_region_falls_back_and_keeps_that_product_until_it_is_overwritten(items, caplog):
     best = reprocess(items[1])
     ice = gpd.GeoDataFrame(geometry=[archive.GRID[24:72, 24:72].geographic_extent.geom], crs=4326)

@@ -120,6 +120,7 @@ def test_report_without_tables_and_figures(tmp_path: Path, frame: pd.DataFrame) 
     assert not {"table", "img", "section"} & {tag for tag, _ in page.tags}
 
 
+@pytest.mark.slow
 def test_bad_input_keeps_the_old_report(tmp_path: Path, frame: pd.DataFrame) -> None:
     path = tmp_path / "r.html"
     before = write(path, frame)
@@ -154,6 +155,7 @@ def test_markdown_keeps_a_named_index_and_its_units(frame: pd.DataFrame) -> None
     assert "only" in counted
 
 
+@pytest.mark.slow
 @given(st.text(alphabet=st.characters(exclude_categories=["Cs"])))
 def test_markdown_cells_never_break_the_table(cell: str) -> None:
     rows = to_markdown(pd.DataFrame({"a": [cell], "b": [1]})).split("\n")

@@ -188,6 +188,7 @@ def test_the_name_of_a_kernel_alone_is_enough(tmp_path: Path) -> None:
         run.load(path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("sections", "error", "named"),
     [
@@ -258,7 +259,6 @@ def test_a_finished_run(finished: Path, world: World) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_the_result_as_json(finished: Path) -> None:
     result = run.report(finished)
     told = json.loads(result.to_json())
@@ -270,7 +270,6 @@ def test_the_result_as_json(finished: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.usefixtures("no_figures")
 def test_another_filter_uses_the_matches_again(
     make: Callable[..., run.RunConfig], finished: Path, tmp_path: Path, reads: list[Any]
@@ -287,7 +286,6 @@ def test_another_filter_uses_the_matches_again(
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.usefixtures("no_figures")
 def test_the_same_run_again_writes_nothing(make: Callable[..., run.RunConfig], finished: Path, tmp_path: Path) -> None:
     shutil.copytree(finished, tmp_path / "result")
@@ -339,7 +337,6 @@ def test_an_interrupted_run_goes_on(
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_single_pair_needs_no_inversion(make: Callable[..., run.RunConfig], world: World, tmp_path: Path) -> None:
     two = pystac.ItemCollection(list(world.items)[:2], clone_items=False)
     two.save_object(str(tmp_path / "two.json"))
@@ -359,7 +356,6 @@ def test_a_single_pair_needs_no_inversion(make: Callable[..., run.RunConfig], wo
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.usefixtures("no_figures")
 def test_an_old_series_is_not_reported(make: Callable[..., run.RunConfig], finished: Path, tmp_path: Path) -> None:
     shutil.copytree(finished, tmp_path / "result")
@@ -367,7 +363,6 @@ def test_an_old_series_is_not_reported(make: Callable[..., run.RunConfig], finis
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.usefixtures("no_figures")
 def test_without_stable_ground_nothing_is_corrected(make: Callable[..., run.RunConfig]) -> None:
     result = run.run(make(stable={"find": False}, filters={}, invert=None, pairs={"days": [5, 60]}), progress=False)
@@ -397,7 +392,6 @@ def blank(items: list[pystac.Item], folder: Path, count: int) -> pystac.ItemColl
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_the_texts_of_one_pair_are_singular_and_explain_the_other_scenes(make, world, tmp_path, caplog, capsys) -> None:
     some = blank([world.items[k].clone() for k in (0, 1, 2, 3, 6)], tmp_path, 1)
     for item, orbit in zip(some, (5, 5, 5, 48, 5), strict=True):
@@ -415,6 +409,7 @@ def test_the_texts_of_one_pair_are_singular_and_explain_the_other_scenes(make, w
     assert len(json.loads(result.report.with_name("left_out.json").read_text())) == 3
 
 
+@pytest.mark.slow
 def test_scenes_without_pixels_are_left_out_aloud(
     make: Callable[..., run.RunConfig], world: World, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -429,6 +424,7 @@ def test_scenes_without_pixels_are_left_out_aloud(
     assert not set(empty) & set(velocity["image_id1"].values)
 
 
+@pytest.mark.slow
 def test_one_usable_scene_is_not_enough(make: Callable[..., run.RunConfig], world: World, tmp_path: Path) -> None:
     blank(list(world.items), tmp_path, 6).save_object(str(tmp_path / "one.json"))
     before = {p.name for p in tmp_path.iterdir()}
@@ -447,6 +443,7 @@ def test_report_needs_a_run(tmp_path: Path, finished: Path) -> None:
         run.report(tmp_path / "missing")
 
 
+@pytest.mark.slow
 def test_output_must_be_a_folder_beside_others(make: Callable[..., run.RunConfig], tmp_path: Path) -> None:
     (tmp_path / "result").write_text("mine")
     with pytest.raises(ParameterError, match="output: must be a folder"):
@@ -484,6 +481,7 @@ def test_nothing_remains_when_no_block_could_be_written(
     assert not (tmp_path / "result").exists()
 
 
+@pytest.mark.slow
 def test_named_rock_that_leaves_no_ground_is_found_before_the_matching(
     make: Callable[..., run.RunConfig], world: World, tmp_path: Path
 ) -> None:
@@ -493,7 +491,6 @@ def test_named_rock_that_leaves_no_ground_is_found_before_the_matching(
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.usefixtures("no_figures")
 def test_over_http_the_bytes_are_the_same(
     make: Callable[..., run.RunConfig], world: World, finished: Path, tmp_path: Path
@@ -522,7 +519,6 @@ def test_over_http_the_bytes_are_the_same(
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.usefixtures("no_figures")
 def test_both_loaders_give_the_same_store(make: Callable[..., run.RunConfig], finished: Path) -> None:
     result = run.run(make(cube={"buffer": 300, "loader": "stackstac"}), progress=False)
@@ -546,7 +542,6 @@ def test_a_cluster_of_one_gives_the_same_store(make: Callable[..., run.RunConfig
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_workers_too_small_for_a_block_are_refused(make: Callable[..., run.RunConfig]) -> None:
     config = make(output="small")
     with (

@@ -216,6 +216,7 @@ def test_a_wrong_field_is_told_in_words_of_the_file(said: Any, text: str, named:
     assert named in str(caught.value)
 
 
+@pytest.mark.slow
 def test_many_unknown_fields_make_a_short_message(said: Any) -> None:
     with pytest.raises(OgiveError) as caught:
         said("".join(f"unknown_{k}: 1\n" for k in range(2000)))

@@ -27,7 +27,6 @@ from support.sample import shared_sample
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_one_command_gives_map_series_and_report(tmp_path, tmp_path_factory):
     folder = shutil.copytree(shared_sample().folder, tmp_path / "moved [1]")
     run_file = folder / "run.yaml"
@@ -103,7 +102,6 @@ def test_a_second_process_starts_only_for_compiling_and_ends_with_the_run(monkey
     assert [process.returncode is not None for process in started] == [True]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("has_series", [True, False])
 def test_any_run_has_later_steps_compiled_from_its_start(tmp_path, monkeypatch, has_series):
     config = runs.load(shared_sample().folder / "run.yaml")

@@ -36,7 +36,6 @@ SPEC = WorldSpec(
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_the_program_repeats_the_run(tmp_path: Path) -> None:
     world = make_world(tmp_path / "world", SPEC)
     config = run.RunConfig.model_validate(

@@ -70,7 +70,6 @@ def test_background_elsewhere_or_missing_is_an_error(tmp_path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_tables_count_what_is_there(moving, tmp_path, monkeypatch) -> None:
     cube, _ = moving(vy=0.0, vx=0.5)  # a shift of everything: what misregistration looks like
     velocity = og.track(cube, og.make_pairs(cube), og.NCC(chip=16, search=3, step=8)).compute()
@@ -108,6 +107,7 @@ def test_tables_count_what_is_there(moving, tmp_path, monkeypatch) -> None:
     assert len(pd.read_csv(tmp_path / "pairs.csv")) == 3
 
 
+@pytest.mark.slow
 def test_the_telling_place_is_fast_and_often_measured(moving) -> None:
     cube, _ = moving()
     velocity = og.track(cube, og.make_pairs(cube, days=(10, 10)), og.NCC(chip=16, search=6, step=8)).compute()
@@ -147,6 +147,7 @@ def test_every_flag_of_a_pair_is_explained() -> None:
     assert set(_wording._FLAGS) == set(og.flags.MEANINGS) - of_series
 
 
+@pytest.mark.slow
 def test_a_run_without_a_valid_vector_says_so(moving) -> None:
     cube, _ = moving()
     velocity = og.track(cube, og.make_pairs(cube), og.NCC(chip=16, search=3, step=8)).compute()

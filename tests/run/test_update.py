@@ -22,6 +22,8 @@ from ogive.testing.fakes.stores import contents
 from support import long
 from support.runs import INVERTED, READER, counted_run, run_file, skip_error_check, unreadable
 
+pytestmark = pytest.mark.slow
+
 FIRST = ["2021-07-01", "2021-07-06", "2021-07-11", "2021-07-21", "2021-07-26", "2021-07-31"]
 # The rock moves by 0.78 m a day, and offsets are corrected up to 30 m: in all pairs of HALF, but not in all of LATE.
 LATE, HALF = "2021-08-10 with_a_long_name", "2021-08-07 half"
@@ -144,7 +146,6 @@ def files(folder: Path) -> dict[Path, int]:
     return {p: p.stat().st_mtime_ns for p in folder.rglob("*") if p.is_file()}
 
 
-@pytest.mark.slow
 def test_new_scenes_before_between_and_after(job: Path, complete: Path) -> None:
     path = run_file(job, [LATE, *FIRST, BETWEEN, BEFORE])
     result = update(path)
@@ -168,7 +169,6 @@ def test_new_scenes_before_between_and_after(job: Path, complete: Path) -> None:
     assert json.loads((job / "result" / "run.json").read_text())["output"] == str(job / "result")
 
 
-@pytest.mark.slow
 def test_only_new_pairs_are_matched(finished: Path, extended: Extended) -> None:
     count = store.open_velocity(finished / run.MATCHES).sizes["mid_date"]
     after = store.open_velocity(extended.result / run.MATCHES)
@@ -186,7 +186,6 @@ def test_only_new_pairs_are_matched(finished: Path, extended: Extended) -> None:
     assert full.items() <= now.items()
 
 
-@pytest.mark.slow
 def test_an_update_previews_only_new_scenes_and_states_its_cost(tmp_path: Path, capsys: pytest.CaptureFixture) -> None:
     """The scene of 2020 is in no pair, so only the run's record of its previews knows it."""
     scenes = ["2020-07-01", *FIRST[:3]]
@@ -201,7 +200,6 @@ def test_an_update_previews_only_new_scenes_and_states_its_cost(tmp_path: Path, 
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_nothing_new_is_nothing_done(job: Path, caplog: pytest.LogCaptureFixture) -> None:
     before = files(job / "result")
     READER.reads.clear()
@@ -221,7 +219,6 @@ def test_nothing_new_is_nothing_done(job: Path, caplog: pytest.LogCaptureFixture
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_pace_renews_all_tiles(job: Path) -> None:
     """New pairs change the pace or its error, also for the cells without a new vector."""
     result = update(run_file(job, [*FIRST, HALF]))
@@ -235,7 +232,6 @@ def test_a_pace_renews_all_tiles(job: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_offsets_of_images_that_the_map_finds_renew_all_tiles(job: Path) -> None:
     """The error that remains of the offsets is shared by all cells, also by those without a new vector."""
     INVERTED.clear()
@@ -252,7 +248,6 @@ def test_offsets_of_images_that_the_map_finds_renew_all_tiles(job: Path) -> None
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_other_filters_are_applied_to_all_pairs(job: Path, caplog: pytest.LogCaptureFixture) -> None:
     filters = {"correlation": {"minimum": 0.9}}
     with caplog.at_level(logging.INFO, "ogive"):
@@ -266,7 +261,6 @@ def test_other_filters_are_applied_to_all_pairs(job: Path, caplog: pytest.LogCap
     xr.testing.assert_identical(velocity.compute().drop_attrs(), expected.compute().drop_attrs())
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("sections", "error", "named"),
     [
@@ -282,14 +276,12 @@ def test_what_is_no_update_is_refused(job: Path, sections: dict[str, Any], error
     assert files(job / "result") == before
 
 
-@pytest.mark.slow
 def test_an_extended_run_points_to_update(extended: Extended, tmp_path: Path) -> None:
     job = copied(extended.result, tmp_path / "job")
     with pytest.raises(StoreError, match=r"was extended since.*ogive update"):
         run.run(run.load(run_file(job, FIRST)), progress=False)
 
 
-@pytest.mark.slow
 def test_the_cluster_of_a_run_ends_with_it_and_secrets_are_not_kept(
     extended: Extended, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -306,7 +298,6 @@ def test_the_cluster_of_a_run_ends_with_it_and_secrets_are_not_kept(
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_lost_blocks_of_an_extended_run_are_computed_again(extended: Extended, tmp_path: Path) -> None:
     job = copied(extended.result, tmp_path / "job")
     matches = job / "result" / run.MATCHES
@@ -321,7 +312,6 @@ def test_lost_blocks_of_an_extended_run_are_computed_again(extended: Extended, t
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_what_was_begun_is_finished_first(job: Path, complete: Path) -> None:
     """A scene that came while an update lay dead does not undo what that one had matched."""
     path = run_file(job, [*FIRST, LATE])
@@ -339,7 +329,6 @@ def test_what_was_begun_is_finished_first(job: Path, complete: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_without_the_scene_that_cannot_be_read_the_update_is_taken_back(job: Path) -> None:
     before = store.open_velocity(job / "result" / run.MATCHES).compute()
     with unreadable("long", 0), pytest.raises(StoreError, match="blocks failed"):
@@ -351,7 +340,6 @@ def test_without_the_scene_that_cannot_be_read_the_update_is_taken_back(job: Pat
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_errors_that_come_from_all_pairs_are_renewed_with_them(tmp_path: Path) -> None:
     """Without stable ground the ice gives the registration error, so an update must end as one run of all scenes."""
     no_rock = {"stable": {"find": False}}

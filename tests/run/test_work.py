@@ -13,7 +13,6 @@ from support.sample import shared_sample
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_run_opens_each_store_once_and_writes_the_report_of_its_folder(tmp_path, monkeypatch, capsys):
     sample, opened = shared_sample(), []
     for name in ("open_velocity", "open_store"):

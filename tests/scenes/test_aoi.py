@@ -235,6 +235,7 @@ def test_file_that_is_no_vector_file(tmp_path):
         resolve_aoi(tmp_path / "a.gpkg")
 
 
+@pytest.mark.slow
 @settings(deadline=None, derandomize=True, max_examples=50)
 @given(
     st.floats(-179, 170),

@@ -51,7 +51,6 @@ def paint(path: Path, asset, pixels) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_its_files_are_read_with_the_users_key(found, tmp_path, monkeypatch) -> None:
     items = [item for item in found if "32TNT" in item.id][:1]
     snow = np.full((150, 200), 11, np.uint8)

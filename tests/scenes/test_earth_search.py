@@ -97,7 +97,6 @@ def test_the_first_example_runs_to_its_map_without_a_sensor(archive, sample, cap
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_run_from_the_old_collection_resumes_and_gains_only_the_missing_scene(archive, sample, monkeypatch):
     monkeypatch.setattr(run._reporting, "_report_stores", lambda *_, **__: None)
     config = run.RunConfig(
@@ -123,6 +122,7 @@ def test_a_run_from_the_old_collection_resumes_and_gains_only_the_missing_scene(
         assert og.open_velocity("out/matches.zarr").sizes["mid_date"] == 3
 
 
+@pytest.mark.slow
 def test_each_acquisition_comes_once_with_its_offset_mask_and_orbit(archive):
     same_product = {"s2:processing_baseline": "05.00", "earthsearch:boa_offset_applied": True, "updated": "2030"}
     for feature in archive.features[:2]:
@@ -139,12 +139,14 @@ def test_an_incomplete_product_displaces_no_whole_one(archive, asset):
     assert collections(run.find(configure())) == [OLD, OLD, NEW]
 
 
+@pytest.mark.slow
 def test_a_known_or_excluded_scene_does_not_return_under_another_id(archive):
     assert collections(find_in_region({archive.features[1]["id"]})) == [OLD, OLD, NEW]
     for twin in archive.features[1:3]:
         assert collections(run.find(configure(leave_out=[twin["id"]]))) == [OLD, NEW]
 
 
+@pytest.mark.slow
 def test_paid_scenes_are_left_out_everywhere(archive):
     archive.features[0]["assets"]["nir"]["href"] = "s3://sentinel-s2-l2a/made-up.jp2"
     step, plan = Scenes(Session(config=configure())), og.plan_region(GLACIERS, 2021)
@@ -161,6 +163,7 @@ def test_paid_scenes_are_left_out_everywhere(archive):
         run.find(configure(sensor="landsat"))
 
 
+@pytest.mark.slow
 def test_landsat_is_a_warning_only_for_those_who_ask_or_pay(archive, caplog, monkeypatch):
     with caplog.at_level("INFO", "ogive"):
         run.find(configure())
@@ -187,6 +190,7 @@ def test_explain_states_the_bill(archive, consent):
     assert all(re.search(r"bill your AWS account: about [\d.]+ USD", str(text)) for text in (cost, plan))
 
 
+@pytest.mark.slow
 def test_a_region_fetches_each_item_once_and_only_what_it_needs(archive):
     archive.features[0]["properties"]["eo:cloud_cover"] = 90
     items = find_in_region(cube={"band": "green"})
@@ -198,6 +202,7 @@ def test_a_region_fetches_each_item_once_and_only_what_it_needs(archive):
     assert slim < archive.sent_bytes / 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("pairs", "months"),
     [
@@ -234,6 +239,7 @@ def test_a_region_resumes_its_searches_and_an_update_repeats_them(archive, tmp_p
     assert count_searches() == 3
 
 
+@pytest.mark.slow
 def test_bad_input_and_signed_addresses_leave_nothing(archive, tmp_path):
     with pytest.raises(PairError):
         og.measure_region(GLACIERS, 2021, pairs={"days": [1, 2]}, progress=False)

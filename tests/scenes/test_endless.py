@@ -13,6 +13,7 @@ from ogive.scenes.search import search
 from support.endless import AREA, Api, block, scene, serving
 
 
+@pytest.mark.slow
 def test_a_page_that_comes_again_ends_the_search() -> None:
     with serving(Api(lambda number: block(number % 2))) as api:
         with pytest.raises(SearchError, match=r"page 1 again as page 3"):
@@ -20,6 +21,7 @@ def test_a_page_that_comes_again_ends_the_search() -> None:
         assert len(api.asked) == 3
 
 
+@pytest.mark.slow
 def test_pages_without_end_are_followed_up_to_the_limit(monkeypatch) -> None:
     monkeypatch.setattr(limits, "FOUND", replace(limits.FOUND, most=250))
     with serving(Api(block)) as api:
@@ -32,6 +34,7 @@ def test_pages_without_end_are_followed_up_to_the_limit(monkeypatch) -> None:
         assert len(api.asked) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("conforms", [(), ("item-search#sort",)])
 def test_the_first_scenes_need_the_first_page_only(conforms) -> None:
     with serving(Api(block, conforms=conforms)) as api:
@@ -42,6 +45,7 @@ def test_the_first_scenes_need_the_first_page_only(conforms) -> None:
         assert len(search(AREA, "2016-02/..", source=api.url, limit=150)) == 150
 
 
+@pytest.mark.slow
 def test_the_first_scenes_of_pages_in_another_order() -> None:
     """The latest come first, as from many servers that cannot sort: all pages are needed."""
     with serving(Api(lambda number: block(3 - number)[::-1] if number < 4 else [])) as api:
@@ -49,6 +53,7 @@ def test_the_first_scenes_of_pages_in_another_order() -> None:
         assert [item.id for item in found] == [scene(k)["id"] for k in range(5)]
 
 
+@pytest.mark.slow
 def test_collections_without_end(monkeypatch) -> None:
     monkeypatch.setattr(limits, "COLLECTIONS", replace(limits.COLLECTIONS, most=4))
     few = {"page": lambda number: block(0) if number == 0 else []}
@@ -60,6 +65,7 @@ def test_collections_without_end(monkeypatch) -> None:
         search(AREA, source=api.url)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("head", [False, True])
 def test_an_answer_that_trickles_is_given_up(head) -> None:
     begun = time.monotonic()
@@ -78,6 +84,7 @@ def test_an_answer_that_is_too_long(monkeypatch) -> None:
         search(AREA, source=api.url)
 
 
+@pytest.mark.slow
 def test_everything_is_a_question_to_an_archive_of_the_world() -> None:
     with pytest.raises(SearchError, match="needs an area or dates"):  # and nobody is asked
         search(None, source="earth-search")

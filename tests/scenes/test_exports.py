@@ -173,6 +173,7 @@ def test_other_dates_reveal_none(days, how, tmp_path):
     assert set(scene_table(local_items(tmp_path))["relative_orbit"]) == {"none"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cycle", _date_orbits._list_cycles(), ids=lambda cycle: cycle.sensor)
 def test_random_dates_rarely_pass_for_orbits(cycle):
     random = np.random.default_rng(0)

@@ -37,7 +37,6 @@ def in_the_bucket(items):
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("keys", "reason"), [({}, "AWS_SECRET_ACCESS_KEY"), (VALID | {"AWS_ACCESS_KEY_ID": "OLD"}, REFUSAL)]
 )
@@ -56,7 +55,6 @@ def test_keys_that_do_not_open_an_archive_are_refused_before_the_first_block(
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.usefixtures("fresh_workers")
 def test_keys_are_needed_where_blocks_are_computed(scenes, tmp_path, monkeypatch) -> None:
     items, _ = scenes

@@ -159,6 +159,7 @@ class TestWellKnown:
         assert "Famous Glacier" in str(refuse("Famus").value)
 
 
+@pytest.mark.slow
 def test_a_point_is_the_glacier_beneath_it(cache: Path) -> None:
     assert "`ogive fetch outlines 11`" in refuse((8.03, 46.5)).fix
     outlines = make_inventory({"RGI60-18.90001": "A", "RGI60-18.90002": None}, [square(4, 4), square(4) - square(1)])
@@ -175,6 +176,7 @@ def test_a_point_is_the_glacier_beneath_it(cache: Path) -> None:
     assert resolve_aoi(shapely.Point(POINT)).geom_type == "Point"
 
 
+@pytest.mark.slow
 def test_a_run_keeps_the_glacier_of_its_point(cache: Path, tmp_path: Path) -> None:
     make_inventory({"RGI60-18.90001": None}, [square(4)]).to_file(cache / "six.gpkg")
     (tmp_path / "run.json").write_text(RunConfig(search={"aoi": POINT}).model_dump_json(), encoding="utf-8")
@@ -183,6 +185,7 @@ def test_a_run_keeps_the_glacier_of_its_point(cache: Path, tmp_path: Path) -> No
     assert RunConfig(output=str(tmp_path / "new"), search={"aoi": POINT}).search.aoi == SEVEN + "1"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("suffix", ["gpkg", "shp", "geojson", "parquet"])
 @pytest.mark.parametrize(
     ("name_column", "id_column", "ids"),
@@ -251,6 +254,7 @@ def test_joined_names_are_found(typed: str, name: str) -> None:
     assert choose_glacier(typed, table(square(1), Name=[name])).area_km2 == pytest.approx(1, rel=0.01)
 
 
+@pytest.mark.slow
 def test_the_table_is_consistent() -> None:
     rows = known.read_known()
     for row in rows:

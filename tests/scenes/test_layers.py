@@ -115,6 +115,7 @@ def test_layers_of_unknown_origin_are_listed(name, tmp_path):
     assert items[0].id == "z_2021-08-01"
 
 
+@pytest.mark.slow
 def test_names_of_places_and_images_are_no_layers(tmp_path):
     names = [
         "Demmagletscher",

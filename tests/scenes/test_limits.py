@@ -65,7 +65,6 @@ def scheduler(fresh_workers):
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize("place", ["threads", "cluster"])
 def test_connections_and_requests_stay_below_the_limit(folder, place, request) -> None:
     client = request.getfixturevalue("scheduler") if place == "cluster" else None

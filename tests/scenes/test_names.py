@@ -103,6 +103,7 @@ def test_a_name_of_one_word_is_not_translated() -> None:
     assert "neither" in refuse("Great Glacier", make_inventory({"RGI60-17.00001": "Grosse"})).rule
 
 
+@pytest.mark.slow
 def test_namesakes_in_two_regions_are_listed_whatever_their_size(cache: Path) -> None:
     alaska = make_inventory({"RGI60-01.10689": "Columbia Glacier"}, [shapely.box(-147.3, 61.1, -146.7, 61.4)])
     alaska.to_file(cache / "alaska.gpkg")
@@ -113,6 +114,7 @@ def test_namesakes_in_two_regions_are_listed_whatever_their_size(cache: Path) ->
     assert choose_glacier("Columbia", earlier_id="RGI60-02.18415").rgi_id == "RGI60-02.18415"
 
 
+@pytest.mark.slow
 def test_rgi_6_gets_the_names_that_it_lacks_and_gives_way_to_rgi_7(cache: Path) -> None:
     make_inventory({"RGI60-11.01450": None, "RGI60-11.01827": " "}).to_file(cache / "six.gpkg")
     assert choose_glacier("Aletsch").rgi_id == "RGI60-11.01450"

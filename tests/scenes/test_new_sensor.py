@@ -82,6 +82,7 @@ def test_its_overpass_time_completes_a_date(add_sensor, tmp_path):
     assert filled.properties[_time_of_day.TIME_ERROR] == 0.5
 
 
+@pytest.mark.slow
 def test_its_nominal_error_is_used(add_sensor):
     assert sensor_error(make_pair()).item() == pytest.approx(5.0)  # half of an assumed pixel
     add_sensor()
@@ -97,6 +98,7 @@ def test_its_satellites_are_screened_as_one_group(add_sensor):
     check_groups(og.Screening(exclude=("MySats", "L4_L5", "L7", "L8_L9", "S1A_S1B", "S2A_S2B")), ())
 
 
+@pytest.mark.slow
 def test_the_report_names_it_in_the_correction_for_sunlight(add_sensor):
     pair = make_pair().assign(vx_sun_shift=0.0, vy_sun_shift=0.0)
     pair = og.provenance.record(pair, "correct.sunlight", sensors={"M1": {"reason": "too few pairs"}})

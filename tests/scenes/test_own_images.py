@@ -182,6 +182,7 @@ def save_landsat(folder: Path, day: int, *layers: str) -> None:
         save(folder / f"LC08_L2SP_233085_202107{day:02}_202107{day:02}_02_T1_{layer}.tif", texture(day))
 
 
+@pytest.mark.slow
 def test_the_only_band_of_a_sensor_is_matched_whichever_its_default_is(tmp_path, caplog):
     save_landsat(tmp_path, 1, "SR_B4", "QA_PIXEL")
     save_landsat(tmp_path, 17, "SR_B4")
@@ -311,6 +312,7 @@ def test_files_side_by_side_are_one_scene(tmp_path):
     np.testing.assert_array_equal(pixels([next(i for i in saved if i.id == item.id)]), image)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("suffix", "driver"), [(".png", "PNG"), (".jpg", "JPEG"), (".tif", "GTiff")])
 def test_pictures_without_a_place(suffix, driver, tmp_path):
     for day in (1, 2):
@@ -325,6 +327,7 @@ def test_pictures_without_a_place(suffix, driver, tmp_path):
     assert len(og.make_pairs(cube, days=(1, 2))) == 1
 
 
+@pytest.mark.slow
 def test_a_world_file_gives_a_place(tmp_path):
     save(tmp_path / "x.tif_", texture(), None, None, "uint8")
     copy(tmp_path / "x.tif_", tmp_path / "2021-07-01.png", driver="PNG")
@@ -345,6 +348,7 @@ def test_an_image_that_names_no_map_beside_others_that_do(tmp_path):
     assert len(local_items(tmp_path, crs="EPSG:32632")) == 2
 
 
+@pytest.mark.slow
 def test_images_of_several_maps_meet_on_one_grid(tmp_path):
     """The second in degrees, as Earth Engine exports them; both of a ramp from west to east."""
     ramp = np.tile(np.arange(SIDE) * 3.0 + 20, (SIDE, 1))
@@ -378,6 +382,7 @@ def test_a_mosaic_by_vrt_names_images_beside_it(tmp_path):
 # --- products --------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_safe_folder(tmp_path):
     product = "S2A_MSIL2A_20220601T101559_N0400_R108_T32TMS_20220601T121212"
     inside = tmp_path / f"{product}.SAFE/GRANULE/L2A_T32TMS_A036258_20220601T101602"
@@ -490,6 +495,7 @@ def test_the_command_says_what_is_left_out(tmp_path):
     assert len(search(None, source=tmp_path / "items.json")) == 1
 
 
+@pytest.mark.slow
 def test_a_run_takes_the_folder_itself_and_follows_its_links(tmp_path):
     for day in (1, 20):
         save(tmp_path / f"store/2021-07-{day:02}.tif", texture(side=128), dtype="uint8")
@@ -568,6 +574,7 @@ def test_a_colour_image_cut_short(suffix, driver, tmp_path):
     assert f"{cut.name}: must be an image and not truncated" in left_out(local_items(tmp_path))
 
 
+@pytest.mark.slow
 def test_a_scene_without_the_band_is_named_and_the_rest_is_taken(tmp_path, caplog):
     for day, names in ((1, ["red", "nir"]), (10, ["red", "green"]), (20, ["red", "nir"])):
         save(tmp_path / f"2021-07-{day:02}.tif", [texture(), texture(1)], names=names)

@@ -263,6 +263,7 @@ def test_duplicates_keep_the_latest_update():
         assert found[0].properties["updated"].startswith("2022")
 
 
+@pytest.mark.slow
 @settings(deadline=None, derandomize=True, max_examples=50)
 @given(
     days=st.lists(st.integers(0, 600), min_size=1, max_size=12),

@@ -93,6 +93,7 @@ def test_many_small_appends_end_at_the_same_bytes(path, whole) -> None:
     assert [entry["pairs"] for entry in history] == [1, 1, 1, 4]
 
 
+@pytest.mark.slow
 def test_dates_in_any_order_and_names_of_any_length(path) -> None:
     velocity = velocity_of_pairs(OLD, ALL)
     # Dates descend and names grow from pair to pair: both are really put to the test.
@@ -107,6 +108,7 @@ def test_dates_in_any_order_and_names_of_any_length(path) -> None:
     assert storage_of(path).get("mid_date/zarr.json").count(b"microseconds since 1970-01-01") == 1
 
 
+@pytest.mark.slow
 def test_fixed_width_names_grow_too(tmp_path) -> None:
     def texts(ds: xr.Dataset) -> xr.Dataset:
         return ds.assign_coords({n: ("mid_date", ds[n].values.astype(str)) for n in ("image_id1", "image_id2")})
@@ -116,6 +118,7 @@ def test_fixed_width_names_grow_too(tmp_path) -> None:
     assert og.open_velocity(path)["image_id1"].values.tolist() == velocity_of_pairs(0, ALL)["image_id1"].values.tolist()
 
 
+@pytest.mark.slow
 def test_the_same_append_again_does_nothing(path) -> None:
     append(velocity_of_pairs(OLD, ALL), path)
     before = contents(path)
@@ -161,6 +164,7 @@ def test_what_does_not_continue_the_store_is_refused(path, change, message) -> N
     assert pending_plan(Ledger(storage_of(path))) is None
 
 
+@pytest.mark.slow
 def test_words_may_be_corrected_and_those_of_the_store_stay(path) -> None:
     new = velocity_of_pairs(OLD, ALL)
     before = og.open_velocity(path)
@@ -178,6 +182,7 @@ def test_words_may_be_corrected_and_those_of_the_store_stay(path) -> None:
     assert og.verify(path).empty
 
 
+@pytest.mark.slow
 def test_a_store_with_spoilt_attributes_is_extended_and_gets_the_right_ones(tmp_path) -> None:
     """As a filter left them: flags in meter/year, a velocity without a unit; the same filter now keeps both."""
     old, new = velocity_of_pairs(0, OLD), velocity_of_pairs(OLD, ALL)
@@ -193,6 +198,7 @@ def test_a_store_with_spoilt_attributes_is_extended_and_gets_the_right_ones(tmp_
     assert og.verify(path).empty
 
 
+@pytest.mark.slow
 def test_a_new_reason_in_the_flags_locks_no_store(path) -> None:
     new = velocity_of_pairs(OLD, ALL)
     masks, meanings = new["flag"].attrs["flag_masks"], new["flag"].attrs["flag_meanings"]
@@ -202,6 +208,7 @@ def test_a_new_reason_in_the_flags_locks_no_store(path) -> None:
     assert dict(zip(attrs["flag_masks"], attrs["flag_meanings"].split(), strict=True))[3] == "stripes"
 
 
+@pytest.mark.slow
 def test_what_only_a_later_version_computes_is_left_out(path, caplog) -> None:
     new = velocity_of_pairs(OLD, ALL)
     append(new.assign(texture=new["vx"] * 2, count=("mid_date", np.arange(ALL - OLD))), path)
@@ -211,6 +218,7 @@ def test_what_only_a_later_version_computes_is_left_out(path, caplog) -> None:
     np.testing.assert_array_equal(after["vx"].values[OLD:], new["vx"].values)
 
 
+@pytest.mark.slow
 def test_a_parameter_that_a_kernel_had_not_yet_has_its_default(tmp_path) -> None:
     def by(first: int, last: int, **parameters: Any) -> xr.Dataset:
         said = json.dumps({"kernel": {"name": "ncc", "chip": 24, **parameters}})
@@ -224,6 +232,7 @@ def test_a_parameter_that_a_kernel_had_not_yet_has_its_default(tmp_path) -> None
     assert og.status(path)["blocks"] == 16
 
 
+@pytest.mark.slow
 def test_only_finished_stores_of_pairs_are_extended(path, tmp_path) -> None:
     with pytest.raises(StoreError, match="does not exist"):
         append(velocity_of_pairs(OLD, ALL), tmp_path / "nothing.zarr")
@@ -238,6 +247,7 @@ def test_only_finished_stores_of_pairs_are_extended(path, tmp_path) -> None:
         append(velocity_of_pairs(OLD, ALL), chunked)
 
 
+@pytest.mark.slow
 def test_the_job_that_wrote_the_store_is_refused_afterwards(path) -> None:
     append(velocity_of_pairs(OLD, ALL), path)
     before = contents(path)
@@ -332,6 +342,7 @@ def test_an_interrupted_append_can_be_taken_back(path, how, tmp_path, monkeypatc
     assert objects(path) == objects(write(velocity_of_pairs(0, 10), tmp_path / "ten.zarr"))
 
 
+@pytest.mark.slow
 def test_a_damaged_block_is_found_before_it_is_extended(path) -> None:
     victim = path / "vx" / "c" / "1" / "0" / "1"
     victim.write_bytes(victim.read_bytes()[:-5])
@@ -430,7 +441,6 @@ def test_killed_at_any_step_it_is_the_old_or_the_new_store_and_goes_on(old, tmp_
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_it_is_the_same_in_a_bucket(whole, monkeypatch) -> None:
     monkeypatch.setattr(lock, "HEARTBEAT_INTERVAL_S", 0.2)
     with bucket_server() as bucket:

@@ -41,6 +41,7 @@ def open_directly(path):
     return array.dask[f"original-{array.name}"]
 
 
+@pytest.mark.slow
 def test_zarr_reads_our_shards_and_we_read_zarrs(cube, path):
     group = zarr.open_group(path, mode="r+")
     for name, values in cube.items():
@@ -53,6 +54,7 @@ def test_zarr_reads_our_shards_and_we_read_zarrs(cube, path):
         np.testing.assert_array_equal(array[box], 2 * cube["vx"].values[box])
 
 
+@pytest.mark.slow
 def test_any_selection_reads_as_in_memory(cube, path):
     stored = og.open_store(path)
     for key in (np.s_[3], np.s_[::-2, 7, 5:], np.s_[[1, 39], :, -1], np.s_[:, 127:129, ::3]):

@@ -117,7 +117,6 @@ def cube_of(bands: int) -> xr.Dataset:
 
 
 @pytest.mark.long(minutes=35)
-@pytest.mark.slow
 @pytest.mark.skipif(not Path("/proc/self/clear_refs").exists(), reason="this system does not say the peak of a process")
 def test_no_process_takes_more_than_was_announced(monkeypatch) -> None:
     monkeypatch.delenv("MALLOC_TRIM_THRESHOLD_", raising=False)  # a nanny leaves it in the process that starts it
@@ -157,6 +156,7 @@ def lazy(moving) -> Callable[..., tuple[xr.Dataset, Any]]:
     return make
 
 
+@pytest.mark.slow
 def test_a_worker_holds_a_block_for_each_of_its_threads(lazy) -> None:
     velocity, reader = lazy()
     one, three, cluster = (
@@ -175,6 +175,7 @@ def test_a_worker_holds_a_block_for_each_of_its_threads(lazy) -> None:
     assert reader.count == 0
 
 
+@pytest.mark.slow
 def test_memory_that_is_not_allowed_is_said(lazy, monkeypatch) -> None:
     velocity, _ = lazy()
     block = og.explain(velocity).block_gigabytes
@@ -194,6 +195,7 @@ def test_memory_that_is_not_allowed_is_said(lazy, monkeypatch) -> None:
     assert re.search(r"TOO MUCH .*300 MB", str(og.explain(velocity, small)))
 
 
+@pytest.mark.slow
 def test_default_threads_fit_the_memory_and_given_ones_stay(lazy, monkeypatch, caplog, tmp_path) -> None:
     velocity, _ = lazy()
     monkeypatch.setattr(MODULE, "CPU_COUNT", 8)
@@ -220,6 +222,7 @@ def test_default_threads_fit_the_memory_and_given_ones_stay(lazy, monkeypatch, c
     assert {call.args for call in pools.call_args_list} == {(2,)}
 
 
+@pytest.mark.slow
 def test_precision_is_that_of_the_longest_and_of_the_shortest_pair(lazy) -> None:
     velocity, _ = lazy()
     cost = og.explain(velocity)
@@ -229,12 +232,14 @@ def test_precision_is_that_of_the_longest_and_of_the_shortest_pair(lazy) -> None
     assert re.search(f"precision .* {low:.1f} m/yr over 20 days .* {high:.1f} m/yr over 10 days", str(cost))
 
 
+@pytest.mark.slow
 def test_a_stack_counts_all_its_pairs_and_scenes(lazy) -> None:
     cost = og.explain(lazy(stack=[[0, 1, 2]], batch=1)[0])
     assert (cost.pairs, cost.scenes, cost.blocks) == (3, 3, 3 * 4)
     assert cost.block_gigabytes > og.explain(lazy(batch=1)[0]).block_gigabytes
 
 
+@pytest.mark.slow
 def test_a_users_function_is_explained(lazy) -> None:
     def still(image1, image2, valid1, valid2):
         return np.zeros((2, 10, 10))
@@ -244,6 +249,7 @@ def test_a_users_function_is_explained(lazy) -> None:
     assert cost.amplification == pytest.approx((240 + 3 * 64) * (264 + 4 * 64) / (240 * 264))
 
 
+@pytest.mark.slow
 def test_minutes_come_from_one_block_in_the_middle(lazy, monkeypatch) -> None:
     velocity, reader = lazy()
     assert og.explain(velocity).minutes is None
@@ -257,6 +263,7 @@ def test_minutes_come_from_one_block_in_the_middle(lazy, monkeypatch) -> None:
     assert f"{cost.minutes:.0f} minutes on 4 threads" in str(cost)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "options", [{}, {"stack": [[0, 1, 2]]}, {"prior": (50.0, 20.0)}], ids=["pair", "stack", "prior"]
 )
@@ -266,6 +273,7 @@ def test_every_way_of_matching_can_be_calibrated(lazy, options) -> None:
     assert cost.minutes > 0
 
 
+@pytest.mark.slow
 def test_a_series_is_explained(monkeypatch) -> None:
     velocity, _ = velocity_cube("100")
     series = og.invert(velocity.chunk(y=4, x=3), every="60D")
@@ -281,6 +289,7 @@ def test_a_series_is_explained(monkeypatch) -> None:
     assert og.explain(series, workers=2, calibrate=True).minutes == pytest.approx(0.1 * ny * nx / (4 * 3) / 2)
 
 
+@pytest.mark.slow
 def test_a_series_of_a_lazy_velocity_can_be_calibrated_with_a_client_open(lazy) -> None:
     with dask.config.set({"array.rechunk.method": "p2p"}):  # as Dask does while a client is open
         series = og.invert(lazy()[0], every="10D")
@@ -304,6 +313,7 @@ def test_nothing_is_begun_on_workers_too_small_for_a_block(lazy, tmp_path) -> No
     assert not any(tmp_path.iterdir())
 
 
+@pytest.mark.slow
 def test_what_is_not_lazy_is_refused(lazy) -> None:
     velocity, _ = lazy()
     for ds in (velocity.isel(mid_date=[0], y=[0], x=[0]).compute(), xr.Dataset(), velocity[["vx_error"]].chunk()):

@@ -40,7 +40,6 @@ def served(items, folder, server):
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_store_in_the_usual_tiles_is_finished_and_extended_by_wide_ones(items, tmp_path, monkeypatch) -> None:
     cube, path = og.open_cube(items), tmp_path / "v.zarr"
     pairs = og.make_pairs(cube).iloc[:2]
@@ -92,7 +91,6 @@ def test_scenes_are_fetched_while_the_kernel_compiles(items, folder, tmp_path, m
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize(("tile", "batch"), [(19, None), (39, None), (19, 1)])
 def test_each_byte_of_an_archive_is_fetched_once(tile, batch, tmp_path) -> None:
     """With tiles of 39 cells the last ones are narrower than the halo."""

@@ -74,7 +74,6 @@ def test_what_follows_works_on_it(folder: Path) -> None:
     assert np.isfinite(series["vx"]).mean() > 0.3
 
 
-@pytest.mark.slow
 def test_others_open_it_without_ogive(folder: Path) -> None:
     for kind in ("velocity", "series"):
         with np.load(folder / f"{kind}.npz") as expected, xr.open_zarr(folder / f"{kind}.zarr") as found:
@@ -82,7 +81,6 @@ def test_others_open_it_without_ogive(folder: Path) -> None:
             assert found.attrs["status"] == "complete"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("left", "lengths", "said"),
     [

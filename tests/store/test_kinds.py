@@ -85,6 +85,7 @@ def test_missing_blocks_of_integers_never_look_valid(name, dtype, attrs, expecte
     assert xr.open_zarr(path, mask_and_scale=False)[name].values[:, 0].tolist() == [0, expected]
 
 
+@pytest.mark.slow
 def test_an_unfinished_store_has_the_fill_values_and_flags_of_its_kind(tmp_path):
     write_first_blocks(thinning(), tmp_path / "a.zarr")
     stored = og.open_store(tmp_path / "a.zarr", partial=True)
@@ -94,6 +95,7 @@ def test_an_unfinished_store_has_the_fill_values_and_flags_of_its_kind(tmp_path)
     assert contents(write(thinning(), tmp_path / "a.zarr")) == contents(write(thinning(), tmp_path / "b.zarr"))
 
 
+@pytest.mark.slow
 def test_a_store_defines_its_kind_for_processes_that_have_not_registered_it(tmp_path):
     definition = json.loads(kinds.attach_definition(thinning()).attrs["kind_definition"]) | {"name": "elsewhere"}
     foreign = thinning().assign_attrs(kind="elsewhere", kind_definition=json.dumps(definition))
@@ -118,6 +120,7 @@ def test_a_store_with_the_label_of_earlier_releases_is_the_same_job(dim, label, 
         write(ds.assign_attrs(kind=GATE.name), path)
 
 
+@pytest.mark.slow
 def test_a_kind_grows_along_its_own_dimension(tmp_path):
     path = write(thinning(0, 3), tmp_path / "a.zarr")
     with pytest.raises(StoreError) as caught:
@@ -135,6 +138,7 @@ def test_a_kind_grows_along_its_own_dimension(tmp_path):
     assert og.verify(path).empty
 
 
+@pytest.mark.slow
 def test_a_series_of_one_dimension_grows(tmp_path):
     gate = xr.Dataset({"discharge": ("time", np.arange(7.0))}, {"time": DATES}, {"kind": GATE.name})
     path = write(gate.isel(time=slice(3)).chunk(time=2), tmp_path / "a.zarr")
@@ -225,6 +229,7 @@ def test_a_kind_of_ogive_needs_the_reserved_prefix():
         kinds.register_own_kind(og.Kind("relief"))
 
 
+@pytest.mark.slow
 def test_another_spelling_of_a_unit_is_the_same_job(tmp_path):
     velocity = lazy_velocity()
     velocity["vx"].attrs["units"] = "m/y"
@@ -236,6 +241,7 @@ def test_another_spelling_of_a_unit_is_the_same_job(tmp_path):
     assert og.verify(write(velocity, tmp_path / "a.zarr")).empty
 
 
+@pytest.mark.slow
 def test_a_kind_sets_the_level_of_compression(tmp_path):
     hasty = og.register_kind(og.Kind("test_hasty", compression_level=1))
     path = og.write(thinning().assign_attrs(kind=hasty.name), tmp_path / "hasty.zarr", progress=False)

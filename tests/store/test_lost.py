@@ -58,6 +58,7 @@ def path(tmp_path) -> Path:
     return write(lazy_velocity(), tmp_path / "v.zarr")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("patterns", "computed"),
     [
@@ -86,6 +87,7 @@ def test_a_loss_is_an_error_until_the_same_write_repairs_it(path, patterns, comp
     assert is_intact(storage_of(path))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("patterns", [METADATA, ["ledger/plan.json"], ["ledger/template.zip"]], ids=str)
 def test_what_has_a_copy_is_read_and_restored_from_it(path, patterns) -> None:
     before, expected = contents(path), og.open_velocity(path).compute()
@@ -96,6 +98,7 @@ def test_what_has_a_copy_is_read_and_restored_from_it(path, patterns) -> None:
     assert og.verify(path).empty
 
 
+@pytest.mark.slow
 def test_folders_that_a_cleaner_has_emptied_are_written_again(path) -> None:
     before = contents(path)
     lose(path, "zarr.json", "*/*", "*/c/*", "*/c/*/*/*")
@@ -103,6 +106,7 @@ def test_folders_that_a_cleaner_has_emptied_are_written_again(path) -> None:
     assert contents(path) == before
 
 
+@pytest.mark.slow
 def test_remains_are_never_mixed_with_another_computation(path) -> None:
     lose(path, *METADATA, *LEDGER, *OLD_BLOCKS)
     other = lazy_velocity().pipe(lambda ds: ds.assign(vx=ds["vx"] * 2))
@@ -114,12 +118,14 @@ def test_remains_are_never_mixed_with_another_computation(path) -> None:
     np.testing.assert_array_equal(og.open_velocity(path)["vx"], other["vx"])
 
 
+@pytest.mark.slow
 def test_remains_without_a_plan_can_be_removed(path) -> None:
     lose(path, *METADATA, *LEDGER)
     og.store.remove(storage_of(path))
     assert list(path.parent.iterdir()) == []
 
 
+@pytest.mark.slow
 def test_files_of_the_user_beside_an_old_ledger_stay(path) -> None:
     shutil.rmtree(path)
     storage_of(path).put("photo.jpg", b"mine")
@@ -128,6 +134,7 @@ def test_files_of_the_user_beside_an_old_ledger_stay(path) -> None:
     assert storage_of(path).objects() == ["photo.jpg"]
 
 
+@pytest.mark.slow
 def test_blocks_that_were_left_out_are_not_lost(tmp_path) -> None:
     where = np.zeros((40, 48), bool)
     where[-1, 0] = True
@@ -140,6 +147,7 @@ def test_blocks_that_were_left_out_are_not_lost(tmp_path) -> None:
     assert COMPUTED == [(1, 1, 0)]
 
 
+@pytest.mark.slow
 def test_a_copy_without_ledger_may_lack_empty_chunks_but_no_metadata(tmp_path) -> None:
     ds = velocity_of_pairs(0, 4).pipe(lambda ds: ds.assign(vy=ds["vx"]))
     dates = {f"acquisition_date_img{k}": ds["mid_date"].variable + np.timedelta64(k, "D") for k in (1, 2)}
@@ -151,6 +159,7 @@ def test_a_copy_without_ledger_may_lack_empty_chunks_but_no_metadata(tmp_path) -
         og.open_velocity(copy)
 
 
+@pytest.mark.slow
 def test_an_unfinished_store_needs_only_its_finished_blocks(path) -> None:
     lose(path, "*/c/1/1/1")
     og.verify(path, repair=True)
@@ -160,6 +169,7 @@ def test_an_unfinished_store_needs_only_its_finished_blocks(path) -> None:
         og.open_velocity(path, partial=True).compute()
 
 
+@pytest.mark.slow
 def test_shards_and_variables_of_fewer_dimensions_are_checked(tmp_path) -> None:
     ds = lazy_velocity((4, 512, 1024), (2, 512, 512))
     ds["count"] = ds["flag"].sum("mid_date").astype("f4")
@@ -172,6 +182,7 @@ def test_shards_and_variables_of_fewer_dimensions_are_checked(tmp_path) -> None:
     assert find_losses(*open_ledger(path)).blocks == {"1.0.1", "0.0.0"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("schema", sorted(GOLDEN.glob("schema-*.zip")), ids=lambda path: path.stem)
 def test_stores_of_every_schema_are_checked(schema, tmp_path) -> None:
     with zipfile.ZipFile(schema) as archive:
@@ -183,6 +194,7 @@ def test_stores_of_every_schema_are_checked(schema, tmp_path) -> None:
             og.open_velocity(path)["vx"].compute()
 
 
+@pytest.mark.slow
 def test_an_extended_store_is_repaired_even_during_the_next_append(tmp_path, caplog) -> None:
     path = write(velocity_of_pairs(0, 4), tmp_path / "v.zarr")
     og.append(velocity_of_pairs(4, 8), path, progress=False)
@@ -206,6 +218,7 @@ def test_the_status_counts_blocks_that_have_lost_objects(path, capsys) -> None:
     assert '"incomplete": 4' in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_a_pickled_dataset_and_a_write_from_it_report_the_loss(path, tmp_path) -> None:
     opened = pickle.loads(pickle.dumps(og.open_velocity(path)))
     lose(path, "vx/c/1/0/1")

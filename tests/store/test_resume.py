@@ -108,7 +108,6 @@ def test_a_store_that_was_replaced_gives_its_new_values_on_a_cluster(tmp_path: P
             kept.append(opened.persist())
 
 
-@pytest.mark.slow
 def test_what_is_made_of_a_store_knows_that_it_was_replaced(tmp_path: Path) -> None:
     raw, path = tmp_path / "raw.zarr", tmp_path / "v.zarr"
 
@@ -213,7 +212,6 @@ def test_comments_and_what_a_function_notes_for_itself_change_nothing(moving: Ca
     assert steps(og.track(cube, pairs, own(told))) == before
 
 
-@pytest.mark.slow
 def test_an_edited_function_is_refused_in_the_middle_of_a_run(moving: Callable[..., Any], tmp_path: Path) -> None:
     cube, _ = moving()
     pairs, path = og.make_pairs(cube), tmp_path / "v.zarr"
@@ -236,7 +234,6 @@ def test_another_guide_is_another_computation() -> None:
     assert steps(first) != steps(og.invert(lazy, every="30D"))
 
 
-@pytest.mark.slow
 def test_pairs_and_scenes_count_not_their_places_in_a_cube(moving: Callable[..., Any]) -> None:
     dates = ("2021-07-01", "2021-07-11", "2021-07-21", "2021-07-31")
     large, small = moving(dates)[0], moving(dates[1:])[0]
@@ -259,7 +256,6 @@ def shifted(pairs: Any) -> Any:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_another_process_sees_the_same_computation(moving: Callable[..., Any], tmp_path: Path) -> None:
     """Whatever the order of sets there, and wherever things lie in memory."""
     script = f"""
@@ -321,7 +317,6 @@ def test_of_very_large_arrays_a_part_is_compared_and_the_user_is_told(monkeypatc
 # --- releases between two runs --------------------------------------------------------------------------------------
 
 
-@pytest.mark.slow
 def test_a_release_of_a_library_locks_no_unfinished_run(
     moving: Callable[..., Any], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:

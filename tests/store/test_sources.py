@@ -45,6 +45,7 @@ def interrupt(row):
         raise KeyboardInterrupt
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("settings", "named"),
     [
@@ -77,6 +78,7 @@ def test_a_band_is_known_by_any_name_and_after_a_filter(images, tmp_path, caplog
         og.append(og.filters.correlation(og.open_velocity(red), 0.3), filtered, progress=False)
 
 
+@pytest.mark.slow
 def test_a_scene_cannot_be_moved_between_appends(images, tmp_path):
     path = write(matches(images, slice(1)), tmp_path / "m.zarr")
     shifted = [shift_item(item, 40.0, 0.0, GRID) for item in og.local_items(images)]
@@ -110,6 +112,7 @@ def test_a_replaced_file_is_named_and_a_copy_is_not(images, tmp_path, caplog, na
     assert caplog.messages == [warning]
 
 
+@pytest.mark.slow
 def test_files_of_appended_pairs_are_watched_too(images, tmp_path, caplog):
     path = write(matches(images, slice(1)), tmp_path / "m.zarr")
     og.append(matches(images, slice(1, 2)), path, progress=False)
@@ -136,6 +139,7 @@ def test_large_files_are_sampled_from_end_to_end(tmp_path, changed):
     assert scene_files.find_changed_files([file], record) == [file.name]
 
 
+@pytest.mark.slow
 def test_a_world_file_belongs_to_its_image(tmp_path, caplog):
     def place(day, left):
         (tmp_path / f"scan_202006{day}.tfw").write_text(f"10\n0\n0\n-10\n{left}\n6699995\n")
@@ -163,12 +167,14 @@ def masked(*squares):
 DIAGONAL, CROSSED = [(8, 8), (200, 800)], [(8, 800), (200, 8)]
 
 
+@pytest.mark.slow
 def test_a_mask_with_equal_row_and_column_sums_is_another_job(tmp_path):
     path = write(masked(*DIAGONAL), tmp_path / "m.zarr")
     with pytest.raises(StoreError, match="other values"):
         write(masked(*CROSSED), path)
 
 
+@pytest.mark.slow
 def test_a_row_in_the_place_of_the_record_is_found_and_stops_no_write(tmp_path):
     path = write(masked(*DIAGONAL), tmp_path / "m.zarr")
     ledger = Ledger(storage_of(path))

@@ -107,6 +107,7 @@ def test_a_velocity_comes_back_as_it_was(tracked, tmp_path) -> None:
     assert grid.geobox_of(opened) == grid.geobox_of(velocity)
 
 
+@pytest.mark.slow
 def test_times_are_exact_to_the_microsecond(tmp_path) -> None:
     ds = lazy_velocity()
     opened = og.open_velocity(write(ds, tmp_path / "v.zarr"))
@@ -119,7 +120,6 @@ def test_times_are_exact_to_the_microsecond(tmp_path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_any_zarr_reader_opens_it(tracked, tmp_path) -> None:
     velocity, _ = tracked()
     path = write(velocity, tmp_path / "v.zarr")
@@ -131,6 +131,7 @@ def test_any_zarr_reader_opens_it(tracked, tmp_path) -> None:
     assert plain.attrs["kind"] == "velocity"
 
 
+@pytest.mark.slow
 def test_variables_without_one_of_the_dimensions_are_written_once(tmp_path) -> None:
     """As a series has them: (time, y, x) and (y, x)."""
     rng = np.random.default_rng(3)
@@ -160,6 +161,7 @@ def test_variables_without_one_of_the_dimensions_are_written_once(tmp_path) -> N
     assert og.verify(path).empty
 
 
+@pytest.mark.slow
 def test_lazy_coordinates_are_written_too(tmp_path) -> None:
     ds = lazy_velocity().assign_coords(sensor=("mid_date", da.from_array(np.arange(4), 2)))
     assert og.open_velocity(write(ds, tmp_path / "v.zarr"))["sensor"].values.tolist() == [0, 1, 2, 3]
@@ -181,6 +183,7 @@ def test_checksums_and_fill_values_are_really_on(tracked, tmp_path) -> None:
     assert group["interp_mask"].metadata.fill_value == 255
 
 
+@pytest.mark.slow
 def test_blocks_without_a_single_match_are_stored(tmp_path) -> None:
     path = write(lazy_velocity(), tmp_path / "v.zarr")
     assert len(chunks_of(path, "vx")) == 8
@@ -190,6 +193,7 @@ def test_blocks_without_a_single_match_are_stored(tmp_path) -> None:
     assert (opened["flag"].values == flags.NO_DATA).all()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("side", "inner"), [(256, 32), (248, 248)])
 def test_only_large_blocks_are_shards(side: int, inner: int, tmp_path: Path) -> None:
     """GDAL reads shards from version 3.13 on."""
@@ -240,6 +244,7 @@ def test_unwritten_blocks_read_as_not_computed(tracked, tmp_path) -> None:
     assert elsewhere.sum() == 2 * 8 * 8
 
 
+@pytest.mark.slow
 def test_a_changed_job_is_refused_and_overwrite_replaces_it(tmp_path) -> None:
     path = write(lazy_velocity(), tmp_path / "v.zarr")
     before = contents(path)
@@ -337,7 +342,6 @@ print(json.dumps(history))
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_store_killed_five_times_ends_byte_identical(tmp_path) -> None:
     whole, killed = tmp_path / "whole.zarr", tmp_path / "killed.zarr"
     script = SCRIPT.format(whole=str(whole), killed=str(killed))
@@ -440,11 +444,13 @@ def test_a_scene_that_fails_in_places_leaves_the_rest_and_the_same_line_finishes
     assert contents(path) == contents(write(velocity, tmp_path / "whole.zarr"))
 
 
+@pytest.mark.slow
 def test_progress_is_shown_on_the_terminal(tmp_path, capsys) -> None:
     og.write(lazy_velocity(), tmp_path / "v.zarr")
     assert "8/8" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_texts_come_back_as_they_were_and_are_part_of_the_fingerprint(tmp_path, moving) -> None:
     cube, _ = moving()
     velocity = og.track(cube, og.make_pairs(cube), og.NCC(chip=16, search=4, step=8))

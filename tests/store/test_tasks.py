@@ -16,8 +16,9 @@ from ogive.store._tasks import BlockGrid
 from ogive.track.blocks import MatchJob
 from support.items import GRID
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 def test_a_task_carries_its_own_scenes_also_of_a_selection(moving, monkeypatch) -> None:
     dates = tuple(pd.date_range("2021-07-01", periods=40).strftime("%Y-%m-%d"))
     cube = moving(dates, vy=0.5, vx=-0.6, grid=GRID[:64, :64])[0].isel(time=[3, 9, 20, 30, 31])
@@ -44,7 +45,6 @@ def test_the_batches_of_a_short_cube_share_one_copy_of_it(moving) -> None:
     assert packing.compress.call_count == packing.decompress.call_count == 1
 
 
-@pytest.mark.slow
 def test_pairs_in_several_blocks_can_be_cut_anew_in_space(moving, tmp_path) -> None:
     """`chunk` also makes the labels and errors of the pairs lazy, each in one piece."""
     cube, _ = moving(vy=0.5, vx=-0.6, grid=GRID[:64, :64])

@@ -18,7 +18,6 @@ from ogive.structure._fractures import filters
 from ogive.testing.fractures import Rift, crevasse_field
 from support import long
 
-pytestmark = pytest.mark.slow
 GAPS = cracks.NO_DATA | cracks.CLOUD | cracks.WATER | cracks.OUTSIDE_ICE | cracks.NEAR_GAP
 
 
@@ -67,6 +66,7 @@ def test_synthetic_crevasses_and_rifts_are_found(scores):
     assert table["median miss"].max() < 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, *long(1, 2, 3)])
 def test_scenes_without_fractures_give_an_empty_map_with_a_reason(scores, seed):
     for name, values in scores.make_empty_scenes(seed, 128).items():
@@ -95,6 +95,7 @@ def test_directions_are_those_on_the_map_if_pixels_are_not_square(scores):
     assert float(fractures(tall)["direction"][48, 48]) == pytest.approx(np.degrees(np.arctan(2)), abs=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("contrast", "shade", "other"), [(-0.4, "dark", "bright"), (0.6, "bright", "dark")])
 def test_a_lone_line_is_found_in_its_own_shade(scores, contrast, shade, other):
     scene = scores.on_map(line(30, contrast=contrast)[0])
@@ -103,6 +104,7 @@ def test_a_lone_line_is_found_in_its_own_shade(scores, contrast, shade, other):
     assert fractures(scene, shade=other)["fracture"].max() < 0.5
 
 
+@pytest.mark.slow
 def test_a_black_crevasse_is_no_gap_and_a_wide_rift_needs_a_width(scores):
     assert fractures(scores.on_map(line(0, 3, -2)[0].clip(0)))["fracture"][48, 48] > 0.9
     values, across = line(10, width=24, size=160)
@@ -111,6 +113,7 @@ def test_a_black_crevasse_is_no_gap_and_a_wide_rift_needs_a_width(scores):
     assert (fractures(scene, width=300)["fracture"].values[:, 60:100][inside] > 0.5).all()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [{}, *long({"width": 20}, {"width": 640})])
 def test_any_tiling_gives_the_same_bits(options):
     """The left end is clipped, so the rule for stretched images ends within the scene."""
@@ -130,6 +133,7 @@ def test_the_gain_does_not_matter(image, expected, gain):
     np.testing.assert_allclose(fractures(image * gain)["fracture"], expected["fracture"], atol=1e-3)
 
 
+@pytest.mark.slow
 def test_a_file_needs_no_date_and_its_white_is_data(image, tmp_path):
     counts = (image * 80_000).clip(0, 65535).astype("uint16")
     assert (counts == 65535).any()
@@ -142,12 +146,14 @@ def test_a_file_needs_no_date_and_its_white_is_data(image, tmp_path):
     assert_same_maps(maps.compute(), fractures(counts).compute())
 
 
+@pytest.mark.slow
 def test_bands_are_averaged_or_chosen(image, expected):
     bands = xr.concat([image, xr.full_like(image, 0.7)], xr.Variable("band", ["red", "nir"]))
     assert_same_maps(fractures(bands, band="red").compute(), expected)
     assert_same_maps(fractures(bands).compute(), fractures((image + np.float32(0.7)) / 2).compute())
 
 
+@pytest.mark.slow
 def test_the_mask_of_a_cube_gives_the_reasons_for_gaps(image):
     mask = np.zeros((3, *image.shape), np.uint8)
     mask[0], mask[1] = quality.CLOUD, quality.WATER
@@ -158,6 +164,7 @@ def test_the_mask_of_a_cube_gives_the_reasons_for_gaps(image):
     np.testing.assert_array_equal(maps["fracture"].isnull(), maps["flag"] & GAPS > 0)
 
 
+@pytest.mark.slow
 def test_ice_may_be_outlines_or_a_mask(image):
     left, bottom, _, top = og.grid.geobox_of(image).boundingbox
     outline = gpd.GeoSeries([shapely.box(left, bottom, left + 640, top)], crs=3031)
@@ -169,6 +176,7 @@ def test_ice_may_be_outlines_or_a_mask(image):
         assert_same_maps(fractures(image, ice=ice).compute(), maps)
 
 
+@pytest.mark.slow
 def test_a_cube_is_lazy_and_goes_to_a_store(tmp_path):
     Rift(scenes=2).write(tmp_path / "scenes")
     with dask.config.set(scheduler=lambda *_, **__: pytest.fail("computed")):
@@ -204,6 +212,7 @@ def test_bad_input_is_refused(image, change, options, error, words):
         fractures(change(image), **options)
 
 
+@pytest.mark.slow
 def test_the_benchmark_resumes_its_store(tmp_path, capsys):
     benchmark.main(["large", *long("synthetic", "empty"), "--short", "--folder", str(tmp_path)])
     rows = {row.split()[0]: row.split()[1:] for row in capsys.readouterr().out.splitlines() if row}
@@ -212,12 +221,14 @@ def test_the_benchmark_resumes_its_store(tmp_path, capsys):
     assert float(rows["sato,"][-1]) > 0
 
 
+@pytest.mark.slow
 @pytest.mark.real
 def test_sunlit_walls_of_the_antarctic_mosaic_are_found(scores):
     table = scores.score_tiles("trainset", ["4x8"])
     assert table.loc["4x8", "F1"] > 0.6
 
 
+@pytest.mark.slow
 def test_yahtse_has_crevasses_across_its_trunk_and_none_in_the_bay(data):
     path = data / "imagery" / "yahtse_landsat8_2016" / "LC80630182016200LGN00_B8_yahtse.TIF"
     scene = og.open_stack(path, "image", dates="2016-07-18").isel(time=0)

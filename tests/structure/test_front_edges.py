@@ -46,6 +46,7 @@ def test_a_prior_chooses_between_edges_and_invents_none():
     assert np.isnan(edge.find_edge(make_evidence(140), 10 * prior).columns).all()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("angle", [0.0, 0.4, 0.9])
 def test_the_stripes_of_landsat_7_leave_gaps_in_the_line(angle):
     fjord = Fjord(seed=3)
@@ -64,7 +65,6 @@ def test_the_card_describes_the_shipped_weights():
 
 @pytest.mark.long
 @pytest.mark.real("greenland_fronts/dev")
-@pytest.mark.slow
 def test_drawn_fronts_behind_melange_are_found(data):
     """The model has learned these scenes: this guards the code, and is no score."""
     score = score_drawn(data / "greenland_fronts/dev", every=4).loc["all"]

@@ -71,6 +71,7 @@ def test_failed_and_distant_pairs_are_no_evidence():
     assert not expect(make_pairs(), "NaT").any()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "form",
     [
@@ -88,6 +89,7 @@ def test_the_velocity_tells_the_direction(form):
         find_fronts(cube, LINE.reverse(), velocity=velocity)
 
 
+@pytest.mark.slow
 def test_an_edge_far_beyond_the_matches_has_that_distance_as_its_error():
     cube = FJORD.cube(DATES[:1])
     right, far = (find_fronts(cube, LINE, velocity=make_pairs(ends=(end, end))).iloc[0] for end in (FRONT, MORAINE))
@@ -96,6 +98,7 @@ def test_an_edge_far_beyond_the_matches_has_that_distance_as_its_error():
     assert far["error"] == pytest.approx(10 * (FRONT - MORAINE), abs=80)
 
 
+@pytest.mark.slow
 def test_misregistration_is_no_direction():
     assert not find_fronts(FJORD.cube(DATES[:1]), LINE, velocity=make_pairs(speed=-100)).is_empty.any()
 

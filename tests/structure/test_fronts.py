@@ -54,6 +54,7 @@ def pairs(scenes):
     return og.track(cube, og.make_pairs(cube, days=(5, 40)), og.NCC(chip=16, search=8, step=8)).compute()
 
 
+@pytest.mark.slow
 def test_a_clear_front_is_found_to_a_fraction_of_a_pixel(found):
     assert found["note"].tolist() == [""] * 4
     for date, line in zip(DATES, found.geometry, strict=True):
@@ -66,12 +67,14 @@ def test_a_clear_front_is_found_to_a_fraction_of_a_pixel(found):
     assert (series["cover"] == 1).all()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("condition", ["icebergs", "brash", "haze", "moraine"])
 def test_the_front_is_found_despite(condition):
     series = front_positions(find_fronts(FJORD.cube(DATES[:2], condition), LINE), LINE)
     np.testing.assert_allclose(series["position"], [FJORD.position(date) for date in DATES[:2]], atol=15)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("condition", ["tabular", "melange", "sea_ice", "shadow", "cloud"])
 def test_a_hidden_front_is_right_or_missing_with_a_reason(condition):
     series = front_positions(find_fronts(FJORD.cube(DATES[:2], condition), LINE), LINE)
@@ -79,6 +82,7 @@ def test_a_hidden_front_is_right_or_missing_with_a_reason(condition):
         assert row.note if np.isnan(row.position) else abs(row.position - FJORD.position(date)) < 2 * row.position_error
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("surface", ["water", "ice", "constant", "void", "ice and black margin", "ice and shadow"])
 def test_one_surface_alone_has_no_front(surface):
     start = {"water": "1990-01-01"}.get(surface, "2050-01-01")
@@ -95,6 +99,7 @@ def test_one_surface_alone_has_no_front(surface):
     assert front_positions(fronts, LINE)["note"][0] == fronts["note"][0] != ""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("noise", [0, 0.02])
 def test_ice_without_texture_has_a_front_too(noise):
     image = FJORD.cube(DATES[:1])["image"].isel(time=0)
@@ -104,6 +109,7 @@ def test_ice_without_texture_has_a_front_too(noise):
     assert series["position"][0] == pytest.approx(FJORD.position(DATES[0]), abs=3)
 
 
+@pytest.mark.slow
 def test_the_cloud_mask_hides_its_part_of_the_front():
     cube = FJORD.cube(DATES[:2])
     mask = np.zeros(cube["image"].shape, np.uint8)
@@ -115,6 +121,7 @@ def test_the_cloud_mask_hides_its_part_of_the_front():
     assert all("cloud" in note for note in series["note"])
 
 
+@pytest.mark.slow
 def test_a_reversed_centreline_is_named(scenes, pairs):
     with pytest.raises(ParameterError, match="reverse it"):
         find_fronts(scenes / "20200617.tif", BACKWARDS, velocity=pairs)
@@ -123,6 +130,7 @@ def test_a_reversed_centreline_is_named(scenes, pairs):
     assert fronts["time"][0] == pd.Timestamp("2020-06-17")
 
 
+@pytest.mark.slow
 def test_neither_the_unit_nor_the_order_of_axes_matters():
     cube = FJORD.cube(DATES[:2])
     other = (30_000 * cube + 5000).isel(y=slice(None, None, -1), time=[1, 0]).transpose("x", "y", "time")
@@ -131,6 +139,7 @@ def test_neither_the_unit_nor_the_order_of_axes_matters():
     assert first.hausdorff_distance(second).max() < 0.1
 
 
+@pytest.mark.slow
 def test_fine_pixels_are_averaged():
     fjord = Fjord(shape=(320, 520), pixel=5)
     series = front_positions(find_fronts(fjord.cube(DATES[:1]), fjord.centreline), fjord.centreline)
@@ -291,7 +300,6 @@ def test_the_two_bits_are_one_reason():
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_jakobshavn_agrees_with_the_published_box_method(data):
     folder = data / "truth/jakobshavn_termini"
     ours = front_positions(folder / "jakobshavn_tp_2018_2023.shp", folder / "jakobshavn_centreline.shp", width=3000)
@@ -326,6 +334,7 @@ def test_perito_moreno_has_a_steady_front_and_none_under_cloud(data):
     assert 0 < positions["2020-03-16"] - positions["2020-03-28"] < 80
 
 
+@pytest.mark.slow
 def test_a_front_that_outruns_its_ice_is_doubted(pairs):
     fronts = FJORD.fronts(DATES)
     right = front_positions(fronts, LINE, velocity=pairs)
@@ -339,6 +348,7 @@ def test_a_front_that_outruns_its_ice_is_doubted(pairs):
         assert series.drop(doubted).equals(right.drop(doubted))
 
 
+@pytest.mark.slow
 def test_a_front_may_advance_as_fast_as_its_ice(pairs):
     fronts = Fjord(retreat=-FJORD.speed, season=0).fronts(["2019-06-01", "2020-06-01", "2021-06-01"])
     per_day = pairs.assign({name: (pairs[name] / 365.25).assign_attrs(units="m/day") for name in ("vx", "vy")})
@@ -346,6 +356,7 @@ def test_a_front_may_advance_as_fast_as_its_ice(pairs):
         assert front_positions(fronts, LINE, velocity=velocity, error=1)["note"].tolist() == [""] * 3
 
 
+@pytest.mark.slow
 def test_fronts_without_velocity_behind_them_say_that_they_are_unchecked(pairs):
     for velocity in (pairs.isel(x=slice(5)), pairs.assign(vx=pairs["vx"].where(False))):
         series = front_positions(FJORD.fronts(DATES), LINE, velocity=velocity)

@@ -58,6 +58,7 @@ def speed():
     return speed
 
 
+@pytest.mark.slow
 def test_ice_moves_rock_is_still_and_every_gap_has_a_reason(speed):
     velocity = make_map(speed)
     velocity["vx"][25, 10] = 500  # a false match
@@ -74,12 +75,14 @@ def test_ice_moves_rock_is_still_and_every_gap_has_a_reason(speed):
     np.testing.assert_array_equal(motion == UNKNOWN, result["flag"] != 0)
 
 
+@pytest.mark.slow
 def test_filled_and_rejected_vectors_prove_nothing(speed):
     for bit in (flags.INTERPOLATED, flags.OUTLIER):
         velocity = make_map(speed).assign(flag=(("y", "x"), np.where(speed > 0, bit, 0).astype("u2")))
         assert (classify_motion(velocity)["motion"].values[speed > 0] == UNKNOWN).all()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["pairs", "mosaic", "median", "series"])
 def test_pairs_mosaics_and_series_show_slow_ice_and_no_moving_rock(speed, form):
     velocity = make_pairs(speed * 2)
@@ -93,6 +96,7 @@ def test_pairs_mosaics_and_series_show_slow_ice_and_no_moving_rock(speed, form):
     assert not moves[speed == 0].any()
 
 
+@pytest.mark.slow
 def test_blocks_change_no_value_and_a_store_is_passed_on_by_its_path(speed, tmp_path):
     pairs = make_pairs(speed)
     lazy = classify_motion(pairs.chunk(mid_date=9, y=17, x=23))
@@ -103,6 +107,7 @@ def test_blocks_change_no_value_and_a_store_is_passed_on_by_its_path(speed, tmp_
     assert check_outlines(store, table(a=box((5, 15), (5, 30))))["moving_share"].item() > 0.9
 
 
+@pytest.mark.slow
 def test_stable_ground_gives_a_map_its_errors_even_if_it_is_rounded(speed):
     velocity = (make_map(speed, 0.6)[["vx", "vy"]] + 4).round()
     with pytest.raises(ParameterError, match=r"needs errors.*error= in m/yr, or stable="):
@@ -130,6 +135,7 @@ def test_bad_input_is_refused(speed):
         check_outlines(velocity, table(a=box((50, 60), (5, 30))))
 
 
+@pytest.mark.slow
 def test_the_blur_of_a_chip_is_not_reported_but_a_short_outline_is(speed):
     blurred = make_map(ndimage.uniform_filter(speed, 5) * 5)
     right = check_outlines(blurred, table(a=box((5, 15), (5, 30)), dead=box((25, 35), (5, 15))))
@@ -143,6 +149,7 @@ def test_the_blur_of_a_chip_is_not_reported_but_a_short_outline_is(speed):
     assert short["reach"][1] == pytest.approx(400)
 
 
+@pytest.mark.slow
 def test_motion_without_an_outline_is_reported_unless_it_is_water(speed, tmp_path):
     other = table(a=box((25, 35), (5, 15)))
     found = check_outlines(make_map(speed), other)
@@ -153,6 +160,7 @@ def test_motion_without_an_outline_is_reported_unless_it_is_water(speed, tmp_pat
     assert "unknown" in check_outlines(make_map(speed * np.nan), other)["note"].item()
 
 
+@pytest.mark.slow
 def test_ice_that_the_outlines_miss_no_longer_shifts_the_pairs():
     speed = np.zeros(GRID.shape)
     speed[:, :5], speed[:17, 12:] = 100, 20
@@ -170,6 +178,7 @@ def test_ice_that_the_outlines_miss_no_longer_shifts_the_pairs():
         assert abs(correct(moving=classify_motion(velocity))[1]) < 0.5
 
 
+@pytest.mark.slow
 def test_the_stable_mask_takes_motion_from_any_grid(speed):
     motion, ice = classify_motion(make_map(speed)), table(a=box((35, 40), (0, 5)))
     fine = GRID.zoom_out(0.5).to_crs("EPSG:32633")
@@ -184,7 +193,6 @@ def test_the_stable_mask_takes_motion_from_any_grid(speed):
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_wrong_outlines_of_a_matched_range_are_reported_and_right_ones_are_not(tmp_path):
     flows, outlines, raw = benchmark.match_range(tmp_path, 1)
     check = benchmark.check
@@ -205,7 +213,6 @@ def test_wrong_outlines_of_a_matched_range_are_reported_and_right_ones_are_not(t
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_real_ice_moves_and_real_rock_does_not(data):
     columbia = benchmark.score_columbia(data)
     assert columbia["ice moves"] >= 0.7

@@ -78,6 +78,7 @@ def test_one_overpass_in_three_tiles_is_one_day(caplog):
     assert read_pixel(map_ice(cube, min_scenes=1)) == (CLEAN, "")
 
 
+@pytest.mark.slow
 def test_late_summer_follows_the_hemisphere():
     def year(crs):
         return xr.concat([make_cube([ROCK] * 3, 0, "2022-02-10", crs), make_cube([SNOW] * 3, crs=crs)], "time")
@@ -117,6 +118,7 @@ def test_named_water_is_no_ice():
     assert read_pixel(map_ice(cube, water=og.grid.geobox_of(cube).extent.geom)) == (NO_ICE, "water")
 
 
+@pytest.mark.slow
 def test_polygons_are_split_by_the_inventory_and_keep_nunataks(tmp_path):
     classes = np.zeros((100, 140), "u1")
     classes[10:60, 10:110], classes[10:60, 90:110], classes[80:95, 10:30], classes[70:73, 50:53] = 1, 2, 1, 1

@@ -61,6 +61,7 @@ def test_accuracy_and_coverage_over_seeds(count):
     assert scores.loc["tip", "error"] < 2 * scores.loc["tip", "rmse"]
 
 
+@pytest.mark.slow
 def test_the_error_of_an_invisible_tip_says_so(first):
     rift = Rift(scenes=1, opening=(30, 30))
     table = track_rift(rift.cube(), rift.point())
@@ -96,6 +97,7 @@ def test_clouds_give_gaps_and_lower_bounds():
     assert abs(table["advance"][4] - truth["advance"][4]) < 3 * table["advance_error"][4]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cloud", [(1, 1, 700), (1, 0.3, 1900)])
 def test_a_cloud_that_the_mask_misses_gives_no_shorter_rift_and_no_neighbour(cloud):
     rift = Rift(scenes=2, length=(4200, 4200), neighbour=300, clouds=(cloud,), masked=False)
@@ -104,6 +106,7 @@ def test_a_cloud_that_the_mask_misses_gives_no_shorter_rift_and_no_neighbour(clo
     assert "not seen as far as before" in table["note"][1] or table.is_empty[1]
 
 
+@pytest.mark.slow
 def test_ends_beyond_the_image_give_lower_bounds(cube):
     row = track_rift(cube.isel(time=1, x=slice(0, 150)), RIFT.point(scene=1)).iloc[0]
     assert row["note"] == "the tip is beyond the image"
@@ -115,6 +118,7 @@ def test_ends_beyond_the_image_give_lower_bounds(cube):
     assert table["advance"][1] == pytest.approx(1500, abs=3 * table["advance_error"][1])
 
 
+@pytest.mark.slow
 def test_a_start_on_ice_or_water_gives_empty_rows_and_a_warning(cube, caplog):
     for row, column in [(120, 100), (20, 200), (100, 8), (110, 24), (90, 170)]:
         start = float(cube["x"][column]), float(cube["y"][row])
@@ -124,6 +128,7 @@ def test_a_start_on_ice_or_water_gives_empty_rows_and_a_warning(cube, caplog):
     assert_empty(track_rift(cube["image"] * np.nan, RIFT.point()), "no data")
 
 
+@pytest.mark.slow
 def test_a_start_under_cloud_needs_a_velocity_or_a_date():
     rift = Rift(scenes=2, clouds=((0, 0.5, 6000),))
     cube = rift.cube()
@@ -133,6 +138,7 @@ def test_a_start_under_cloud_needs_a_velocity_or_a_date():
     assert_on_rift(table, rift, [1])
 
 
+@pytest.mark.slow
 def test_a_start_of_a_later_date_is_followed_back(cube):
     table = track_rift(cube.isel(time=[1, 0]), RIFT.point(0.3, scene=1), date="2020-04-10", velocity=RIFT.velocity())
     assert (table["time"] == RIFT.times).all()
@@ -140,6 +146,7 @@ def test_a_start_of_a_later_date_is_followed_back(cube):
     assert table["advance"][0] == 0
 
 
+@pytest.mark.slow
 def test_a_rough_line_in_degrees_leads_over_a_cloud():
     rift = Rift(3, scenes=1, neighbour=450, clouds=((0, 0.4, 500),))
     rough = shapely.LineString(np.add([rift.point(place) for place in (0.9, 0.6, 0.3, 0.1)], [0, 90]))
@@ -148,23 +155,27 @@ def test_a_rough_line_in_degrees_leads_over_a_cloud():
     assert table["tip_x"][0] > rift.point(0.9)[0]
 
 
+@pytest.mark.slow
 def test_the_tip_can_be_chosen():
     rift = Rift(scenes=1, sea=False)
     tips = [track_rift(rift.cube(), rift.point(), tip=tip)["tip_x"][0] for tip in (None, rift.point(0.1))]
     assert tips == pytest.approx([rift.point(1)[0], rift.point(0)[0]], abs=5 * rift.pixel)
 
 
+@pytest.mark.slow
 def test_a_rift_is_bright_to_a_radar(cube, first):
     image = (-cube["image"][0]).assign_attrs(units="dB")
     assert track_rift(image, RIFT.point())["length"][0] == pytest.approx(first["length"])
 
 
+@pytest.mark.slow
 def test_a_floor_that_the_mask_calls_shadow_hides_nothing(cube, first):
     scene = cube.isel(time=0)
     scene = scene.assign(mask=((scene["image"] < 0.5) & (scene["x"] > RIFT.point(0.05)[0])) * np.uint8(quality.SHADOW))
     assert track_rift(scene, RIFT.point())["length"][0] == pytest.approx(first["length"])
 
 
+@pytest.mark.slow
 def test_lengths_are_on_the_ground(cube, first):
     mercator = GeoBox(RIFT.shape, Affine(60, 0, 0, 0, -60, 8_404_000), "EPSG:3857")
     image = xr.DataArray(cube["image"].values[0], georeference(mercator), ("y", "x"))
@@ -173,6 +184,7 @@ def test_lengths_are_on_the_ground(cube, first):
     assert [row["length"], row["opening"]] == pytest.approx([first["length"], first["opening"]], rel=0.01)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("vx", "vy", "is_stripe"), [(600, 0, True), (-600, 50, True), (0, -600, False), (400, 400, False), (0, 0, False)]
 )
@@ -184,6 +196,7 @@ def test_a_line_along_the_flow_may_be_a_flow_stripe(cube, vx, vy, is_stripe):
     assert ("flow stripe" in table["note"][0]) == is_stripe
 
 
+@pytest.mark.slow
 def test_a_velocity_without_values_gives_no_advance(cube):
     table = track_rift(cube, RIFT.point(), velocity=RIFT.velocity() * np.nan)
     assert_on_rift(table, RIFT)
@@ -201,6 +214,7 @@ def test_files_give_the_same_and_the_table_can_be_saved(tmp_path, first):
     assert gpd.read_file(tmp_path / "rift.gpkg")["length"].tolist() == table["length"].tolist()
 
 
+@pytest.mark.slow
 def test_only_tiles_around_the_rift_are_read(cube, first, monkeypatch):
     wide = np.pad(cube["image"].values[0], ((1950, 2000), (1950, 2000)), constant_values=np.nan)
     corner = RIFT.grid.affine

@@ -12,7 +12,6 @@ from ogive.structure import crevassing, strain_rates
 from ogive.testing.correlated import Bend
 from support.flows import flow
 
-pytestmark = pytest.mark.slow  # the fit is compiled
 STATED = Correlation(400.0, 0.0, 400.0).attributes()
 
 
@@ -66,12 +65,14 @@ def test_a_width_smooths_as_a_difference_over_that_distance():
     assert slope < 0.92 * 100 / 600
 
 
+@pytest.mark.slow
 def test_the_default_width_follows_the_chip_and_the_cell():
     velocity = flow(stretching, (5, 5))
     chips = [Correlation(chip, 0.0, chip).attributes() for chip in (100.0, 640.0)]
     assert [strain_rates(velocity.assign_attrs(attrs)).attrs["width"] for attrs in ({}, *chips)] == [800, 400, 1280]
 
 
+@pytest.mark.slow
 def test_lengths_are_those_on_the_ground_and_units_are_converted():
     mercator = flow(stretching, (9, 9), crs="EPSG:3857", corner=(1113190.0, 8399730.0))
     np.testing.assert_allclose(strain_rates(mercator)["e1"], 0.02 / 0.5013, rtol=1e-3)
@@ -83,6 +84,7 @@ def test_lengths_are_those_on_the_ground_and_units_are_converted():
     np.testing.assert_allclose(strain_rates(daily)["e1"], 0.02 * 365, rtol=1e-6)
 
 
+@pytest.mark.slow
 def test_a_mask_keeps_the_step_at_a_front_out_of_the_ice_whichever_way_the_axes_run():
     velocity = flow(lambda x, y: (np.where(x < 500, 2000 + 0.02 * x, 0), 0))
     ice = velocity["vx"].values > 0
@@ -104,6 +106,7 @@ def test_rejected_and_filled_vectors_stay_out_of_the_fit():
     np.testing.assert_allclose(e1[np.isfinite(e1)], 0.02, rtol=1e-6)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cells", [np.s_[:0], np.s_[7], np.s_[3:5, 3:5], (np.arange(30), np.arange(30))])
 def test_values_that_hold_no_plane_give_an_empty_map_with_its_reason(cells):
     velocity, is_kept = flow(stretching), np.zeros((31, 41), bool)
@@ -123,6 +126,7 @@ def test_three_by_three_cells_are_enough_and_without_errors_a_note_says_so():
     assert "error=" in strain.attrs["note"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cells", [1, 4, 8])
 def test_errors_match_the_scatter_if_the_overlap_is_stated_and_cover_it_if_not(cells):
     velocity = overlapping_noise(cells=cells)
@@ -136,6 +140,7 @@ def test_errors_match_the_scatter_if_the_overlap_is_stated_and_cover_it_if_not(c
     assert "cautious" in cautious.attrs["note"]
 
 
+@pytest.mark.slow
 def test_the_shear_that_noise_adds_is_removed():
     velocity = overlapping_noise().assign_attrs(STATED)
     sigma = float(strain_rates(velocity)["shear_error"][0, 24, 24])
@@ -146,6 +151,7 @@ def test_the_shear_that_noise_adds_is_removed():
     assert abs(unbiased) < 0.08
 
 
+@pytest.mark.slow
 def test_the_registration_error_cancels(pairs):
     shifted = pairs.assign({f"{n}_registration_error": pairs[f"{n}_registration_error"] * 2 for n in ("vx", "vy")})
     for name in ("vx", "vy"):
@@ -155,6 +161,7 @@ def test_the_registration_error_cancels(pairs):
     np.testing.assert_allclose(*errors, rtol=1e-3)
 
 
+@pytest.mark.slow
 def test_a_mosaic_takes_its_errors_from_the_scatter_of_its_pairs():
     velocity = flow(stretching, (9, 9))
     ones = xr.ones_like(velocity["vx"])
@@ -163,6 +170,7 @@ def test_a_mosaic_takes_its_errors_from_the_scatter_of_its_pairs():
     assert "scatter" in strain.attrs["note"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("function", "name"), [(strain_rates, "e1"), (crevassing, "stress_upstream")])
 def test_any_tiling_and_a_store_give_the_same_bits(pairs, function, name, tmp_path):
     pairs = pairs.assign(flag=xr.zeros_like(pairs["vx"], np.uint16))

@@ -7,7 +7,6 @@ from ogive.errors import ParameterError
 from ogive.structure import crevassing
 from support.flows import flow
 
-pytestmark = pytest.mark.slow  # the fit is compiled
 YEAR_S = 365 * 86400
 TOO_NOISY, WITHIN_NOISE, SHORT_HISTORY = 8, 32, 64
 
@@ -32,6 +31,7 @@ def test_the_likelihood_is_that_of_the_published_strength(stress, likelihood):
     assert "temperature=" in maps.attrs["note"]
 
 
+@pytest.mark.slow
 def test_crevasses_are_carried_downstream_as_far_and_as_long_as_asked():
     def reach(speed, **options):
         maps = crevassing(icefall(speed), width=400, **options)
@@ -60,6 +60,7 @@ def test_a_history_that_leaves_the_map_is_flagged():
     assert ((flag[[5, 60]] & SHORT_HISTORY) > 0).tolist() == [True, False]
 
 
+@pytest.mark.slow
 def test_noise_is_not_taken_for_crevasses():
     noise = np.random.default_rng(0).normal(size=(2, 31, 41))
     loud, quiet = (crevassing(flow(lambda x, y, s=s: s * noise + 300), error=s) for s in (100.0, 0.3))

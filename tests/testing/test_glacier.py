@@ -26,6 +26,7 @@ def on_ice(glacier, step=60):
     return y[ice], x[ice]
 
 
+@pytest.mark.slow
 def test_season_integral_is_the_integral_of_the_season():
     t = np.linspace(-800.0, 1500.0, 460_001)
     s = season(t)
@@ -58,6 +59,7 @@ def test_displacement_over_a_short_time_is_velocity():
     np.testing.assert_allclose(dx * 365 * 12, vx, atol=0.02)
 
 
+@pytest.mark.slow
 @settings(max_examples=20, deadline=None)
 @given(st.integers(-900, 900), st.integers(-900, 900), st.integers(0, 5))
 def test_paths_add_up_and_run_backwards(a, b, seed):
@@ -76,6 +78,7 @@ def test_paths_add_up_and_run_backwards(a, b, seed):
     np.testing.assert_allclose((dx1 + dx2)[head], dx[head], atol=2e-4)
 
 
+@pytest.mark.slow
 def test_particles_stay_on_the_ice_and_on_their_streamline():
     y, x = on_ice(GLACIER)
     dy, dx = GLACIER.advance(20.0, y, x)

@@ -60,6 +60,7 @@ def test_overpasses_keep_the_repeat_cycles_and_have_a_short_pair_every_summer():
     assert 0.2 < np.mean([o.cover > 0 for o in overpasses]) < 0.6
 
 
+@pytest.mark.slow
 def test_texture_follows_the_integrated_velocity_and_is_renewed():
     (flow,) = flows = make_flows(replace(TINY, speeds=(100, 100)))
     ground = Ground(TINY, flows)
@@ -185,6 +186,7 @@ def test_files_are_reused_only_if_complete_and_of_the_same_specification(tmp_pat
     assert image.read_bytes() != content
 
 
+@pytest.mark.slow
 def test_range_across_180_degrees(tmp_path):
     world = make_range(tmp_path, replace(TINY, centre=(180.0, 66.0)))
     assert [item.properties["proj:code"] for item in world.items] == ["EPSG:32660", "EPSG:32601"]
@@ -214,6 +216,7 @@ def test_impossible_range_is_refused_before_anything_is_written(tmp_path, change
     assert not (tmp_path / "range").exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("corner", [(11.0, 47.0), (-73.0, -44.0), (179.0, 66.0)])
 def test_lattice_has_real_tiles_and_separate_outlines_within_them(corner):
     items, outlines = make_lattice(6, glaciers=3000, scenes=31, corner=corner)

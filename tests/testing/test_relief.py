@@ -39,6 +39,7 @@ def test_long_pairs_match_zero_and_short_pairs_the_flow():
     assert (np.hypot(long["dx"], long["dy"])[inner] < 0.5).mean() > 0.7
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("days", [30, 120, 365])
 def test_the_moving_surface_is_forgotten_as_stated(days):
     surface = make_surface(replace(PLAIN, relief=StandingRelief(contrast=0, memory_days=120)))
@@ -49,6 +50,7 @@ def test_the_moving_surface_is_forgotten_as_stated(days):
     assert np.corrcoef(first.ravel(), second.ravel())[0, 1] == pytest.approx(np.exp(-days / 120), abs=0.1)
 
 
+@pytest.mark.slow
 def test_ice_outside_the_stretch_keeps_its_bits():
     plain, icefall = make_surface(PLAIN), make_surface(replace(PLAIN, relief=StandingRelief(stretch=(0.2, 0.5))))
     y, x = plain.glacier.centre_line(np.linspace(0.01, 0.95, 200))

@@ -75,6 +75,7 @@ def still():
     return make_surface(replace(STILL, size_km=(2.4, 3.0)), seed=1)
 
 
+@pytest.mark.slow
 @settings(max_examples=15, deadline=None)
 @given(st.integers(-360, 360), st.integers(-360, 360))
 def test_ice_carries_its_brightness(still, a, b):
@@ -89,7 +90,6 @@ def test_ice_carries_its_brightness(still, a, b):
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_rendered_windows_move_by_displacement_plus_misregistration():
     spec = replace(STILL, misregistration=20.0, n_sentinel2=18, n_landsat=0)
     surface = make_surface(spec)
@@ -116,6 +116,7 @@ def test_rendered_windows_move_by_displacement_plus_misregistration():
     assert np.abs(np.median(errors, axis=0)).max() < 0.1
 
 
+@pytest.mark.slow
 def test_landsat_and_sentinel2_show_the_same_ground(still):
     plans = plan_scenes(replace(STILL, n_sentinel2=0, n_landsat=3))
     scene = render(still, plans[1], noise=0)
@@ -134,6 +135,7 @@ def test_landsat_and_sentinel2_show_the_same_ground(still):
         assert abs(back - forth) < 0.02
 
 
+@pytest.mark.slow
 def test_decorrelation_grows_with_time():
     surface = make_surface(replace(STILL, size_km=(2.4, 3.0), decorrelation=0.6))
     glacier = surface.glacier
@@ -153,7 +155,6 @@ def test_decorrelation_grows_with_time():
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_same_seed_same_bytes(tmp_path):
     spec = replace(TINY, size_km=(1.2, 1.5), n_sentinel2=3, n_landsat=2)
     world, again = (make_world(tmp_path / name, spec, seed=3) for name in ("first", "again"))
@@ -186,6 +187,7 @@ def test_grids_are_those_of_the_sensors(world):
     assert [s.a, s.c % 10, s.f % 10] == [10, 0, 0]
 
 
+@pytest.mark.slow
 def test_files_are_cogs_with_nodata_tags(world, tmp_path):
     for item in world.items:
         for key, asset in item.assets.items():
@@ -204,6 +206,7 @@ def test_files_are_cogs_with_nodata_tags(world, tmp_path):
         assert set(np.unique(file.read(1, out_shape=(190, 240)))) == {3, 11}
 
 
+@pytest.mark.slow
 def test_wedge_is_empty_in_image_and_classes(world):
     cut = 0
     for item in world.items:
@@ -222,6 +225,7 @@ def test_wedge_is_empty_in_image_and_classes(world):
     assert 2 <= cut < len(world.items)
 
 
+@pytest.mark.slow
 def test_offset_of_baseline_0400_shows_in_dark_pixels(world):
     dark = {True: [], False: []}
     for item in sensor(world, "sentinel-2"):
@@ -245,7 +249,6 @@ def test_offset_of_baseline_0400_shows_in_dark_pixels(world):
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_masks_agree_with_the_true_clouds(world):
     spec, surface = world.spec, make_surface(world.spec, seed=3)
     bare = replace(spec, cloud=0)
@@ -271,6 +274,7 @@ def test_masks_agree_with_the_true_clouds(world):
     assert {21824, 21762, 22280, 23888} <= seen_classes
 
 
+@pytest.mark.slow
 def test_cloud_cover_is_counted_from_the_masks(world):
     covers = []
     for item in sensor(world, "sentinel-2"):
@@ -285,6 +289,7 @@ def test_cloud_cover_is_counted_from_the_masks(world):
     assert max(covers) > 10
 
 
+@pytest.mark.slow
 def test_quality_bits_exclude_each_other(world):
     values = np.unique([v for i in sensor(world, "landsat") for v in np.unique(read(i, "qa_pixel"))])
     assert len(values) >= 5
@@ -340,6 +345,7 @@ def test_sun_position(time, latitude, longitude, azimuth, elevation):
 # Metadata -------------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_items_round_trip_through_the_catalogue(world):
     catalog = pystac.Catalog.from_file(str(world.catalog))
     found = {i.id: i for i in catalog.get_items(recursive=True)}
@@ -365,6 +371,7 @@ def test_items_round_trip_through_the_catalogue(world):
         assert 0.3 * limit < np.hypot(dy, dx) <= limit
 
 
+@pytest.mark.slow
 def test_items_have_the_fields_of_their_sensor(world):
     common = {"platform", "constellation", "eo:cloud_cover", "proj:code", "view:sun_azimuth", "view:sun_elevation"}
     for item in sensor(world, "sentinel-2"):
@@ -391,6 +398,7 @@ def test_items_have_the_fields_of_their_sensor(world):
         assert 46 < south < north < 47
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", ["nir", "pan"])
 def test_odc_stac_reads_the_files_unchanged(world, key):
     items = [i for i in world.items if key in i.assets]
@@ -402,6 +410,7 @@ def test_odc_stac_reads_the_files_unchanged(world, key):
         np.testing.assert_array_equal(layer, image)
 
 
+@pytest.mark.slow
 def test_a_clipped_outline_lies_within_the_scenes(tmp_path, caplog):
     world = make_world(tmp_path, WorldSpec(size_km=(1.2, 1.5), n_sentinel2=2, n_landsat=0, wedge=False), clip=True)
     outline = gpd.read_file(world.outlines).to_crs(world.glacier.crs)
@@ -411,6 +420,7 @@ def test_a_clipped_outline_lies_within_the_scenes(tmp_path, caplog):
     assert "outside all scenes" not in caplog.text
 
 
+@pytest.mark.slow
 def test_outlines_and_rock_are_readable(world):
     outline, rock = gpd.read_file(world.outlines), gpd.read_file(world.rock)
     assert outline.crs == rock.crs == "EPSG:4326"
@@ -444,6 +454,7 @@ def test_default_plan_offers_pairs_of_all_kinds():
     assert np.isin(months, (5, 6, 7, 8)).sum() > np.isin(months, (11, 0, 1, 2)).sum()
 
 
+@pytest.mark.slow
 @settings(max_examples=40, deadline=None)
 @given(st.integers(0, 150), st.integers(0, 60), st.integers(0, 5))
 def test_any_number_of_scenes_is_planned_without_repeats(n_sentinel2, n_landsat, seed):

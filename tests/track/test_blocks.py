@@ -62,7 +62,6 @@ def loaded(moving):
     return moving(holes=True, vy=1.0, vx=-1.0)[0].load()
 
 
-@pytest.mark.slow
 @settings(max_examples=20)
 @given(kernel=st.sampled_from(KERNELS), tile=st.integers(2 if LONG else 9, 33), batch=st.integers(1, 4))
 def test_any_tiling_gives_the_same_bits(loaded, whole, kernel, tile, batch) -> None:
@@ -118,7 +117,6 @@ def test_several_bands_are_refused_by_a_kernel_that_compares_one(moving) -> None
         plan(banded, 1, QUICK)
 
 
-@pytest.mark.slow
 def test_a_dask_cube_takes_tiles_narrower_than_the_halo(loaded) -> None:
     cube, kernel = loaded.isel(time=slice(2), y=slice(88), x=slice(72)), KERNELS[0]
     pairs = og.make_pairs(cube)
@@ -128,7 +126,6 @@ def test_a_dask_cube_takes_tiles_narrower_than_the_halo(loaded) -> None:
     same_bits(run(cube.chunk(y=50, x=50), pairs, kernel, 4, 1), expected)
 
 
-@pytest.mark.slow
 def test_multipass_gives_the_same_bits_in_any_tiling_and_in_dask(loaded) -> None:
     cube, kernel = loaded.isel(time=slice(3)), og.Multipass(max_shift=32)
     pairs = og.make_pairs(cube)

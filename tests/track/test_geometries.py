@@ -64,6 +64,7 @@ def test_the_newest_geometry_of_an_acquisition_is_kept(year, baseline):
     assert [item.id for item in select_best_versions([old, new])] == [new.id]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pair", [og.make_pairs, ladder_pairs])
 def test_pairs_mix_models_only_to_bridge_a_gap(pair, caplog):
     dates = pd.date_range("2019-06-01", periods=60, freq="10D")
@@ -107,6 +108,7 @@ def assert_covered(result):
     assert misses.max() < 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["adaptive", "annual"])
 def test_the_jump_does_not_average_out_in_a_series(forced, method):
     cells = {"y": slice(14, 16), "x": slice(6, 9)}
@@ -119,6 +121,7 @@ def test_the_jump_does_not_average_out_in_a_series(forced, method):
     np.testing.assert_array_equal(lazy["vx_error"], series["vx_error"])
 
 
+@pytest.mark.slow
 def test_nor_over_an_area_and_it_counts_once(forced):
     mixed = forced.isel(mid_date=forced["v_geometry_error"].values > 0)
     np.testing.assert_allclose(mixed["vx_error"] * mixed["date_dt"] / 365, np.full(25, JUMP), rtol=0.05)

@@ -12,7 +12,6 @@ from ogive.errors import GridError, ParameterError
 from ogive.kernels._strips.texture import Outline, add_texture
 from support import long
 
-pytestmark = pytest.mark.slow
 KERNEL = og.Multipass(max_shift=32)
 SHIFT = 2.0
 
@@ -42,6 +41,7 @@ def at_cells(pixels):
     return (pixels[3::8, 3::8] + pixels[4::8, 4::8])[3:-3, 3:-3] / 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("outlined", [True, False])
 @pytest.mark.parametrize("angle", [0, 25, 45, 100, 215])
 def test_a_glacier_of_half_a_chip_has_its_speed_and_the_rock_beside_it_none(angle, outlined):
@@ -52,6 +52,7 @@ def test_a_glacier_of_half_a_chip_has_its_speed_and_the_rock_beside_it_none(angl
     assert np.nanquantile(speed[at_cells(ndimage.maximum_filter(shift, 5)) == 0], 0.95) < 0.1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("angle", [0, 55])
 def test_an_icefall_keeps_its_speed(angle):
     images, ice, shift = paint(24, angle=angle, profile=lambda down: 0.2 + 0.8 * np.exp(-((down / 18) ** 2)))
@@ -60,6 +61,7 @@ def test_an_icefall_keeps_its_speed(angle):
     assert np.mean(speed[top] / truth[top]) == pytest.approx(1, abs=0.05)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("angle", [0, 55])
 def test_bare_ground_inside_an_old_outline_stands_still(angle):
     images, ice, shift = paint(24, angle=angle, profile=lambda down: 0.5 * (down < 0))
@@ -92,6 +94,7 @@ def valley(moving):
     return cube.assign(image=cube["image"].copy(data=noisy)), ice
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("outlined", "settings", "stack"),
     [
@@ -121,6 +124,7 @@ def test_any_tiling_and_any_choice_of_cells_give_the_same_bits(valley, outlined,
     np.testing.assert_array_equal(part[where], full[where])
 
 
+@pytest.mark.slow
 def test_ice_that_is_too_narrow_is_not_filled_from_the_rock(valley):
     cube, ice = valley
     matches = og.track(cube, og.make_pairs(cube).iloc[:1], KERNEL, ice=paint(3, ice.shape)[1]).compute()
@@ -129,6 +133,7 @@ def test_ice_that_is_too_narrow_is_not_filled_from_the_rock(valley):
     assert np.isnan(og.filters.fill(matches, max_distance=400)["vx"].values[flagged]).all()
 
 
+@pytest.mark.slow
 def test_a_store_is_not_continued_with_other_ice(valley, tmp_path):
     cube, ice = valley
     pairs = og.make_pairs(cube).iloc[:1]
@@ -147,6 +152,7 @@ def test_ice_needs_multipass_and_the_grid_of_the_images(valley):
         og.track(cube, pairs, KERNEL, ice=og.masks.as_mask(ice, cube)[::8, ::8])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "settings", [{}, {"step": 4}, *long({"step": 32}, {"chip": 16}, {"chip": (21, 41), "step": 7})]
 )

@@ -127,6 +127,7 @@ def test_strain_rates_are_those_on_the_ground() -> None:
     assert spreads[0] == pytest.approx(spreads[1], rel=1e-6)
 
 
+@pytest.mark.slow
 def test_resolution_margin_and_cells_of_a_cube_are_metres_on_the_ground(moving: Callable[..., Any]) -> None:
     """On a map twice as large as the ground."""
     box = box_at(*PLACES["Web Mercator at 60 degrees"], (400, 400), 10.0)

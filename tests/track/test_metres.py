@@ -39,6 +39,7 @@ def matched(moving: Callable[..., Any], box: GeoBox, **options: Any) -> Any:
     return og.track(cube, og.make_pairs(cube), still, **options)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", PLACES)
 def test_a_displacement_in_pixels_is_its_length_on_the_ellipsoid(moving: Callable[..., Any], place: str) -> None:
     velocity = matched(moving, box_at(*PLACES[place], shape=(80, 96))).compute()
@@ -90,6 +91,7 @@ def test_chips_and_expected_errors_are_as_large_as_on_the_ground(
     assert float(velocity["vx_error"][0]) == pytest.approx(expected, rel=1e-3)
 
 
+@pytest.mark.slow
 def test_a_prior_is_in_metres_on_the_ground(moving: Callable[..., Any]) -> None:
     """On a map twice as large as the ground: a search of 3 px round the truth, which lies 9 px away."""
     box = box_at(*PLACES["Web Mercator at 60 degrees"], shape=(240, 264), pixel=10.0)
@@ -104,6 +106,7 @@ def test_a_prior_is_in_metres_on_the_ground(moving: Callable[..., Any]) -> None:
     assert np.median(found["vy"].values[good]) == pytest.approx(vy, abs=6)
 
 
+@pytest.mark.slow
 def test_metres_of_the_map_continue_stores_that_were_begun_with_them(moving: Callable[..., Any]) -> None:
     velocity = matched(moving, box_at(*PLACES["polar north at 79 degrees"], shape=(80, 96)), lengths="map").compute()
     assert "lengths" not in velocity.attrs
@@ -119,7 +122,6 @@ def test_stores_with_wrong_velocities_are_not_continued(moving: Callable[..., An
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_a_run_goes_on_with_the_metres_it_began_with(tmp_path: Path) -> None:
     scenes = ["2021-07-01", "2021-07-06", "2021-07-11"]
     with counted_run():
@@ -168,6 +170,7 @@ def test_a_golden_store_is_continued_as_it_began(tmp_path: Path) -> None:
     assert og.verify(path).empty
 
 
+@pytest.mark.slow
 def test_degrees_are_refused_and_the_cure_works(moving: Callable[..., Any]) -> None:
     degrees = GeoBox((240, 440), Affine(1e-4, 0, 10.0, 0, -1e-4, 60.0), "EPSG:4326")
     cube, reader = moving(dates=("2021-07-01", "2021-07-31"), grid=degrees)

@@ -67,6 +67,7 @@ def warnings_of(caplog) -> list[str]:
     return [record.getMessage() for record in caplog.records if record.levelno >= logging.WARNING]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pair", [og.make_pairs, ladder_pairs, lambda cube: og.make_pairs(cube, max_per_scene=2)])
 @pytest.mark.parametrize(
     ("aoi", "expected"),
@@ -78,6 +79,7 @@ def test_only_tiles_that_add_ground_are_paired(pair, aoi, expected) -> None:
     assert places(pair(cube)) == sorted(3 * expected)
 
 
+@pytest.mark.slow
 def test_items_and_their_table_know_their_ground() -> None:
     items = tiles(NS=0, PS=80, QS=260)
     for scenes in (items, og.scene_table(items).iloc[::-1]):
@@ -96,6 +98,7 @@ def test_a_neighbouring_tile_takes_no_place_in_a_range() -> None:
     assert places(ladder_pairs(cube_of(items, area(0, 240)), [(5, 12, 1)])) == ["NS-NS", "NS-PS", "PS-NS"]
 
 
+@pytest.mark.slow
 def test_every_cell_is_measured_once_whatever_the_blocks(tmp_path: Path) -> None:
     cube = cube_of(tiles(NS=0, PS=80), area(0, 240))
     pairs = og.make_pairs(cube)
@@ -116,6 +119,7 @@ def test_every_cell_is_measured_once_whatever_the_blocks(tmp_path: Path) -> None
     assert east["vx"][:, 3, 12].notnull().all()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "names",
     [
@@ -157,6 +161,7 @@ def test_one_overpass_makes_no_pair_but_a_camera_does(sensor, platforms, seconds
     assert (pairs["date_dt"] < 1).sum() == count
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("order", [[0, 1, 2, 3], [3, 2, 0], [0, 2, 3]])
 def test_pairs_of_another_cube_are_looked_up_by_id(moving, order) -> None:
     cube, _ = moving(dates=("2021-07-01", "2021-07-06", "2021-07-11", "2021-07-21"))
@@ -180,6 +185,7 @@ def test_pairs_that_a_cube_cannot_give_are_refused(moving) -> None:
             og.track(later, table)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("older", ["LC08_L1TP_194027_20210701_20210702_01_T1", "LC81940272021182LGN00"])
 def test_landsat_collections_are_named_where_they_mix(tmp_path: Path, caplog, older) -> None:
     for name in (older, "LC08_L1TP_194027_20210717_20210720_02_T1"):
@@ -200,6 +206,7 @@ def test_landsat_collections_are_named_where_they_mix(tmp_path: Path, caplog, ol
     assert not warnings_of(caplog)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("first", "hours"),
     [({}, 0.001), ({"sat:relative_orbit": 65}, 0.001), ({"sat:relative_orbit": 65, "tile": "32TNS"}, 0.2)],

@@ -8,8 +8,6 @@ from ogive.clean._pixel_sizes import clean_by_pixel
 from ogive.core import provenance
 from support.valley import Valley
 
-pytestmark = pytest.mark.slow
-
 KERNEL = og.Multipass(max_shift=32)
 
 
@@ -28,6 +26,7 @@ def track(items, kernel=KERNEL, change=lambda cube: cube, **options):
     return og.track(cube, og.make_pairs(cube), kernel, **options)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kernel", [KERNEL, og.NCC(chip=16, search=4)], ids=["strips", "ncc"])
 def test_landsat_beside_sentinel_reads_as_it_does_alone(valley, items, kernel):
     ice = {"ice": valley.outlines()} if kernel is KERNEL else {}
@@ -44,6 +43,7 @@ def test_landsat_beside_sentinel_reads_as_it_does_alone(valley, items, kernel):
     assert abs(np.nanmean(errors)) < (4 if kernel is KERNEL else 12)  # a square chip flattens the parabola by 9 m/yr
 
 
+@pytest.mark.slow
 def test_any_tiling_and_any_cells_give_the_same_bits(valley, items):
     whole = track(items, ice=valley.outlines()).compute()
     where = np.zeros(whole["vx"].shape[1:], bool)
@@ -56,6 +56,7 @@ def test_any_tiling_and_any_cells_give_the_same_bits(valley, items):
     np.testing.assert_array_equal(some["vy"].values[is_coarse][:, where], whole["vy"].values[is_coarse][:, where])
 
 
+@pytest.mark.slow
 def test_own_images_take_the_finest_pixels_that_two_of_them_have(tmp_path):
     valley = Valley(tmp_path, [(75, 90, 100.0)])
     folder = valley.images(0, 40, 80, factor=3)
@@ -75,12 +76,14 @@ def test_a_resolution_holds_for_all_scenes(items):
     assert "own_pixel" not in og.open_cube(items, resolution=10).coords
 
 
+@pytest.mark.slow
 def test_a_cube_in_memory_warns_of_enlarged_pixels(items, caplog):
     velocity = track(items, change=lambda cube: cube.compute())
     assert provenance.list_pair_pixels(velocity).tolist() == [10, 10]
     assert "scenes of up to 30 m are matched on pixels of 10 m, and may read too slow" in caplog.text
 
 
+@pytest.mark.slow
 def test_each_size_is_cleaned_as_if_alone(valley, items):
     def clean(pairs):
         return og.filters.local_median(og.correct.stable_ground(pairs, rock))

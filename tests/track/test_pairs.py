@@ -221,6 +221,7 @@ CHOICES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("chunk", [3, 1_000_000])
 def test_rules_together_find_what_looking_at_every_pair_finds(chunk, monkeypatch) -> None:
     monkeypatch.setattr(_partners, "_BATCH_PAIRS", chunk)
@@ -244,6 +245,7 @@ def test_rules_together_find_what_looking_at_every_pair_finds(chunk, monkeypatch
     assert pairs > 100
 
 
+@pytest.mark.slow
 def test_many_scenes_give_their_pairs_or_a_refusal(monkeypatch) -> None:
     """A table of all pairs of these would need 70 GB."""
     dates = pd.date_range("1990-01-01", periods=30_000, freq="30h")

@@ -21,6 +21,8 @@ from ogive.track._search_range import check
 from support import buckets
 from support.items import GRID, make_item
 
+pytestmark = pytest.mark.slow
+
 AREA = GRID.crop((320, 384))
 DATES = {0: "2021-07-01", 10: "2021-07-11", 30: "2021-07-31"}
 KERNEL = NCC(search=8, refine="quadric")
@@ -185,7 +187,6 @@ def test_a_probe_that_cannot_read_leaves_the_store_finished(tmp_path, monkeypatc
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_repositories_buckets_and_clusters(tmp_path: Path, monkeypatch, caplog) -> None:
     velocity = tracked(scenes(sliding(2))[0])
     for _ in range(2):
@@ -207,7 +208,6 @@ def test_repositories_buckets_and_clusters(tmp_path: Path, monkeypatch, caplog) 
 
 
 @pytest.mark.long
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kernel", "rate", "names"),
     [
@@ -227,13 +227,11 @@ def test_multipass_names_the_parameter_that_ends_its_range(kernel, rate, names, 
     )
 
 
-@pytest.mark.slow
 def test_long_pairs_of_multipass_may_lose_ice_that_short_ones_measure(tmp_path) -> None:
     velocity = tracked(scenes(sliding(1.0), (0, 10, 30))[0], Multipass(max_shift=32))
     assert search_warning(og.write(velocity, tmp_path / "a.zarr", progress=False)) is None
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("rate", [3.0, 5.0], ids=["at the limit", "beyond it"])
 @pytest.mark.parametrize(("rows", "warns"), [(ICE, True), (slice(0, ICE.start), False), (None, True)])
 def test_what_drifts_outside_the_outlines_needs_no_wider_search(rate, rows, warns, tmp_path) -> None:
@@ -260,7 +258,6 @@ def test_explain_states_the_fastest_measurable_speed() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_the_tongue_of_yahtse_leaves_the_search_of_ncc(data: Path, tmp_path: Path) -> None:
     """It moves up to 24 px; the fjord below it has no match at any range."""
     cube = og.open_cube(og.local_items(data / "imagery/yahtse_landsat8_2016"), "pan")

@@ -39,6 +39,7 @@ def test_the_same_bits_as_in_a_run(moving: Callable[..., Any], kernel: Any) -> N
     assert np.isfinite(whole["vx"].values).mean() > 0.3
 
 
+@pytest.mark.slow
 def test_only_the_window_under_the_tile_is_read(moving: Callable[..., Any]) -> None:
     cube, reader = moving()
     kernel = og.NCC(chip=16, search=2, step=4, refine="quadric")
@@ -48,6 +49,7 @@ def test_only_the_window_under_the_tile_is_read(moving: Callable[..., Any]) -> N
     assert max(max(shape) for _, shape in reader.reads) <= 4 * 4 + 2 * kernel.halo() + 2 * 4
 
 
+@pytest.mark.slow
 def test_longitude_and_latitude(moving: Callable[..., Any]) -> None:
     cube, _ = moving()
     pairs, kernel = og.make_pairs(cube), og.NCC(chip=16, search=2, step=4, refine="quadric")
@@ -88,6 +90,7 @@ def test_a_function_of_the_user(moving: Callable[..., Any]) -> None:
     np.testing.assert_allclose(tile["vy"].values[0], -20 * 36.5 / scale, rtol=1e-6)
 
 
+@pytest.mark.slow
 def test_its_picture(moving: Callable[..., Any]) -> None:
     cube, _ = moving(holes=True)
     pairs = og.make_pairs(cube)

@@ -14,6 +14,7 @@ from support.error_fields import raises_with
 from support.places import scale_factor
 
 
+@pytest.mark.slow
 def test_known_motion_is_recovered_in_meter_per_year(moving) -> None:
     cube, _ = moving(vy=1.7, vx=-2.6)
     velocity = og.track(cube, og.make_pairs(cube, days=(5, 30)), og.NCC(chip=32, search=8, step=8)).compute()
@@ -27,6 +28,7 @@ def test_known_motion_is_recovered_in_meter_per_year(moving) -> None:
     np.testing.assert_allclose(velocity["v"].values[good], np.hypot(velocity["vx"], velocity["vy"]).values[good])
 
 
+@pytest.mark.slow
 def test_every_missing_vector_has_a_reason_and_no_valid_one_has(moving) -> None:
     cube, _ = moving(holes=True)
     velocity = og.track(cube, og.make_pairs(cube), og.NCC(chip=16, search=6, step=8)).compute()
@@ -36,6 +38,7 @@ def test_every_missing_vector_has_a_reason_and_no_valid_one_has(moving) -> None:
     np.testing.assert_array_equal(missing, np.isnan(velocity["v"].values))
 
 
+@pytest.mark.slow
 def test_the_corner_of_the_image_says_that_the_chip_leaves_it(moving) -> None:
     cube, _ = moving()
     velocity = og.track(cube, og.make_pairs(cube), og.NCC(chip=64, search=8, step=8)).compute()
@@ -64,6 +67,7 @@ def test_nothing_is_read_before_compute_and_each_window_once(moving) -> None:
     assert max(h for _, (h, w) in reader.reads) <= 10 * 8 + 2 * halo
 
 
+@pytest.mark.slow
 def test_layout_follows_its_live(moving) -> None:
     cube, _ = moving()
     velocity = og.track(cube, og.make_pairs(cube), og.NCC(chip=32, search=4, step=12))
@@ -102,6 +106,7 @@ def test_bad_input_is_refused_before_anything_is_read(moving) -> None:
     assert reader.count == 0
 
 
+@pytest.mark.slow
 def test_a_plain_function_is_a_kernel(moving) -> None:
     cube, _ = moving()
 
@@ -152,6 +157,7 @@ def test_modelled_error_of_a_pair_shrinks_with_its_span(moving) -> None:
 # --- errors of single vectors, priors, stacks ---
 
 
+@pytest.mark.slow
 def test_every_refined_vector_has_an_error_in_meter_per_year(moving) -> None:
     cube, _ = moving(vy=1.7, vx=-2.6)
     velocity = og.track(cube, og.make_pairs(cube, days=(5, 30)), og.NCC(chip=32, search=8, step=8)).compute()
@@ -169,6 +175,7 @@ def test_every_refined_vector_has_an_error_in_meter_per_year(moving) -> None:
     assert np.nanmedian(ten) > 1.5 * np.nanmedian(twenty)
 
 
+@pytest.mark.slow
 def test_quick_look_has_no_errors(moving) -> None:
     cube, _ = moving()
     velocity = og.track(cube, og.make_pairs(cube), og.NCC(chip=16, search=6, refine="quadric")).compute()
@@ -198,6 +205,7 @@ def test_affine_gives_strain_rates_of_a_field_that_stretches(texture, moving) ->
         assert velocity[name].attrs["units"] == "1/year"
 
 
+@pytest.mark.slow
 def test_a_prior_finds_what_lies_beyond_the_search(moving) -> None:
     cube, _ = moving(dates=("2021-07-01", "2021-07-11"), vy=6.0, vx=-9.0)
     pairs, kernel = og.make_pairs(cube), og.NCC(chip=32, search=3, step=8)

@@ -80,6 +80,7 @@ def test_a_store_is_not_resumed_with_other_blocks(tmp_path):
         og.write(heights, tmp_path / "h.zarr", progress=False)
 
 
+@pytest.mark.slow
 def test_a_wrong_mask_is_refused(moving):
     cube, _ = moving(vy=1.0, vx=-1.0)
     pairs = og.make_pairs(cube)
@@ -94,6 +95,7 @@ def test_a_wrong_mask_is_refused(moving):
             og.track(cube, pairs, NCC, where=where)
 
 
+@pytest.mark.slow
 def test_only_the_window_around_the_wanted_cells_is_read(moving):
     cube, reader = moving(vy=1.0, vx=-1.0)
     pairs = og.make_pairs(cube).head(1)

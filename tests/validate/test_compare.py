@@ -7,6 +7,8 @@ import ogive as og
 from ogive.errors import GridError, ParameterError
 from ogive.testing.velocity_cubes import velocity_cube
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def pairs():
@@ -59,7 +61,6 @@ def test_masks_may_be_outlines_and_points_degrees(pairs):
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_sentinel_2_and_landsat_pairs_of_its_live_agree_in_all_four_years(data):
     cube = og.open_velocity(data / "cubes/itslive_v2_single_glacier_se_tibet.zarr").isel(
         y=slice(12, 24), x=slice(12, 24)

@@ -87,6 +87,7 @@ def test_off_the_grid_is_an_error_that_names_the_grid(series, change):
         why(series, **{k: v + change.get(k, 0) for k, v in at.items()})
 
 
+@pytest.mark.slow
 def test_why_of_missing_windows_names_the_reason(cube, series):
     at = place(cube, 3, 4)
     assert "outside the period that has values here, 2017-01-13 to " in why(series, **at, time="2020-05-01")
@@ -226,6 +227,7 @@ def test_why_of_other_things_is_a_clear_error(series):
         why(series.drop_vars(["flag", "n_pairs"]), **at)
 
 
+@pytest.mark.slow
 def test_coherence_against_brute_force(cube):
     lazy = coherence(cube.chunk(y=5, mid_date=60))
     assert lazy.chunks is not None
@@ -262,6 +264,7 @@ def test_gaps_against_brute_force():
     assert float(found[0, 1]) == 0
 
 
+@pytest.mark.slow
 def test_residuals_of_exact_motion_are_zero_and_an_outlier_shows():
     dates, pairs = network()
     velocity = moving(dates, pairs, steady)
@@ -340,6 +343,7 @@ def test_triangles_against_brute_force():
     assert triangles_of(one, two).tolist() == expected
 
 
+@pytest.mark.slow
 def test_closure_of_exact_motion_is_zero_and_finds_the_bad_pair():
     dates, pairs = network()
     velocity = moving(dates, pairs, lambda day: (3 * np.sin(day / 50), day))
@@ -388,7 +392,6 @@ def test_closure_takes_no_more_than_it_is_asked():
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_closure_of_the_real_cube_with_its_repeated_pairs(data):
     ds = xr.open_zarr(data / holdout.CUBE, decode_timedelta=False)
     ds = ds.isel(y=slice(10, 30), x=slice(10, 30))
@@ -403,6 +406,7 @@ def test_closure_of_the_real_cube_with_its_repeated_pairs(data):
     assert 0.5 < float(np.nanmedian(closed["x_nmad"].values[good])) < 15
 
 
+@pytest.mark.slow
 def test_why_says_that_an_empty_place_lies_outside_the_outlines(cube):
     pairs, ice = cube.copy(deep=True), xr.ones_like(cube["vx"][0], bool)
     pairs["vx"][1:, :, :3] = np.nan

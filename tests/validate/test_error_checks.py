@@ -35,6 +35,7 @@ def chain(images, neighbours):
     return PairNetwork(first, second, dates[first], dates[second], np.arange(first.size))
 
 
+@pytest.mark.slow
 def test_errors_of_images_pass_closure_and_withheld_pairs_but_not_the_checks():
     velocity, ice, rock = make_valley(12, seed=1, honest=False)
     closed = closure(velocity)
@@ -48,6 +49,7 @@ def test_errors_of_images_pass_closure_and_withheld_pairs_but_not_the_checks():
         assert f"too small, by a factor of about {check.scores['factor']:.1f}" in str(check)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("check", ON_ICE)
 def test_honest_errors_pass(check):
     velocity, ice, _ = make_valley(12, seed=1)
@@ -62,6 +64,7 @@ def test_honest_errors_pass(check):
     assert (0.45 if check is series_halves else 0.6) < result.scores["rmse"] / (result.scores["width"] / 3.92) < 1.3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("images", "least_fired"), [(3, 20), *long((9, 40))])
 def test_few_images_are_few_samples(images, least_fired):
     """Of 40 honest valleys many have under 90 % inside by chance, and hardly one is called wrong."""
@@ -86,12 +89,14 @@ def test_many_cells_are_many_samples_of_the_noise_of_matches():
     assert check.scores["factor"] == pytest.approx(1.5, rel=0.08)
 
 
+@pytest.mark.slow
 def test_wide_errors_are_no_achievement():
     velocity, ice, _ = make_valley(20)
     check = across_flow(scale_errors(velocity, 5), ice)
     assert (check.verdict, check.scores["coverage_95"]) == ("too large", 1.0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("images", "neighbours"), [(3, 2), (4, 3), (6, 1), (7, 3)])
 def test_the_error_of_the_direction_is_exact(images, neighbours):
     """Each of 20 000 cells has its own errors of images, so that the variance of every pair can be measured."""
@@ -120,6 +125,7 @@ def test_no_pair_sets_its_own_direction():
     assert _choose_references(chain(3, 2), np.ones(3, bool)).sum(1).tolist() == [1, 1, 1]
 
 
+@pytest.mark.slow
 def test_cells_without_a_direction_stay_out():
     velocity, ice, rock = make_valley(9)
     assert across_flow(velocity).scores["count"] == across_flow(velocity, ice).scores["count"]
@@ -139,6 +145,7 @@ def test_mismatches_are_scored_but_set_no_direction():
     assert check.verdict == "consistent"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("check", [across_flow, images_hold_out])
 def test_smoothing_that_cancels_does_not_hide_other_errors(check):
     velocity, ice, _ = make_valley(9, honest=False)
@@ -175,6 +182,7 @@ def third_of_series_errors(monkeypatch):
     return "third"
 
 
+@pytest.mark.slow
 def test_withheld_images_notice_a_third_of_the_errors_of_pairs():
     velocity, ice, _ = make_valley(30, offset=2.6, warp=1.1)
     assert images_hold_out(velocity, ice, cells=30).verdict == "consistent"
@@ -183,6 +191,7 @@ def test_withheld_images_notice_a_third_of_the_errors_of_pairs():
     assert "pairs and predictions together; across_flow checks the pairs alone" in str(check)
 
 
+@pytest.mark.slow
 def test_halves_notice_a_third_of_the_errors_of_the_series(third_of_series_errors):
     velocity, ice, _ = make_valley(30, offset=2.6, warp=1.1)
     right = series_halves(velocity, ice, cells=30)
@@ -192,6 +201,7 @@ def test_halves_notice_a_third_of_the_errors_of_the_series(third_of_series_error
     assert wrong.scores["factor"] == pytest.approx(3 * right.scores["factor"], rel=0.01)
 
 
+@pytest.mark.slow
 def test_halves_say_that_they_do_not_check_the_pairs():
     """The series learns the size of the errors, so it stays right when its pairs state a third."""
     velocity, ice, _ = make_valley(30, offset=2.6, warp=1.1)
@@ -212,6 +222,7 @@ def test_halves_of_few_images_say_that_they_prove_nothing(third_of_series_errors
     assert "proves nothing: errors of a third of the true size" in str(check)
 
 
+@pytest.mark.slow
 def test_a_series_that_widens_its_errors_does_not_vouch_for_its_pairs():
     velocity, ice, _ = make_valley(30, seed=1, honest=False)
     check = images_hold_out(velocity, ice, cells=50)
@@ -220,6 +231,7 @@ def test_a_series_that_widens_its_errors_does_not_vouch_for_its_pairs():
     assert "proves nothing" in str(check)
 
 
+@pytest.mark.slow
 def test_halves_are_two_inversions_by_hand():
     velocity = make_valley(12, seed=1, honest=False).velocity.isel(y=[3, 9], x=[15])
     network = read_network(velocity)
@@ -236,6 +248,7 @@ def test_halves_are_two_inversions_by_hand():
     np.testing.assert_allclose(check.table["width"], 3.92 * sigma.mean((0, 2, 3)), rtol=1e-4)
 
 
+@pytest.mark.slow
 def test_ground_that_the_correction_has_seen_flatters():
     """The eastern rock lies 5 m off the western: a correction by the west fits there, and fails in the east."""
     velocity, _, rock = make_valley(2, honest=False)
@@ -252,6 +265,7 @@ def test_ground_that_the_correction_has_seen_flatters():
         ground_hold_out(corrected, rock)
 
 
+@pytest.mark.slow
 def test_withheld_ground_has_no_say_in_its_errors():
     """From three images on the correction reads the cells off its mask, too, and would find the other half there."""
     velocity, _, rock = make_valley(5, warp=4.0, honest=False)
@@ -269,6 +283,7 @@ def test_withheld_ground_has_no_say_in_its_errors():
     np.testing.assert_array_equal(warped_sigma, sigma)
 
 
+@pytest.mark.slow
 def test_withheld_ground_passes_where_the_correction_holds(caplog):
     velocity, _, rock = make_valley(4, honest=False)
     check = ground_hold_out(velocity, rock)
@@ -285,6 +300,7 @@ def test_withheld_ground_passes_where_the_correction_holds(caplog):
     assert "stay uncorrected" in caplog.text
 
 
+@pytest.mark.slow
 def test_only_vectors_that_the_filters_left_are_scored():
     velocity, _, rock = make_valley(3, honest=False)
     wild = np.random.default_rng(0).random(velocity["vx"].shape) < 0.1
@@ -300,6 +316,7 @@ def test_only_vectors_that_the_filters_left_are_scored():
     assert "matches" in caught.value.rule
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("check", [*ON_ICE, ground_hold_out])
 def test_the_same_for_any_chunks_and_order_of_pairs(check):
     velocity, ice, rock = make_valley(9)
@@ -313,6 +330,7 @@ def test_the_same_for_any_chunks_and_order_of_pairs(check):
     assert check(shuffled, mask, cells=60, **limits).scores == pytest.approx(expected.scores, rel=1e-3)
 
 
+@pytest.mark.slow
 def test_only_the_blocks_of_the_sample_are_read():
     velocity, ice, _ = make_valley(30)
     lazy, read = velocity.chunk(mid_date=1, x=16), []
@@ -343,6 +361,7 @@ def test_a_point_without_a_grid_and_with_errors_by_pair():
         assert check(point).scores["count"] >= 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("check", [*ON_ICE, ground_hold_out])
 def test_bad_input_is_named(check):
     velocity, ice, _ = make_valley(9)
@@ -369,6 +388,7 @@ def test_a_single_pair_is_referred_to_the_ground(check):
         check(make_valley(2).velocity)
 
 
+@pytest.mark.slow
 def test_withheld_pairs_and_stakes_use_the_errors_of_the_vectors():
     velocity = make_valley(12).velocity.isel(y=[5], x=[14, 15])
     other = velocity.assign(vx_error=velocity["vx_error"] / 50, vy_error=velocity["vy_error"] / 50)

@@ -62,6 +62,7 @@ def test_errors_in_percent_and_speeds_by_the_day() -> None:
     assert read_stakes(pd.DataFrame([row]), CRS)[["v", "v_error"]].values.tolist() == [[182.5, 18.25]]
 
 
+@pytest.mark.slow
 def test_names_that_are_formulas_come_back(tmp_path: Path) -> None:
     """A spreadsheet shows them as they are, and ogive reads them as they were."""
     velocity = velocity_cube("100")[0].isel(y=[5], x=[5])
@@ -75,6 +76,7 @@ def test_names_that_are_formulas_come_back(tmp_path: Path) -> None:
     assert list(dict.fromkeys(read_stakes(path, "EPSG:32645")["name"])) == names
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "text",
     [
@@ -100,6 +102,7 @@ def test_dialects_of_csv_files_say_the_same(text, tmp_path):
     pd.testing.assert_frame_equal(found, expected, rtol=1e-9)
 
 
+@pytest.mark.slow
 def test_what_could_be_misread_is_refused(tmp_path):
     cube, _ = velocity_cube("100")
     series = invert(cube.isel(y=[5], x=[5]))

@@ -52,6 +52,7 @@ def test_the_published_numbers_of_kaskawulsh(data) -> None:
 # --- the spread of a cloud of points ---
 
 
+@pytest.mark.slow
 @settings(max_examples=20)
 @given(st.integers(0, 10**6), st.integers(3, 200), st.sampled_from([0.0, 1e3, 1e25]))
 def test_the_density_is_that_of_the_definition(seed, n, far) -> None:
@@ -65,6 +66,7 @@ def test_the_density_is_that_of_the_definition(seed, n, far) -> None:
     np.testing.assert_allclose(glaft._density(x, y, at_x, at_y, h), expected, rtol=1e-12, atol=1e-12)
 
 
+@pytest.mark.slow
 def test_the_box_of_a_normal_cloud_and_what_does_not_move_it() -> None:
     rng = np.random.default_rng(2)
     x, y = rng.normal(5, 0.1, 40000), rng.normal(-2, 0.1, 40000)

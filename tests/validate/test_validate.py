@@ -155,6 +155,7 @@ def test_overlapping_windows_do_not_cover_twice():
     assert stakes(data, pd.DataFrame([at]))["covered"][0] == pytest.approx(140 / 200)
 
 
+@pytest.mark.slow
 def test_cells_are_averaged_by_component_and_never_to_one_side():
     """Opposite vectors cancel; a cell without a velocity does not count; at the rim nothing lies beyond."""
     cube, _ = velocity_cube("100")
@@ -169,6 +170,7 @@ def test_cells_are_averaged_by_component_and_never_to_one_side():
     np.testing.assert_allclose(out["vx_modelled_error"], [3, 4.5, 12])  # as large as if cells shared all errors
 
 
+@pytest.mark.slow
 def test_rows_that_cannot_be_used_stay_and_say_why():
     cube, _ = velocity_cube("100")
     cube = cube.isel(y=slice(0, 2), x=slice(0, 2))
@@ -199,6 +201,7 @@ def test_rows_that_cannot_be_used_stay_and_say_why():
     assert stakes(series, away)["reason"].tolist() == ["no position"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("screening", [{}, {"screening": None}])
 def test_stakes_are_inverted_as_the_series_was(screening):
     """Exactly what `invert` gives for the interval, with the options of the series; lazy pairs give the same bits."""
@@ -289,6 +292,7 @@ def test_summary_by_hand():
         summary(table[["measured", "modelled"]])
 
 
+@pytest.mark.slow
 def test_held_out_pairs_are_predicted_from_the_others_alone():
     """By brute force: the draw as stated, one inversion of what is left, windows equal to the pairs."""
     cube = velocity_cube("500")[0].isel(y=[3, 7], x=[5])
@@ -314,6 +318,7 @@ def test_held_out_pairs_are_predicted_from_the_others_alone():
     assert pairs_hold_out(cube, fraction=0.3, seed=5, dt_max=100.0) != score
 
 
+@pytest.mark.slow
 def test_repeated_pairs_cannot_predict_themselves():
     """Each pair three times, some seconds apart, as overlapping tiles give them: no better than each once."""
     cube = velocity_cube("500")[0].isel(y=[3], x=slice(2, 10))
@@ -331,6 +336,7 @@ def test_repeated_pairs_cannot_predict_themselves():
     assert (chosen.all(1) == chosen.any(1)).all()
 
 
+@pytest.mark.slow
 def test_sum_of_variances_holds_without_outliers():
     cube = velocity_cube("500")[0]
     cube["vx"] = cube["vx"].where(~cube["outlier"])

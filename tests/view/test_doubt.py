@@ -70,6 +70,7 @@ def assert_is_coloured_and_dotted(pixels, speed):
     assert (distance > 100).mean() > 0.05
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("speed", SPEEDS)
 @pytest.mark.parametrize(("side", "cells"), [(20, slice(5, 6)), (80, slice(20, 21)), (600, slice(100, 300))])
 def test_an_uncertain_cell_of_a_figure_keeps_its_colour_and_has_dots(speed, side, cells):
@@ -80,6 +81,7 @@ def test_an_uncertain_cell_of_a_figure_keeps_its_colour_and_has_dots(speed, side
     assert find_distance(cut(picture, side, cells, beside), speed).max() <= 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("speed", SPEEDS)
 @pytest.mark.parametrize("side", [20, 140, 200, 512])
 def test_each_uncertain_cell_of_a_layer_keeps_its_colour_and_has_dots(speed, side):
@@ -93,6 +95,7 @@ def test_each_uncertain_cell_of_a_layer_keeps_its_colour_and_has_dots(speed, sid
     assert (distance <= 2).mean((1, 3)).min() > 0.6
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", range(3))
 def test_dots_survive_when_a_browser_shrinks_the_picture(first):
     picture = decode(layers.layer(make_map(50.0, np.ones((512, 512), bool)), limits=LIMITS).png())
@@ -145,6 +148,7 @@ def test_dots_lie_on_doubtful_cells_and_stand_for_their_area(pitch):
     assert (dots.sides**2).sum() == pytest.approx(doubtful.sum())
 
 
+@pytest.mark.slow
 def test_a_small_glacier_of_a_large_map_has_a_dot_in_each_cell():
     ice = make_mask(600, slice(100, 130), slice(200, 230))
     one = make_map(50.0, ice)
@@ -152,6 +156,7 @@ def test_a_small_glacier_of_a_large_map_has_a_dot_in_each_cell():
     np.testing.assert_array_equal(read_dotted(figure), ice)
 
 
+@pytest.mark.slow
 def test_cells_that_were_not_asked_for_have_their_colour_in_the_legend():
     is_other = make_mask(20, slice(6, 14), slice(6, 14))
     mean = make_map(50.0, is_other)
@@ -170,6 +175,7 @@ def make_stuck_map(speed, stuck):
     return make_map(speed, np.zeros_like(stuck)).assign(quality=(("y", "x"), quality, PYRAMID_VARIABLES["quality"][1]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rows", [slice(None), slice(None, None, -1)], ids=["north first", "south first"])
 def test_a_cell_that_may_be_stuck_is_not_drawn_as_known_to_be_slow(rows):
     stuck = make_mask(20, slice(3, 6), slice(8, 12))
@@ -179,6 +185,7 @@ def test_a_cell_that_may_be_stuck_is_not_drawn_as_known_to_be_slow(rows):
     assert not layers.layer(make_stuck_map(50.0, stuck), limits=LIMITS).faded.any()
 
 
+@pytest.mark.slow
 def test_a_median_of_years_is_dotted_where_most_may_be_stuck():
     masks = [make_mask(20, 3, 3), make_mask(20, 9, 9), make_mask(20, 3, 3)]
     years = xr.concat([make_stuck_map(0.1, mask) for mask in masks], "time")
@@ -187,11 +194,13 @@ def test_a_median_of_years_is_dotted_where_most_may_be_stuck():
     np.testing.assert_array_equal(layers.layer(years, when=1, limits=LIMITS).faded, masks[1])
 
 
+@pytest.mark.slow
 def test_dots_do_not_swell_a_vector_file(tmp_path):
     view.speed_map(make_map(50.0, np.ones((90, 90), bool)), path=tmp_path / "map.svg")
     assert (tmp_path / "map.svg").read_text(encoding="utf-8").count("<") < 1000
 
 
+@pytest.mark.slow
 def test_a_frame_of_an_animation_has_only_its_own_dots(tmp_path):
     masks = [make_mask(20, 3, 3), make_mask(20, 9, 9)]
     cube = xr.concat([make_map(50.0, mask) for mask in masks], "time")

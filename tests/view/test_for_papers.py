@@ -70,6 +70,7 @@ def test_a_change_between_two_years_dots_what_is_not_significant():
     assert read_dotted(figure)[:, 20:].all()
 
 
+@pytest.mark.slow
 def test_paths_and_dates_as_text(tmp_path):
     series = make_series().assign_attrs(kind="series", schema_version=grid.SCHEMA_VERSION)
     path = export.to_netcdf(series, tmp_path / "a.nc")
@@ -80,6 +81,7 @@ def test_paths_and_dates_as_text(tmp_path):
         assert file.descriptions == ("2019-01-01 to 2020-01-01",)
 
 
+@pytest.mark.slow
 def test_lines_in_any_form_give_the_same_profile(tmp_path):
     series, ends = make_series(), [(498_550, 5_000_050), (501_550, 5_000_050)]
     drawn = gpd.GeoDataFrame(geometry=[shapely.LineString(ends)], crs=32632).to_crs(3413)
@@ -95,6 +97,7 @@ def test_lines_in_any_form_give_the_same_profile(tmp_path):
     assert view.speed_profile(series, flow).table["distance"].iloc[[0, -1]].tolist() == pytest.approx([-500, 500])
 
 
+@pytest.mark.slow
 def test_series_of_a_polygon_and_of_points_in_degrees(ice_file, tmp_path):
     series = make_series()
     degrees = pyproj.Transformer.from_crs(32632, 4326, always_xy=True).transform(498_550, 5_000_050)
@@ -108,6 +111,7 @@ def test_series_of_a_polygon_and_of_points_in_degrees(ice_file, tmp_path):
     assert table[["name", "v"]].to_numpy().tolist() == [["a", 100], ["a", 150]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["file", "array", "cube"])
 def test_a_map_is_clipped_and_lies_over_an_image_of_another_system(ice_file, tmp_path, form):
     box = BOX.pad(5).to_crs("EPSG:3413", resolution=40)
@@ -159,6 +163,7 @@ def test_correlated_noise_gets_no_arrows_on_a_logarithmic_scale():
     assert not maps.arrows_on(BOX, vx, vy, LogNorm(1, 500), errors=np.full(vx.shape, 200)).x.size
 
 
+@pytest.mark.slow
 def test_all_dates_are_bands_in_the_order_of_time(tmp_path, monkeypatch, ice_file):
     monkeypatch.setattr(_gis, "_BLOCK_VALUES", 1)
     series = make_series()
@@ -176,6 +181,7 @@ def test_all_dates_are_bands_in_the_order_of_time(tmp_path, monkeypatch, ice_fil
         np.testing.assert_array_equal(og.open_velocity(path)["vx"], file.read([1, 2]))  # a pair for each date
 
 
+@pytest.mark.slow
 def test_vectors_are_points_with_direction_errors_and_dates(tmp_path):
     series = make_series().chunk(y=20, x=30)
     table = pyogrio.read_dataframe(export.to_geopackage(series, tmp_path / "a.gpkg", when=1, clip=ICE.geometry[0]))
@@ -211,6 +217,7 @@ def test_pictures_claim_no_place(tmp_path, corner):
         export.to_ticoi(series, tmp_path / "b.nc")
 
 
+@pytest.mark.slow
 def test_a_picture_and_its_mask_image_are_placed_by_their_pixels(tmp_path):
     series = make_series(GeoBox((40, 60), Affine.scale(100, -100), _make_local_crs(None)))
     series.attrs["provenance"] = '{"cube": {"pixel_size": 50}}'

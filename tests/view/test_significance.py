@@ -52,6 +52,7 @@ def assert_shows_the_glacier(top, dotted, words):
     assert UNCERTAIN in words
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("time", [None, "time", "mid_date"])
 def test_noise_is_dotted_and_the_tongue_has_colours_and_arrows(time):
     figure = view.speed_map(make_cube(time).chunk(y=25) if time else make_map())

@@ -21,7 +21,6 @@ from ogive.testing.fractures import Rift, crevasse_field
 from ogive.view import _quantities
 from ogive.view._doubt import find_dots
 
-pytestmark = pytest.mark.slow
 DATES = pd.date_range("2020-05-01", periods=4, freq="90D")
 BOX = GeoBox((24, 30), Affine(100, 0, 5e5, 0, -100, 5e6), "EPSG:32632")
 
@@ -81,6 +80,7 @@ def test_what_is_within_its_error_is_dotted_and_has_no_cross():
     assert list(figure.axes[0].collections) == find_dots(figure.axes[0]) != []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("when", "rate", "dates"),
     [
@@ -95,6 +95,7 @@ def test_a_series_shows_one_date_and_names_it(series, when, rate, dates):
         assert dates in figure.axes[0].get_title()
 
 
+@pytest.mark.slow
 def test_fractures_are_marked_in_their_place(field):
     image, fractures = field
     is_fracture = fractures["fracture"].values >= 0.5
@@ -124,6 +125,7 @@ def test_a_large_lazy_map_is_thinned_block_by_block(series, monkeypatch):
     assert "one cell in 3 along each axis" in figure.axes[0].get_title()
 
 
+@pytest.mark.slow
 def test_classes_of_motion_are_named_with_their_shares():
     velocity = flow(0, 0, 0)
     velocity["vx"][:6] = 100.0
@@ -135,6 +137,7 @@ def test_classes_of_motion_are_named_with_their_shares():
         assert len({patch.get_facecolor() for patch in figure.legends[0].legend_handles}) == len(legend(figure)) > 2
 
 
+@pytest.mark.slow
 def test_fronts_have_the_colours_of_their_dates(tmp_path):
     fjord = Fjord()
     fronts = fjord.fronts(DATES)
@@ -150,6 +153,7 @@ def test_fronts_have_the_colours_of_their_dates(tmp_path):
         view.front_map(fronts.iloc[[1]].assign(note="cloud"))
 
 
+@pytest.mark.slow
 def test_a_position_has_its_error_and_a_gap_breaks_the_line(tmp_path):
     numbers = {"position": [900, np.nan, 700, 650], "position_error": [5, np.nan, 20, 8], "cover": [1, 0, 0.7, 1]}
     table = pd.DataFrame({"time": DATES, **numbers, "name": r"$\bad$"})
@@ -163,6 +167,7 @@ def test_a_position_has_its_error_and_a_gap_breaks_the_line(tmp_path):
     assert 270 < np.ptp(empty.get_xlim()) < 365
 
 
+@pytest.mark.slow
 def test_a_rift_shows_length_and_opening():
     truth = Rift(1).truth()
     for ax, column in zip(view.plot_rift(truth).axes, ("length", "opening"), strict=True):
@@ -170,6 +175,7 @@ def test_a_rift_shows_length_and_opening():
     assert view.front_map(truth).axes[0].get_title().startswith("Rift, ")
 
 
+@pytest.mark.slow
 def test_wrong_input_is_named(series, field):
     lines = gpd.GeoDataFrame({"time": DATES[:1]}, geometry=[shapely.LineString([(0, 0), (1, 1)])])
     for message, call in {
@@ -188,6 +194,7 @@ def test_wrong_input_is_named(series, field):
         view.strain_map(series, fractures=field[1].assign_coords(x=field[1]["x"] + 1e5))
 
 
+@pytest.mark.slow
 def test_exports_keep_warned_values_and_take_no_median_of_angles(series, tmp_path):
     warned = series.assign(flag=series["flag"] | kind_of(series).warning_bits).assign_attrs(series.attrs)
     with rasterio.open(og.export.to_geotiff(warned, tmp_path / "all.tif", variable="e1", all_dates=True)) as file:

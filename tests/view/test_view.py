@@ -180,6 +180,7 @@ def test_invalid_pixels_are_grey_and_zero_is_not() -> None:
     assert "no valid velocity (25.0 %)" in texts(figure)
 
 
+@pytest.mark.slow
 def test_zero_is_visible_on_a_logarithmic_scale() -> None:
     vx = np.full((40, 60), 5.0)
     vx[:, 40:] = np.linspace(500, 6000, 20)
@@ -201,6 +202,7 @@ def test_colour_limits_ignore_outliers_and_bar_says_so() -> None:
     assert "Surface speed (m/yr)" in texts(figure)
 
 
+@pytest.mark.slow
 def test_scale_bar_has_the_length_it_states() -> None:
     figure = view.speed_map(single(np.full((40, 60), 50.0), np.zeros((40, 60))))
     rendered(figure)
@@ -215,6 +217,7 @@ def test_scale_bar_has_the_length_it_states() -> None:
     assert dots == pytest.approx(ax.get_window_extent().height / 4, rel=1e-6)
 
 
+@pytest.mark.slow
 def test_axes_are_kilometres_north_up_with_named_crs() -> None:
     figure = view.speed_map(single(np.full((40, 60), 50.0), np.zeros((40, 60))), title="A title")
     rendered(figure)
@@ -233,6 +236,7 @@ def test_a_crs_without_a_name_is_called_after_its_projection(name: str) -> None:
     assert style.crs_text(GeoBox((2, 2), Affine.scale(10, -10), wkt)) == "Transverse Mercator"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("vx", "vy"), [(0.0, 100.0), (100.0, 0.0), (-60.0, -80.0)])
 def test_arrows_point_along_the_flow(vx: float, vy: float) -> None:
     figure = view.speed_map(single(np.full((40, 60), vx), np.full((40, 60), vy)))
@@ -248,6 +252,7 @@ def test_arrows_point_along_the_flow(vx: float, vy: float) -> None:
     assert np.allclose(lengths, lengths[0])
 
 
+@pytest.mark.slow
 def test_median_is_taken_by_component() -> None:
     # Two opposite vectors: the median of speeds is 50, the speed of the median vector 0.
     figure = view.speed_map(stack([50.0, -50.0]), arrows=False)
@@ -262,6 +267,7 @@ def test_median_is_taken_by_component() -> None:
         view.speed_map(stack([1.0, 2.0]), when=2)
 
 
+@pytest.mark.slow
 def test_lazy_and_eager_maps_are_equal() -> None:
     data = stack([10.0, 30.0, 90.0], noise=4.0)
     lazy = view.speed_map(data.chunk({"mid_date": 1, "y": 16, "x": 25}), arrows=False)
@@ -318,6 +324,7 @@ def test_saved_png_is_not_blank_even_if_nothing_is_valid(tmp_path: Path) -> None
     assert red == green == blue
 
 
+@pytest.mark.slow
 def test_flag_map_counts_and_colours_reasons() -> None:
     data = stack([10.0, 10.0, 10.0])
     flag = data["flag"].values.copy()
@@ -343,6 +350,7 @@ def test_flag_map_counts_and_colours_reasons() -> None:
         view.flag_map(data.drop_vars("flag"))
 
 
+@pytest.mark.slow
 def test_difference_map_states_median_and_spread() -> None:
     first, second = stack([100.0], noise=5), stack([90.0])
     figure = view.difference_map(first, second)
@@ -401,6 +409,7 @@ def test_a_value_between_gaps_shows_its_error(gaps, alone) -> None:
     assert bars == [[[days[k], speeds[k] - error], [days[k], speeds[k] + error]] for error in (20, 10) for k in alone]
 
 
+@pytest.mark.slow
 def test_pairs_truth_and_stakes_are_drawn_at_their_dates_and_speeds() -> None:
     velocity = stack([30.0, 70.0, 50.0])
     velocity["vx"][1, :, :] = np.nan
@@ -442,6 +451,7 @@ def test_points_outside_the_grid_are_named() -> None:
         view.plot_series(data, {"A": (500_000, 5_000_000)}, stakes=pd.DataFrame({"v": [1]}))
 
 
+@pytest.mark.slow
 def test_pair_network_counts_networks() -> None:
     t1 = pd.to_datetime(["2020-01-01", "2020-02-01", "2021-01-01"])
     t2 = pd.to_datetime(["2020-02-01", "2020-06-01", "2021-01-17"])
@@ -468,6 +478,7 @@ def test_profile_samples_the_line_with_its_error() -> None:
     assert "1-sigma error" in texts(figure)
 
 
+@pytest.mark.slow
 def test_profile_of_the_median_shows_the_spread() -> None:
     line = shapely.LineString([(499_000, 5_000_000), (502_000, 5_000_000)])
     figure, table = view.speed_profile(stack([10.0, 20.0, 30.0]), line)
@@ -481,7 +492,6 @@ def test_profile_of_the_median_shows_the_spread() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_import_is_light_and_pyplot_is_never_loaded() -> None:
     code = (
         "import sys, ogive.view; assert 'matplotlib' not in sys.modules; ogive.view.speed_map; "
@@ -591,6 +601,7 @@ def test_stakes_scatter_without_errors_or_differences() -> None:
         view.stakes_scatter(table[3:])
 
 
+@pytest.mark.slow
 def test_stakes_series_draws_both_speeds_over_their_intervals() -> None:
     data = series_of([50, 55, 60, 65, 70], [0, 0, 0, 0, flags.GAP])
     table = stakes_table()

@@ -59,6 +59,7 @@ def unit(tmp_path_factory):
     return str(output), raw, table
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("filters", [*CASES, {}], ids="+".join)
 def test_filters_act_as_in_a_run(unit, filters):
     output, raw, table = unit
@@ -72,6 +73,7 @@ def test_filters_act_as_in_a_run(unit, filters):
         np.testing.assert_array_equal(found[name], expected[name])
 
 
+@pytest.mark.slow
 def test_runs_and_regions_give_the_same_errors_also_with_a_new_part(unit, tmp_path, monkeypatch):
     new = replace(error_parts.GEOMETRY, sharing=error_parts.Sharing.IMAGE, variable="v_new_error")
     add_smoothing_error, filters = _error_parts.add_smoothing_error, {"local_median": {}, "fill": PARAMETERS["fill"]}
@@ -119,6 +121,7 @@ def test_runs_and_regions_give_the_same_errors_also_with_a_new_part(unit, tmp_pa
     np.testing.assert_allclose(pairs["vx_registration_error"], np.hypot(table["vx_registration_error"], 7), rtol=1e-4)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("filters", CASES, ids="+".join)
 def test_the_halo_is_that_which_the_filters_take_from_dask(unit, filters, monkeypatch):
     pair, depths, expected = unit[1].isel(mid_date=[0]), [], 0
@@ -134,6 +137,7 @@ def test_the_halo_is_that_which_the_filters_take_from_dask(unit, filters, monkey
     assert measure_filter_halo(pair) == expected
 
 
+@pytest.mark.slow
 def test_sunlight_acts_as_in_a_run(unit, monkeypatch):
     output, raw, table = unit
     filters, ice = {"median": {"window": 3}}, xr.ones_like(raw["vx"][0], bool)

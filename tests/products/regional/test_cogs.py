@@ -47,7 +47,6 @@ def test_overviews_keep_a_small_glacier_and_invent_no_bits(name, pair, expected)
 
 
 @pytest.mark.long
-@pytest.mark.slow
 def test_only_changed_and_missing_sheets_are_written_and_old_ones_go(tmp_path):
     def renew(output, store):
         sheets = renew_cogs(output, store, EXECUTOR)

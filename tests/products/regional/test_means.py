@@ -72,6 +72,7 @@ def test_ice_that_only_long_pairs_call_still_is_marked():
     assert estimate(still, (2022,))["quality"].item() == Quality.MAYBE_STUCK
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("season", [SUMMER, np.arange(0, 365, 30)], ids=["summers", "all year"])
 def test_a_fast_year_does_not_leak_into_its_neighbours(season):
     vectors = make_vectors(np.concatenate([season + 365 * k for k in range(4)]), 50.0, cells=50)
@@ -104,6 +105,7 @@ def test_the_pyramid_keeps_the_errors_and_remarks_of_cells_that_share():
     assert coarse == [[3, 3], [0, flags.INTERPOLATED], [Quality.MAYBE_STUCK, 0]]
 
 
+@pytest.mark.slow
 def test_the_error_of_a_season_allows_for_images_that_pairs_share():
     means = estimate(make_vectors(SUMMER, 20.0, cells=2000), (2021,))
     assert (means["quality"] == Quality.SEASONAL).all()
@@ -113,7 +115,6 @@ def test_the_error_of_a_season_allows_for_images_that_pairs_share():
     assert 1 < np.mean(means["vx_error"]) / np.std(means["vx"]) < 1.5
 
 
-@pytest.mark.slow
 def test_fast_ice_gets_its_season_although_a_year_long_pair_matched_by_chance():
     days = np.concatenate([SUMMER, SUMMER + 365, SUMMER + 730])
     fast = make_vectors(days, 900.0, longest=60)

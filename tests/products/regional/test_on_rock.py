@@ -19,8 +19,6 @@ from ogive.products.regional.ownership import UnitArea
 from support.coasts import matches, scatter
 from support.snow import ICE, ROCK, make_patches
 
-pytestmark = pytest.mark.slow
-
 GLACIER = shapely.box(490_000, 7_000_000 - 38 * 80, 520_000, 7_000_000 - 23 * 80)
 
 
@@ -43,6 +41,7 @@ def write_unit(output, flow):
     return UnitState(UnitArea("A", "A", 0, str(grid.crs), corners), "1", "1"), grid
 
 
+@pytest.mark.slow
 def test_false_motion_on_the_rock_of_a_unit_widens_the_errors_of_its_year(tmp_path):
     unit, grid = write_unit(tmp_path, make_patches(25.0))
 

@@ -57,6 +57,7 @@ def test_documents_are_valid_and_describe_their_files(tmp_path, place):
         assert footprint.area < 0.6 * (north - south)
 
 
+@pytest.mark.slow
 def test_units_and_renewal(tmp_path):
     output, store, sheets = write(tmp_path, make_grid())
     catalog = pystac.Catalog.from_file(tmp_path / "stac/catalog.json")

@@ -25,7 +25,7 @@ from support import LONG, long
 from support.buckets import bucket_server
 from support.programs import Program
 
-pytestmark = [pytest.mark.slow, pytest.mark.long]
+pytestmark = pytest.mark.long
 
 SPECS = {
     "tiny": RangeSpec.small(

@@ -83,7 +83,6 @@ def test_mont_blanc_has_one_owner_for_each_cell_and_needs_few_blocks(data, plan,
         assert not rock[rows, columns].any()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("count", [3, *long(10)])
 @pytest.mark.long
 def test_tiles_plan_the_sum_of_their_pairs_and_at_most_of_their_blocks(plan, count):
@@ -95,7 +94,6 @@ def test_tiles_plan_the_sum_of_their_pairs_and_at_most_of_their_blocks(plan, cou
     assert 0 < together.totals()["blocks"] <= sum(total["blocks"] for total in alone)
 
 
-@pytest.mark.slow
 @pytest.mark.long
 def test_an_archive_searched_in_squares_and_years_gives_the_plan_of_its_file(data, plan):
     outlines = frame(box(-68.2, -68, -67.8, -67.9), box(-67.5, -68.2, -67.3, -68.1), box(-60, -68, -59.9, -67.9))
@@ -136,7 +134,6 @@ def test_packed_items_keep_what_reading_needs(data, plan, name, signer, assets):
     assert cubes[0].coords.to_dataset().equals(cubes[1].coords.to_dataset())
 
 
-@pytest.mark.slow
 @pytest.mark.long
 def test_landsat_is_left_out_where_its_reader_pays_or_it_has_left_its_track(data, plan):
     landsat, lhonak = (
@@ -153,6 +150,7 @@ def test_landsat_is_left_out_where_its_reader_pays_or_it_has_left_its_track(data
     assert "AWS_REQUEST_PAYER=requester" in result.warnings[0]
 
 
+@pytest.mark.slow
 def test_the_plan_names_the_glaciers_and_years_that_scenes_lack(plan):
     result = plan(frame(GLACIER, box(10.7, 46.8, 10.8, 46.9), box(7.7, 45.9, 8.0, 45.92)), (2020, 2021))
     assert result.warnings == [
@@ -180,7 +178,6 @@ def test_a_range_across_180_degrees_is_shared_by_two_zones(plan, shape):
     assert max(result.grid.shape) * 80 < 110_000
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("shape", "crs", "place"),
     [
@@ -230,6 +227,7 @@ def test_a_map_with_heights_counts_as_its_plane():
     assert og.run.RunConfig(region={"outlines": "a", "years": 2021, "crs": "EPSG:2056+5728"}).region.crs == "EPSG:2056"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("settings", "message"),
     [
@@ -295,6 +293,7 @@ def test_a_map_in_full_words_gets_its_code(plan):
     assert plan(source=items).units["crs"].tolist() == ["EPSG:32632"]
 
 
+@pytest.mark.slow
 def test_rock_from_elsewhere_is_noticed(plan, tmp_path):
     frame(box(10.7, 46.8, 10.8, 46.9)).to_file(tmp_path / "rock.gpkg")
     (warning,) = plan(stable={"rock": str(tmp_path / "rock.gpkg")}).warnings
@@ -331,6 +330,7 @@ def valley(width, west=340_000):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("width", "step"), [(250, 4), (340, 8), *long((150, 4), (800, 8))])
 def test_cells_follow_the_glaciers_as_in_an_ordinary_run(plan, width, step):
     result = plan(outlines := frame(valley(width), crs=32632))
@@ -342,13 +342,13 @@ def test_cells_follow_the_glaciers_as_in_an_ordinary_run(plan, width, step):
     assert f"strips along the outlines; cells are {step} px" in repr(result)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kernel", "strips"), [({"name": "multipass", "step": 8}, True), ({"name": "ncc"}, False)])
 def test_a_given_step_or_kernel_is_kept(plan, kernel, strips):
     result = plan(frame(valley(150), crs=32632), kernel=kernel)
     assert (result.members["32TLR"].step, result.strips) == (result.config.make_kernel().step, strips)
 
 
-@pytest.mark.slow
 @pytest.mark.long
 def test_slivers_and_unmapped_ice_are_no_margin(plan, tmp_path):
     frame(valley(300, 340_615), crs=32632).to_file(other := tmp_path / "other.gpkg")

@@ -21,7 +21,7 @@ from ogive.testing.ranges.overpasses import plan_scene
 from ogive.testing.render.items import make_item
 from support import ROOT, long
 
-pytestmark = [pytest.mark.real, pytest.mark.slow, pytest.mark.long]
+pytestmark = [pytest.mark.real, pytest.mark.long]
 
 MORENO = "imagery/perito_moreno"
 NINE_DATES = ("0101", "0106", "0131", "0210", "0220", "0227", "0313", "0316", "0328")

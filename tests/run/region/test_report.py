@@ -30,6 +30,7 @@ def read_text(folder):
     return " ".join(re.sub(r"<[^>]*>", " ", page).split())
 
 
+@pytest.mark.slow
 def test_the_map_has_the_year_and_the_state_of_each_cell(tmp_path):
     _, store, glaciers = prepare(tmp_path)
     shown = read_map(store, 2022, glaciers.geometry)
@@ -39,6 +40,7 @@ def test_the_map_has_the_year_and_the_state_of_each_cell(tmp_path):
     assert (shown.state >= 0).sum() == 3 * 400
 
 
+@pytest.mark.slow
 def test_report_and_explorer_dot_still_ice_that_may_be_stuck(tmp_path, monkeypatch):
     stuck = np.zeros((40, 40), bool)
     stuck[20:23, 15:19] = True
@@ -60,7 +62,6 @@ def test_report_and_explorer_dot_still_ice_that_may_be_stuck(tmp_path, monkeypat
     np.testing.assert_array_equal(layer.faded, stuck)
 
 
-@pytest.mark.slow
 @pytest.mark.long
 def test_a_small_glacier_shows_in_a_wide_range(tmp_path):
     speeds = {(3, 100): 10, (20, 200): None}
@@ -119,7 +120,6 @@ def test_the_page_begins_with_what_is_incomplete_and_is_written_once(tmp_path):
     assert list_files(tmp_path) == before
 
 
-@pytest.mark.slow
 @pytest.mark.long
 def test_a_region_across_180_degrees_without_any_value(tmp_path):
     grid = make_grid(crs="EPSG:32601", corner=(355_000, 7_350_000))

@@ -46,6 +46,7 @@ def thin(survey):
     return pairs[thinning.thin_pairs(pairs, (2024,), Choices(survey=survey), 10.0)]
 
 
+@pytest.mark.slow
 def test_a_dense_archive_plans_a_third_of_its_pairs_in_both_orbits(dense):
     plan, arguments = dense
     chosen = choose_pairs(*arguments)
@@ -61,6 +62,7 @@ def test_sparse_archives_and_specified_pairs_stay_whole(tmp_path, dates, rules):
     assert plan.totals()["cross_orbit_pairs"] > 0
 
 
+@pytest.mark.slow
 def test_an_update_builds_on_the_stored_pairs_and_a_second_one_adds_none(dense):
     unit, cube, config = dense[1]
     stored = names(choose_pairs(unit, cube.sel(time=slice("2024-09-01")), config))
@@ -75,6 +77,7 @@ def count_by_month(pairs):
     return middle[middle.dt.year == 2024].dt.month.value_counts().sort_index()
 
 
+@pytest.mark.slow
 def test_every_month_keeps_half_of_its_pairs_and_every_image_two():
     pairs = thin(Survey(fastest=100.0))
     assert (count_by_month(pairs) / count_by_month(LADDER))[1:-1].between(0.4, 0.7).all()
@@ -82,6 +85,7 @@ def test_every_month_keeps_half_of_its_pairs_and_every_image_two():
     assert uses[DATES[DATES.year == 2024]].min() >= 2
 
 
+@pytest.mark.slow
 def test_deep_snow_gets_few_pairs_its_edges_all_and_the_winter_is_spanned():
     snowy = thin(Survey(fastest=100.0, match_rates=SNOWY))
     kept, is_bare = count_by_month(snowy) / count_by_month(LADDER), snowy["t1"].dt.month.between(5, 11)
@@ -92,11 +96,13 @@ def test_deep_snow_gets_few_pairs_its_edges_all_and_the_winter_is_spanned():
         assert (is_bare & (snowy["t1"] < day) & (snowy["t2"] > day)).sum() >= 5
 
 
+@pytest.mark.slow
 def test_fast_ice_gets_the_shortest_pairs_and_slow_ice_a_few_in_case_it_surges():
     slow, fast = ((thin(Survey(fastest=speed))["date_dt"] <= 12).sum() for speed in (20.0, 5000.0))
     assert 4 <= slow < fast / 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("survey", "keeps_all"),
     [(Survey(fastest=1000.0), True), (Survey(fastest=300.0), False), (Survey(fastest=700.0, is_bound=True), False)],
@@ -124,6 +130,7 @@ def test_fast_ice_that_an_earlier_version_began_keeps_its_pairs():
     assert not TypeAdapter(Choices).validate_json('{"survey": {"fastest": 9000.0}, "shortcuts": true}').keeps_shortest
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rates", [(0.0,) * 12, (None,) * 12, (None,) * 11 + (0.4,)])
 def test_rates_that_show_no_season_change_nothing(rates):
     assert names(thin(Survey(match_rates=rates))) == names(thin(Survey()))
@@ -138,7 +145,6 @@ def test_choices_without_match_rates_are_read():
     assert TypeAdapter(Choices).validate_json(stored).survey == Survey(5, 20.0, True, ())
 
 
-@pytest.mark.slow
 @pytest.mark.long
 def test_the_survey_finds_the_snow_and_the_slow_ice_under_it(tmp_path, monkeypatch):
     spec = RangeSpec.snowy(glaciers=1, speeds=(30.0, 30.0), tile_size=1980.0, overlap=0.0, orbits=1, clouds=0.0)
