@@ -76,7 +76,7 @@ test slow compiled: export OMP_WAIT_POLICY := passive
 test: lint compiled  ## run the linter and the default tests, in a small environment; ARGS go to pytest
 	$(pytest)
 
-slow: compiled torch proxy  ## install all packages, and run the default and the slow tests; takes 20 minutes
+slow: compiled torch proxy  ## install all packages, and run the default and the slow tests
 	$(pytest) --slow --durations 20
 
 long: azurite readers  ## run all tests with all their cases; takes two hours
