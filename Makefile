@@ -73,7 +73,7 @@ hub: $(VENV)/.installed $(PROXY)  ## start JupyterHub with Dask Gateway and a sc
 test slow compiled: export OPENBLAS_NUM_THREADS := 1
 test slow compiled: export OMP_WAIT_POLICY := passive
 
-test: lint compiled  ## run the linter and the default tests, in a small environment; ARGS go to pytest
+test: lint  ## run the linter and the default tests, in a small environment; ARGS go to pytest
 	$(pytest)
 
 slow: compiled torch proxy  ## install all packages, and run the default and the slow tests
@@ -236,7 +236,7 @@ clean:  ## remove the environment, caches and results that these targets made
 ##@ Preparations, which the targets above make when they need them
 .PHONY: compiled torch proxy azurite readers
 
-compiled: $(VENV)/.small  ## compile the numba functions, which tests and first runs would otherwise wait for
+compiled: $(VENV)/.installed  ## compile the numba functions, which tests and first runs would otherwise wait for
 	$(BIN)/python -m ogive.precompile
 
 torch: $(VENV)/.torch  ## install PyTorch, for the tests of training

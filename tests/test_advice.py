@@ -50,6 +50,7 @@ def at_the_command_line(fix: str, command: str = "run") -> str:
     return make_vocabulary(command, advice.COMMANDS).translate(RUN_FILE.translate(fix))
 
 
+@pytest.mark.slow
 def test_every_name_is_marked() -> None:
     for fix in ("pass crs=", "use ogive.regrid", "set stable.ice", "track(tile=8)", advise("pass {crs=}", "grid=")):
         assert len(advice.find_unmarked(fix)) == 1
@@ -65,6 +66,7 @@ def test_values_are_filled_in_after_the_marks_are_read() -> None:
                 assert "$" not in next(advice.read_texts(call)), module
 
 
+@pytest.mark.slow
 def test_arguments_and_functions_exist() -> None:
     mentions = [(fix, mention) for fix in advice.list_fixes() for mention in find_mentions(fix.text)]
     assert len(mentions) > 150
@@ -85,6 +87,7 @@ def test_commands_options_and_keys_exist() -> None:
     assert [fix for fix in fixes if advice.find_missing_options(fix.text) or advice.find_missing_keys(fix.text)] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["run", "update", "search", "items", "export", "areas"])
 def test_no_python_passes_for_advice_at_the_command_line(command: str) -> None:
     vocabulary = make_vocabulary(command, advice.COMMANDS)
@@ -96,6 +99,7 @@ def test_no_python_passes_for_advice_at_the_command_line(command: str) -> None:
                 assert advice.find_missing_options(text, command) == [], fix
 
 
+@pytest.mark.slow
 def test_an_argument_becomes_a_key_of_its_own_section() -> None:
     keys = []
     for fix in advice.list_fixes():

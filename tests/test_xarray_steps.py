@@ -85,6 +85,7 @@ def test_any_order_and_direction_gives_the_same(inputs, tmp_path, name):
     settings(max_examples=12)(given(FORMS)(check))()
 
 
+@pytest.mark.slow
 @settings(max_examples=60)
 @given(form=FORMS, name=st.sampled_from(["velocity", "series", "mosaic", "stable", "tile"]))
 def test_steps_see_the_usual_form_of_any(inputs, form, name):

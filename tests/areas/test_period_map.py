@@ -11,6 +11,8 @@ import ogive as og
 from ogive.invert._mean_fit.passes import Remark
 from support.changing import BOX, WEST, list_days, make_changing, season
 
+pytestmark = pytest.mark.slow
+
 
 @cache
 def make_routes():
@@ -34,7 +36,6 @@ def export(dataset, folder, **options):
         return file.read(), file.tags()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("route", ["pairs", "series", "months", "raw"])
 @pytest.mark.parametrize("when", ["2020", "2020-07", "2021-01", "2019-06/2019-08"])
 def test_a_map_has_the_speed_of_its_time(route, when, tmp_path):
@@ -47,7 +48,6 @@ def test_a_map_has_the_speed_of_its_time(route, when, tmp_path):
     assert (np.datetime64(tags["first_date"]), np.datetime64(tags["last_date"])) == period
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("route", ["pairs", "series"])
 def test_cells_that_missed_the_winter_leave_no_patch_in_a_year_and_are_marked(route, tmp_path):
     glacier, datasets = make_routes()
@@ -56,7 +56,6 @@ def test_cells_that_missed_the_winter_leave_no_patch_in_a_year_and_are_marked(ro
     np.testing.assert_array_equal(quality, WEST * Remark.SEASONAL)
 
 
-@pytest.mark.slow
 def test_figures_exports_and_tilings_agree(tmp_path):
     series = make_routes()[1]["series"]
     (speed,), _ = export(series, tmp_path, when=2020)
@@ -71,21 +70,18 @@ def test_figures_exports_and_tilings_agree(tmp_path):
         assert draw(series, when=2020).axes[0].get_title().startswith("2020-01-01 to 2021-01-01")
 
 
-@pytest.mark.slow
 def test_a_date_of_corrected_pairs_is_the_month_around_it():
     glacier, datasets = make_routes()
     speed = og.regrid(datasets["pairs"], datasets["pairs"], when="2020-07-16")["v"]
     np.testing.assert_allclose(speed, glacier.measure_speed([["2020-07-01", "2020-07-31"]])[0], rtol=0.08)
 
 
-@pytest.mark.slow
 def test_a_period_is_cut_to_the_data_with_a_warning(tmp_path, caplog):
     _, tags = export(make_routes()[1]["months"], tmp_path, when="2018/2019")
     assert tags["first_date"].startswith("2019-01-01")
     assert "the mean of 2019-01-01/2020-01-01, not of 2018-01-01/2020-01-01" in caplog.text
 
 
-@pytest.mark.slow
 def test_all_dates_and_other_variables_select_windows(tmp_path):
     months = make_routes()[1]["months"]
     assert len(export(months, tmp_path, when=2020, all_dates=True)[0]) == 12

@@ -245,6 +245,7 @@ def scattered(rng, pairs, speed, slow_from=np.inf, wild=True):
     return Observations(t1, t2, v[0][:, None], v[1][:, None], e[0], e[1], group=group, groups=("L8_L9", "S1A_S1B"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("speed", "slow_from", "intercept"),
     [
@@ -268,6 +269,7 @@ def test_composite_follows_the_equations(speed, slow_from, intercept):
     assert (out["flag"][:, 0] & ~np.uint16(flags.INTERPOLATED) == np.where(np.isfinite(dense["v"]), 0, flags.GAP)).all()
 
 
+@pytest.mark.slow
 def test_composite_without_slower_satellites_and_without_sentinel_inland():
     rng = np.random.default_rng(11)
     o = scattered(rng, 700, 300.0, wild=False)
@@ -294,6 +296,7 @@ def test_composite_without_slower_satellites_and_without_sentinel_inland():
         np.testing.assert_allclose(out[name][..., 0], without[name], rtol=1e-6)
 
 
+@pytest.mark.slow
 def test_ten_pairs_give_a_year_and_nine_give_much_the_same():
     rng = np.random.default_rng(5)
     t1, t2 = network(rng, 10, "2018-11-01", "2020-03-01")

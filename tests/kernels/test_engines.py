@@ -119,6 +119,7 @@ def test_every_engine_agrees_with_the_reference(kernel, seed, holes) -> None:
         assert np.isfinite(expected["corr"]).any()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kernel", [DENSE[2], SPARSE[0]], ids=["dense", "sparse"])
 def test_a_faint_chip_beside_a_bright_edge_keeps_its_correlation(kernel) -> None:
     """Products of a bright part of the window are a hundred times the chip's own, and must not leak into its."""
@@ -138,6 +139,7 @@ def test_a_faint_chip_beside_a_bright_edge_keeps_its_correlation(kernel) -> None
 # --- the same bits ---
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kernel", [*DENSE, *SPARSE], ids=str)
 def test_a_point_has_the_same_bits_in_any_company(kernel) -> None:
     """More points than a batch or a tile holds, and every cut of them."""
@@ -156,6 +158,7 @@ def test_a_point_has_the_same_bits_in_any_company(kernel) -> None:
             assert part[name].tobytes() == whole[name][y : y + h, x : x + w].tobytes(), name
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kernel", [DENSE[2], SPARSE[0]], ids=["dense", "sparse"])
 def test_a_mask_changes_no_bit_of_the_points_that_do_not_see_it(kernel) -> None:
     kernel = plain(kernel)
@@ -170,6 +173,7 @@ def test_a_mask_changes_no_bit_of_the_points_that_do_not_see_it(kernel) -> None:
     assert (masked["corr"][touched] != clear["corr"][touched]).all()
 
 
+@pytest.mark.slow
 def test_a_tile_without_a_clear_point_is_left_out_and_no_seam_is_seen(monkeypatch) -> None:
     kernel = plain(DENSE[0])
     images = windows(kernel, (50, 70), seed=6)
@@ -183,6 +187,7 @@ def test_a_tile_without_a_clear_point_is_left_out_and_no_seam_is_seen(monkeypatc
         assert got[name].tobytes() == expected[name].tobytes(), name
 
 
+@pytest.mark.slow
 def test_flat_and_constant_chips_have_no_correlation() -> None:
     for kernel in (plain(DENSE[2]), plain(SPARSE[0])):
         images = windows(kernel, (2, 3), seed=7)

@@ -20,8 +20,9 @@ from ogive.kernels._correlation.geometry import Pass
 from ogive.kernels._gpu import device, ncc
 from ogive.kernels._gpu.device import GpuError
 from ogive.kernels._gpu.scenes import SHELF
+from ogive.kernels._gpu.source import source
 from ogive.store._runner import resources_of
-from support.cuda import Cpu
+from support.cuda import Cpu, compiled
 from support.cupy_on_cpu import CuPy, install
 from support.error_fields import raises_with
 from support.items import GRID
@@ -38,6 +39,7 @@ def _as_before(monkeypatch):
 
 
 def working(**options) -> CuPy:
+    compiled(source())  # `available` would hide that the compiler is missing
     install(cupy := CuPy(**options))
     assert ncc.available()
     cupy.launched, cupy.uploaded, cupy.downloads = [], [], 0

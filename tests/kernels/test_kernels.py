@@ -63,19 +63,27 @@ CELLS = (3, 4)
 
 COSTLY = ("registered raft", "registered flow_net", "registered hs_reference", "reference")
 """Each match of these takes as long as those of all others together."""
+COMPILED_APART = ("numba, odd", "sparse, odd")
+"""These compile a search of their own."""
+
+
+def mark_slow(names: Iterable[str]) -> list[Any]:
+    return [pytest.param(name, marks=pytest.mark.slow if name in COSTLY + COMPILED_APART else ()) for name in names]
+
+
 costly_in_long_runs = pytest.mark.parametrize(
-    "kernel", [name for name in SUBJECTS if LONG or name not in COSTLY], indirect=True
+    "kernel", mark_slow(name for name in SUBJECTS if LONG or name not in COSTLY), indirect=True
 )
 
 
 def of_fixed_search(names: Iterable[str]) -> Any:
     """Those that have a `search`; test_multipass.py has the same for the range that sizes itself."""
     return pytest.mark.parametrize(
-        "kernel", [name for name in names if hasattr(SUBJECTS[name](), "search")], indirect=True
+        "kernel", mark_slow(name for name in names if hasattr(SUBJECTS[name](), "search")), indirect=True
     )
 
 
-@pytest.fixture(params=list(SUBJECTS))
+@pytest.fixture(params=mark_slow(SUBJECTS))
 def kernel(request: pytest.FixtureRequest) -> Any:
     return SUBJECTS[request.param]()
 

@@ -127,6 +127,7 @@ def test_one_chip_is_registered_as_by_the_slow_form(chip, holes) -> None:
     assert tried >= 18
 
 
+@pytest.mark.slow
 def test_gain_and_offset_of_either_image_change_nothing() -> None:
     one, two = scene_pair(64, lambda y, x: (y - 0.3, x + 0.4), noise=0.05)
     answers = []

@@ -109,7 +109,7 @@ def test_the_citation_file_agrees_with_the_package():
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
     assert all(citation[key] == project[key] for key in ("authors", "version", "license"))
     changelog = (ROOT / "CHANGELOG.md").read_text(encoding="utf-8")
-    versions = re.findall(r"^## (.*)", changelog, re.MULTILINE)
+    versions = re.findall(r"^## (?!Unreleased)(.*)", changelog, re.MULTILINE)
     assert versions[0] == project["version"] == og.__version__
     assert all(re.fullmatch(r"\d+\.\d+\.\d+", version) for version in versions)
     assert project["authors"][0]["name"] in load_references()["ogive"]

@@ -7,6 +7,9 @@ import pytest
 
 from . import LONG
 
+_COMPILING = ("test_series_twin.py", "test_multipass.py", "test_ncc.py")
+"""These files come first, so that one process compiles the fit while another compiles the kernels, and none waits."""
+
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--slow", action="store_true", help="also run the tests marked slow")
@@ -34,7 +37,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     minutes = Counter[Path]()
     for item in chosen:
         minutes[item.path] += sum(mark.kwargs.get("minutes", 0) for mark in item.iter_markers("long"))
-    items[:] = sorted(chosen, key=lambda item: -minutes[item.path])
+    items[:] = sorted(chosen, key=lambda item: (-minutes[item.path], item.path.name not in _COMPILING))
 
 
 def _read_passed(config: pytest.Config) -> set[str]:
