@@ -80,6 +80,7 @@ def test_arguments_and_functions_exist() -> None:
     assert missing == []
 
 
+@pytest.mark.slow
 def test_commands_options_and_keys_exist() -> None:
     assert advice.find_missing_options("use `ogive run --force`, or `ogive fly`") == ["run --force", "fly"]
     assert advice.find_missing_keys("set stable.glacier, or stable.ice") == ["stable.glacier"]

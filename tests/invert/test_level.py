@@ -25,7 +25,6 @@ def make_patchy():
     return pairs, og.mean_map(pairs)
 
 
-@pytest.mark.slow
 def test_cells_with_a_few_short_pairs_get_the_level_of_the_map_and_its_error():
     pairs, mean = make_patchy()
     alone, series = (og.invert(pairs, mean=source) for source in (None, mean))

@@ -414,7 +414,6 @@ def test_a_scene_that_always_fails_is_named_and_nothing_is_left(tracked, tmp_pat
     assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.slow
 def test_a_scene_that_fails_in_places_leaves_the_rest_and_the_same_line_finishes(tracked, tmp_path) -> None:
     velocity, reader = tracked()
     path, bad = tmp_path / "v.zarr", str(velocity["image_id2"].values[-1])
