@@ -82,4 +82,4 @@ def test_its_code_is_part_of_the_provenance() -> None:
     first, second = describe_kernel(LeastDifference()), describe_kernel(Closer())
     assert describe_kernel(LeastDifference()) == first
     changed = {name for name in first if first[name] != second[name]}
-    assert changed == {"name", f"python {sys.version_info[0]}.{sys.version_info[1]} code"}
+    assert changed == {"name", f"python {sys.version_info[0]}.{sys.version_info[1]} code 3"}

@@ -202,12 +202,40 @@ def test_a_function_that_holds_a_lazy_array_is_known_by_its_values(moving: Calla
     assert recorded(1.0) == recorded(1.0) != recorded(2.0)
 
 
-def test_comments_and_what_a_function_notes_for_itself_change_nothing(moving: Callable[..., Any]) -> None:
+@pytest.mark.parametrize(
+    "source",
+    [
+        "def match(v):\n v = v.copy(); v[v > LIMIT] = 0; return v",
+        "LIMITS = [LIMIT]\ndef match(v):\n LIMITS.extend([]); return v.clip(max=LIMITS[0])",
+        "match = np.vectorize(lambda v: min(v, LIMIT), otypes=[float])",
+        "KEPT = np.ma.masked_greater(np.arange(100.0), LIMIT)\ndef match(v): return v.clip(max=KEPT.max())",
+    ],
+)
+def test_another_limit_never_keeps_the_old_store(source: str, tmp_path: Path) -> None:
+    def write(limit: int) -> None:
+        function = own(f"import numpy as np\nLIMIT = {limit}\n{source}")
+        heights = xr.DataArray(da.arange(100.0).reshape(10, 10), dims=("y", "x"), name="h")
+        limited = xr.apply_ufunc(function, heights, dask="parallelized", output_dtypes=[float])
+        og.write(limited.to_dataset(), tmp_path / "h.zarr", progress=False)
+
+    write(10)
+    write(10)
+    with pytest.raises(StoreError, match="other functions"):
+        write(50)
+
+
+def test_a_new_signature_is_the_same_address() -> None:
+    def identify(address: str) -> str:
+        return steps(xr.Dataset({"h": ("x", da.ones(2).map_blocks(print, address, meta=np.empty(0)))}))
+
+    first, second, other = (identify(f"https://example.org/{end}") for end in ("a?sig=1", "a?sig=2", "b?sig=1"))
+    assert first == second != other
+
+
+def test_comments_change_nothing(moving: Callable[..., Any]) -> None:
     cube, _ = moving()
     pairs, function = og.make_pairs(cube), own(SOURCE)
     before = steps(og.track(cube, pairs, function))
-    function.__globals__["calls"].append(1)
-    assert steps(og.track(cube, pairs, function)) == before
     told = SOURCE.replace("How far.", "Or near.").replace("# to be counted", "").replace("STEP = 8", "\n\nSTEP = 8")
     assert steps(og.track(cube, pairs, own(told))) == before
 

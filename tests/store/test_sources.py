@@ -13,7 +13,7 @@ import ogive as og
 from ogive.clean.align import shift_item
 from ogive.core._storage import storage_of
 from ogive.core._storage._ledger import COMPUTATION, Ledger, seal
-from ogive.core._tokenize.graphs import code_of, make_tokenizer
+from ogive.core._tokenize.graphs import code_of
 from ogive.errors import StoreError
 from ogive.store._identity import graph, scene_files
 from ogive.store._resume import read_record
@@ -185,20 +185,15 @@ def test_a_row_in_the_place_of_the_record_is_found_and_stops_no_write(tmp_path):
     assert "built_by" in read_record(ledger)
 
 
-def test_a_store_with_the_first_hash_resumes_and_still_refuses_what_that_hash_sees(tmp_path, monkeypatch, caplog):
+def test_a_store_with_an_earlier_hash_resumes_with_a_warning(tmp_path, monkeypatch, caplog):
     path = tmp_path / "m.zarr"
     with monkeypatch.context() as patch:
-        patch.setattr(graph, "make_tokenizer", lambda version=1: make_tokenizer(version))
+        patch.setattr(graph, "VERSION", 2)
+        patch.setattr(graph, "_hash_arrays", lambda *_: "another checksum")
         with pytest.raises(KeyboardInterrupt):
             write(masked(*DIAGONAL), path, workers=1, watch=interrupt)
-    books = Ledger(storage_of(path))
-    record = read_record(books)
-    del record["built_by"]["checksums"], record["steps_version_1"], record["scenes"]
-    books.storage.put(COMPUTATION, seal(record))
-    with pytest.raises(StoreError, match="other values"):
-        write(masked((8, 8)), path)
     write(masked(*DIAGONAL), path)
-    assert "row and column sums" in caplog.text
+    assert "cannot be compared between releases (checksums 2" in caplog.text
     np.testing.assert_array_equal(og.open_velocity(path)["kept"], masked(*DIAGONAL)["kept"])
 
 
@@ -207,8 +202,7 @@ def test_arrays_of_a_users_function_count_by_their_bytes():
         return lambda: array
 
     one, two = (code_of(using(masked(*squares)["kept"].values)) for squares in (DIAGONAL, CROSSED))
-    # The first entry is the one that earlier stores hold.
-    assert [one[name] == two[name] for name in one] == [True, False]
+    assert one != two
 
 
 def test_filter_defaults_are_compared_in_a_fresh_process(tmp_path):

@@ -327,6 +327,9 @@ def _assert_compatible(new: xr.Dataset, stored: xr.Dataset, dim: str, store: str
             fix = "use the same functions and the same steps"
         rule = f"new {_noun(dim)} must have the same {difference.aspect} as the store"
         raise StoreError(store, rule=rule, value=difference.detail, fix=fix)
+    new_kernel, stored_kernel = (provenance.read(ds).get("kernel", {}) for ds in (new, stored))
+    if any(name.startswith("python ") and name not in stored_kernel for name in new_kernel):
+        log.warning("%s: is from another version of Python or ogive, so the kernel's code was not compared", store)
 
 
 def _extend_chunks(plan: Plan, new_layers: int) -> tuple[tuple[int, ...], ...]:
@@ -463,7 +466,6 @@ def _compare_last_layers(ledger: Ledger, plan: Plan, count: int, origin: Computa
     """Log that the store's last `count` layers are appended again; raise if they were computed in another way."""
     record = read_record(ledger)
     store = ledger.target.name
-    origin = origin.comparable_to(record)
     noun = _noun(plan.dims[0])
     # The record counts the layers of the last append; 0 means that it describes the whole store.
     expected_count = 0 if count == sum(plan.chunks[0]) else count

@@ -170,7 +170,6 @@ def compare(
         Called only if the fingerprints differ.
     """
     caveats = []
-    origin = origin.comparable_to(record)
     has_same_source = is_same_release(record, origin)
     if plan.fingerprint != new_fingerprint:
         # 1. The store itself: blocks, coordinates, attributes and provenance.

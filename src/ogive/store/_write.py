@@ -126,9 +126,9 @@ def write(
     displacement beyond the kernel's range, a warning names a sufficient range. `search_warning` returns that warning
     later.
 
-    Your own functions are compared by their code and the values that they use. Arrays above 1 GB and large image files
-    are sampled, so a small edit can go unnoticed. Remote files are compared by name alone. A store that you have
-    appended to counts as another computation.
+    Your own functions are compared by their code and the values that they use, also a list or a cache that they fill.
+    Arrays above 1 GB and large image files are sampled, so a small edit can go unnoticed. Remote files are compared by
+    name alone. A store that you have appended to counts as another computation.
 
     Azure also accepts `abfs://container/...`, `abfss://container@account.dfs.core.windows.net/...` and
     `https://account.blob.core.windows.net/container/...`. Put a SAS token in the variable, not in the URL. It must

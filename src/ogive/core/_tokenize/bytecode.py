@@ -36,6 +36,7 @@ LIBRARIES = sys.stdlib_module_names | {
     "shapely",
     "skimage",
     "sklearn",
+    "stackstac",
     "tlz",
     "toolz",
     "torch",
@@ -44,14 +45,9 @@ LIBRARIES = sys.stdlib_module_names | {
     "zarr",
 }
 """Packages whose functions are identified by name."""
-_MUTATING_METHODS = frozenset(
-    {"add", "append", "appendleft", "clear", "extend", "insert", "pop", "popleft", "remove", "update"}
-)
-"""Methods that modify their object."""
 _ATTRIBUTE_LOADS = ("LOAD_ATTR", "LOAD_METHOD")
 _GLOBAL_LOADS = ("LOAD_GLOBAL", "LOAD_NAME")
-_VARIABLE_LOADS = (*_GLOBAL_LOADS, "LOAD_DEREF")
-"""Instructions that load an attribute, a global variable, and a global or closure variable."""
+"""Instructions that load an attribute, and a global variable."""
 
 
 def is_library(value: Any) -> bool:
@@ -89,20 +85,15 @@ def function_tokens(function: FunctionType, tokenize: Callable[[Any], bytes]) ->
     yield from _code_tokens(code, skipped=function.__doc__)
     yield tokenize(function.__defaults__)
     yield tokenize(function.__kwdefaults__)
-    # Values that the function modifies, such as a list of calls or a cache, do not define what it computes.
-    mutated = set(_find_mutated_names(code))
     for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
-        if name not in mutated:
-            yield name.encode()
-            try:
-                yield tokenize(cell.cell_contents)
-            except ValueError:  # not set yet
-                continue
+        yield name.encode()
+        try:
+            yield tokenize(cell.cell_contents)
+        except ValueError:  # not set yet
+            continue
     instructions = [instruction for inner in _walk_code(code) for instruction in dis.get_instructions(inner)]
     attributes = {instruction.argval for instruction in instructions if instruction.opname in _ATTRIBUTE_LOADS}
-    for name in sorted(
-        {instruction.argval for instruction in instructions if instruction.opname in _GLOBAL_LOADS} - mutated
-    ):
+    for name in sorted({instruction.argval for instruction in instructions if instruction.opname in _GLOBAL_LOADS}):
         if name in function.__globals__:
             yield name.encode()
             yield from _global_tokens(function.__globals__[name], attributes, tokenize)
@@ -135,22 +126,6 @@ def _walk_code(code: CodeType) -> Iterator[CodeType]:
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
             yield from _walk_code(constant)
-
-
-def _find_mutated_names(code: CodeType) -> Iterator[str]:
-    """Yield the names whose values the code modifies: `seen.append(...)`, `cache[key] = ...`, `count += 1`."""
-    for inner in _walk_code(code):
-        instructions = [
-            i for i in dis.get_instructions(inner) if i.opname not in ("CACHE", "PUSH_NULL", "COPY_FREE_VARS")
-        ]
-        for k, instruction in enumerate(instructions):
-            if instruction.opname in ("STORE_GLOBAL", "STORE_DEREF"):
-                yield instruction.argval
-            before = instructions[max(0, k - 2) : k]
-            if instruction.opname in _ATTRIBUTE_LOADS and instruction.argval in _MUTATING_METHODS:
-                yield from (i.argval for i in before[-1:] if i.opname in _VARIABLE_LOADS)
-            elif instruction.opname == "STORE_SUBSCR":
-                yield from (i.argval for i in before[:1] if i.opname in _VARIABLE_LOADS)
 
 
 def object_state(value: Any) -> dict[str, Any]:

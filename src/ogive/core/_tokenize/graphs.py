@@ -37,13 +37,13 @@ class HasIdentity(Protocol):
         """Return the values that identify the object."""
 
 
-def make_tokenizer(version: int = VERSION) -> Tokenizer:
+def make_tokenizer() -> Tokenizer:
     """Return a tokenizer that also knows Dask arrays and objects with an identity."""
-    return Tokenizer(version, rules=((da.Array, _hash_dask_array), (HasIdentity, _hash_identity)))
+    return Tokenizer(rules=((da.Array, _hash_dask_array), (HasIdentity, _hash_identity)))
 
 
 def code_of(function: Any) -> dict[str, str]:
-    """Return the checksum of a user's function, keyed by the version of Python that compiled it.
+    """Return the checksum of a user's function, keyed by the versions of Python and of the hash.
 
     Examples
     --------
@@ -51,12 +51,8 @@ def code_of(function: Any) -> dict[str, str]:
     >>> code_of(one) == code_of(two)
     False
     """
-    name = f"python {sys.version_info[0]}.{sys.version_info[1]} code"
-    tokenizer = make_tokenizer(version=1)
-    checksums = {name: tokenizer(function).hex()[:16]}
-    if tokenizer.saw_large:
-        checksums[f"{name} and arrays"] = make_tokenizer()(function).hex()[:16]
-    return checksums
+    name = f"python {sys.version_info[0]}.{sys.version_info[1]} code {VERSION}"
+    return {name: make_tokenizer()(function).hex()[:16]}
 
 
 def _hash_identity(tokenizer: Tokenizer, value: HasIdentity) -> Iterable[bytes]:

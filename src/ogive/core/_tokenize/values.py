@@ -20,8 +20,9 @@ import numpy as np
 import pandas as pd
 import xarray as xr
 from numpy.typing import NDArray
-from odc.geo.geobox import GeoBox
+from odc.geo.geobox import GeoBox, GeoboxTiles
 
+from .._inputs.urls import strip_signature
 from .._jit.cache import PACKAGE
 from .bytecode import class_members, function_tokens, is_library, object_state
 
@@ -50,14 +51,14 @@ _REPR_TYPES = (
     GeoBox,
 )
 """Types whose `repr` identifies their values."""
-_STATELESS_MODULES = frozenset({"_abc", "_thread", "itertools", "logging", "threading"})
-"""Modules whose objects do not affect a result: locks, counters, loggers, caches of abstract classes."""
+_STATELESS_MODULES = frozenset({"_abc", "_thread", "itertools", "logging", "odc.loader._rio", "threading"})
+"""Modules whose objects do not affect a result: locks, counters, loggers, caches of abstract classes, odc's driver."""
 _MAX_HASHED_BYTES = 2**30
 """Bytes of arrays that are hashed in full, in a third of a second; beyond them, every thousandth value is hashed."""
 _CHUNK_BYTES = 2**20
 """Arrays above this size are hashed by a CRC of each part of this size, which is several times faster than SHA-256."""
-VERSION = 2
-"""Version 1 hashed only the row and column sums of large arrays; it remains to compare with stores that used it."""
+VERSION = 3
+"""Raise it when a value gets another token. Stores of earlier versions then resume with a warning."""
 
 
 class Tokenizer:
@@ -65,8 +66,6 @@ class Tokenizer:
 
     Parameters
     ----------
-    version : int
-        The version of the hash, see `VERSION`.
     rules : sequence of (type, callable)
         Rules for further types and their subclasses; they take precedence over the built-in ones. The callable takes
         the tokenizer and a value, and returns the tokens of the parts that identify the value.
@@ -78,11 +77,8 @@ class Tokenizer:
     (True, False)
     """
 
-    def __init__(self, version: int = VERSION, rules: Sequence[tuple[Any, Rule]] = ()) -> None:
-        self.version = version
+    def __init__(self, rules: Sequence[tuple[Any, Rule]] = ()) -> None:
         self._rule_for = cache(partial(_find_rule, (*rules, *_RULES)))
-        self.saw_large = False
-        """True once an array was hashed for which the versions differ."""
         self.names: dict[Any, bytes] = {}
         """The tokens of layers, by their names in Dask's graph."""
         self.files: set[Path] = set()
@@ -101,7 +97,9 @@ class Tokenizer:
         """Return the token of a value: its checksum, or its text if it is a string or a scalar."""
         value_type = type(value)
         if value_type is str:
-            return self.names.get(value) or f"str {value}".encode()
+            # The signature of an address changes from one search to the next.
+            text = strip_signature(value) if value.startswith(("https://", "http://")) else value
+            return self.names.get(value) or f"str {text}".encode()
         rule = self._rule_for(value_type)  # type: ignore[arg-type]
         if rule is None:
             return f"{value_type.__name__} {value!r}".encode()
@@ -145,16 +143,14 @@ class Tokenizer:
 
     def _array(self, value: NDArray[Any]) -> Iterable[bytes]:
         header = f"{value.dtype} {value.shape}".encode()
-        if value.dtype.kind in "OT":
+        if value.dtype.hasobject:
             return [header, *map(self, value.ravel().tolist())]
         self._bytes_left -= value.nbytes
         if self._bytes_left < 0:
             self.unhashed.add("999 of 1000 values of what is in memory beyond 1 GB")
             value = value.reshape(-1)[::1000]
         data = np.ascontiguousarray(value).reshape(-1).view(np.uint8)
-        is_large = data.size > _CHUNK_BYTES
-        self.saw_large |= is_large
-        return [header, _hash_large(data) if is_large and self.version > 1 else _hash_version_1(data)]
+        return [header, _hash_large(data) if data.size > _CHUNK_BYTES else _hash_small(data)]
 
     def _table(self, value: Any) -> Iterable[bytes]:
         columns = [value.to_numpy()] if value.ndim == 1 else [value[name].to_numpy() for name in value.columns]
@@ -175,7 +171,12 @@ class Tokenizer:
         package = str(value_type.__module__).partition(".")[0]
         if hasattr(value, "py_func"):  # a function that numba has compiled
             return [self(value.py_func)]
+        if package == "distributed" and hasattr(value, "key"):  # a chunk of a persisted array
+            return [repr(value.key).encode()]
         if package != "dask" and callable(value) and is_library(value_type):
+            wrapped = getattr(value, "pyfunc", getattr(value, "__wrapped__", len))  # by `np.vectorize` or `cache`
+            if isinstance(wrapped, partial) or not is_library(wrapped):
+                return [self(wrapped)]
             curried = [self(getattr(value, name)) for name in ("func", "args", "keywords") if hasattr(value, name)]
             if curried or hasattr(value, "__name__"):
                 return curried or self._name(value)
@@ -185,14 +186,14 @@ class Tokenizer:
                 name: item for name, item in object_state(value).items() if not name.startswith("_") and name != "name"
             }
             contents = {name: item for name, item in contents.items() if name != "key" or len(contents) == 1}
-        elif package == "xarray":
+        elif package in ("xarray", "rioxarray"):
             return [*self._name(value_type), *self._lazy(value)]
         elif is_dataclass(value):
             contents = {f.name: getattr(value, f.name, None) for f in fields(value)}
         elif package == "ogive" or not is_library(value_type):
             contents = object_state(value)
         else:
-            if package not in _STATELESS_MODULES:
+            if _STATELESS_MODULES.isdisjoint((package, value_type.__module__)):
                 self.unhashed.add(f"{value_type.__module__}.{value_type.__qualname__}")
             return self._name(value_type)
         return [self(value_type), *self._items(contents)]
@@ -214,6 +215,9 @@ _RULES: tuple[tuple[Any, Rule], ...] = (
     (MethodType, lambda tokenizer, value: (tokenizer(value.__func__), tokenizer(value.__self__))),
     (partial, lambda tokenizer, value: (tokenizer(value.func), tokenizer(value.args), tokenizer(value.keywords))),
     ((BuiltinFunctionType, np.ufunc, ModuleType), Tokenizer._builtin),
+    (BaseException, lambda tokenizer, value: (tokenizer(type(value)), tokenizer(value.args))),
+    (GeoboxTiles, lambda tokenizer, value: (tokenizer(value.base), tokenizer(value.chunks))),
+    (np.ma.MaskedArray, lambda tokenizer, value: (tokenizer(value.data), tokenizer(value.mask))),
     (np.ndarray, Tokenizer._array),
     ((list, tuple), Tokenizer._sequence),
     ((set, frozenset), Tokenizer._set),
@@ -267,14 +271,9 @@ def _hash_large(data: NDArray[np.uint8]) -> bytes:
     return hash_parts("parts", (zlib.crc32(chunk.data).to_bytes(4, "little") for chunk in chunks))
 
 
-def _hash_version_1(data: NDArray[np.uint8]) -> bytes:
-    """Hash every byte of a small array; of a large one, the sums along rows and columns."""
-    rows = data.size // 8192 if data.size > _CHUNK_BYTES else 0
-    words = data[: rows * 8192].view(np.uint64).reshape(rows, -1 if rows else 1024)
-    digest = hashlib.sha256(data[rows * 8192 :].tobytes())
-    for axis in (0, 1):
-        digest.update(words.sum(axis, dtype=np.uint64).tobytes())
-    return digest.digest()
+def _hash_small(data: NDArray[np.uint8]) -> bytes:
+    # The zeros keep the tokens that stores have recorded.
+    return hashlib.sha256(data.tobytes() + bytes(8192)).digest()
 
 
 def hash_parts(label: str, parts: Iterable[bytes]) -> bytes:

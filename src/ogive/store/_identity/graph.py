@@ -2,7 +2,7 @@
 
 import sys
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from importlib.metadata import PackageNotFoundError, version
 from typing import Any
 
@@ -35,8 +35,6 @@ class Computation:
         Versions that may give the same computation other steps.
     unseen : list of str
         Inputs that the checksums do not cover.
-    steps_version_1 : str
-        `steps` by the first version of the hash.
     """
 
     steps: str
@@ -44,17 +42,6 @@ class Computation:
     sources: dict[str, str]
     built_by: dict[str, str]
     unseen: list[str]
-    steps_version_1: str
-
-    def comparable_to(self, record: Mapping[str, Any]) -> "Computation":
-        """Return the computation with the version of the hash that a store's record has."""
-        if not record or _CHECKSUMS in record["built_by"]:
-            return self
-        built_by = {name: value for name, value in self.built_by.items() if name != _CHECKSUMS}
-        unseen = list(self.unseen)
-        if self.steps != self.steps_version_1:
-            unseen.append("large arrays with equal row and column sums, in a store of an earlier version")
-        return replace(self, steps=self.steps_version_1, built_by=built_by, unseen=unseen)
 
 
 def identify_computation(ds: xr.Dataset) -> Computation:
@@ -72,12 +59,11 @@ def identify_computation(ds: xr.Dataset) -> Computation:
     tokenizer = make_tokenizer()
     lazy = {str(name): variable.data for name, variable in ds.variables.items() if variable.chunks is not None}
     steps = _hash_arrays(tokenizer, lazy)
-    steps_version_1 = _hash_arrays(make_tokenizer(version=1), lazy) if tokenizer.saw_large else steps
     writings = hash_parts("stores", [writing.encode() for writing in sorted(tokenizer.write_ids)])
     sources = {file.relative_to(PACKAGE).as_posix(): source_stamp(file)[:16] for file in sorted(tokenizer.files)}
     built_by = {"python": ".".join(map(str, sys.version_info[:2]))} | {name: _version(name) for name in _BUILDS_GRAPHS}
     built_by[_CHECKSUMS] = str(VERSION)
-    return Computation(steps, writings.hex(), sources, built_by, sorted(tokenizer.unhashed), steps_version_1)
+    return Computation(steps, writings.hex(), sources, built_by, sorted(tokenizer.unhashed))
 
 
 def _hash_arrays(tokenizer: Tokenizer, arrays: Mapping[str, Any]) -> str:
