@@ -17,6 +17,7 @@ import ogive as og
 from ogive import run
 from ogive.cube._overcast import find_overcast
 from ogive.run._defaults.left_out import load_left_out
+from support.own_scenes import save, sentinel
 from support.runs import answer_only
 
 SIDE = 256
@@ -191,3 +192,12 @@ def test_the_overcast_half_of_a_real_winter_is_found(data):
     dates = [scene.split("_")[2][4:8] for scene in screen(folder)]
     assert len(dates) == 20
     assert not {"0606", "0807", "0812"} & set(dates)  # haze, one cloud, and gaps between clouds
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("second_tile", [np.s_[:], np.s_[:, 100:]])
+def test_a_cloud_is_not_cleared_by_its_copy_in_another_tile(tmp_path, second_tile):
+    for day, image in {0: GROUND, 5: GROUND, 10: cloud(0), 15: GROUND}.items():
+        for tile, part in (("VNM", image), ("VPM", only(image, second_tile))):
+            save(tmp_path / sentinel(day, "B08").replace("VNM", tile), np.nan_to_num(20000 + 1000 * part))
+    assert [scene.split("_")[2][:8] for scene in screen(tmp_path)] == ["20200611"] * 2

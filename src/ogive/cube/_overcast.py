@@ -7,6 +7,7 @@ pattern across its date, and the scene does not show that pattern.
 
 import math
 from collections.abc import Iterable, Sequence
+from datetime import timedelta
 from itertools import product
 
 import numpy as np
@@ -21,6 +22,7 @@ from ..core._runtime.progress import begin_step, count_parts
 from ..core._runtime.words import format_count
 from ..errors import ReadError
 from ..scenes import sensors
+from ..scenes._acquisitions import OVERPASS
 from ._io.loaders import OdcReader
 from ._open import BandChoice, open_cube
 from ._previews import map_previews
@@ -39,6 +41,9 @@ _SURE_PEAK = 30.0
 """The peak from which a pattern is so plain that any clear scene would show it; clear scenes of rock reach 50 to 80."""
 _MAX_GAP_DAYS = 50.0
 """The longest time between the earlier and the later scene. It spans two overcast passes of Landsat, but no season."""
+_OVERPASS_DAYS = OVERPASS / timedelta(days=1)
+_MAX_TILES = 4
+"""The most tiles that overlap. The two numbers below apply to each."""
 _NEIGHBOURS = 32
 """The number of others with which a scene is compared, the nearest in time."""
 _CLEAR_NEIGHBOURS = 3
@@ -92,19 +97,23 @@ def _read_textures(previews: xr.DataArray) -> list[Texture]:
 
 def _flag_overcast(textures: Sequence[Texture], days: NDArray[np.float64]) -> NDArray[np.bool_]:
     """Return True for each overcast scene of one sensor; the scenes are in the order of their `days`."""
+    overpasses = np.cumsum(np.diff(days, prepend=days[0]) > _OVERPASS_DAYS)
+    n_tiles = min(int(np.bincount(overpasses).max()), _MAX_TILES)
 
     def resembles_another(k: int) -> bool:
-        by_distance = np.argsort(np.abs(days - days[k]), kind="stable")
-        others = by_distance[by_distance != k][:_NEIGHBOURS]
+        distances = np.abs(days - days[k])
+        by_distance = np.argsort(distances, kind="stable")
+        # A cloud resembles its own copy in another tile of the overpass.
+        others = by_distance[distances[by_distance] > _OVERPASS_DAYS][: _NEIGHBOURS * n_tiles]
         return any(_measure_peak(textures[k], textures[other]) > _CHANCE_PEAK for other in others)
 
     shows_ground = np.array([resembles_another(k) for k in range(len(days))])
     clear = np.flatnonzero(shows_ground)
 
     def lacks_pattern(k: int) -> bool:
-        earlier = clear[clear < k][-_CLEAR_NEIGHBOURS:]
-        later = clear[clear > k][:_CLEAR_NEIGHBOURS]
-        spans = [(i, j) for i, j in product(earlier, later) if days[j] - days[i] <= _MAX_GAP_DAYS]
+        earlier = clear[clear < k][-_CLEAR_NEIGHBOURS * n_tiles :]
+        later = clear[clear > k][: _CLEAR_NEIGHBOURS * n_tiles]
+        spans = [(i, j) for i, j in product(earlier, later) if _OVERPASS_DAYS < days[j] - days[i] <= _MAX_GAP_DAYS]
         has_data = np.isfinite(textures[k])
         return any(_measure_peak(textures[i] * has_data, textures[j]) > _SURE_PEAK for i, j in spans)
 
