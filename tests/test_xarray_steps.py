@@ -371,3 +371,12 @@ def test_other_cells_along_the_same_axes_are_sound(inputs, tmp_path, crs, caplog
     assert mosaic["vx"].min() > -20
     assert float(mosaic["vx"].quantile(0.8)) == pytest.approx(SPEED[0], abs=3)
     assert "reprojected" not in caplog.text
+
+
+@pytest.mark.slow
+def test_one_cell_of_corrected_pairs_gets_advice_that_gives_its_series(inputs):
+    pairs = og.apply_mean_map(inputs.velocity)
+    for step in (og.invert, og.mean_map, og.filters.local_median):
+        with pytest.raises(og.OgiveError, match=r"select with (a list|lists)"):
+            step(pairs.isel(y=7, x=15))
+    assert float(og.invert(pairs.isel(y=[7], x=[15]), every="30D")["vx"].mean()) == pytest.approx(120, abs=10)

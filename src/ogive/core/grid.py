@@ -183,6 +183,9 @@ def geobox_of(obj: object) -> GeoBox:
             raise GridError(
                 "dataset", rule=f"needs a coordinate {name!r}", fix=advise("open it with {ogive.open_velocity}")
             )
+        if not coords[name].dims:
+            fix = f"select with a list, as in `isel({name}=[3])`"
+            raise GridError("dataset", rule=f"needs the dimension {name!r}", value=dict(obj.sizes), fix=fix)
     # 1. The coordinate system; the mapping may be a coordinate or, in files of other software, a data variable.
     groups = (coords, obj.variables if isinstance(obj, xr.Dataset) else {})
     attrs = next((group[n].attrs for group in groups for n in ("mapping", "spatial_ref") if n in group), {})

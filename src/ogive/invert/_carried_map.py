@@ -88,7 +88,7 @@ def read_carried_ice(velocity: xr.Dataset) -> xr.DataArray | None:
 
 def is_map_outdated(velocity: xr.Dataset) -> bool:
     """Test whether pairs were left out or changed since they got their map; this may read them. False without a map."""
-    if "mid_date" not in velocity.dims or not {"vx", "vy", *CELL_SUMMARY} <= set(velocity):
+    if not {"mid_date", "y", "x"} <= set(velocity.dims) or not {"vx", "vy", *CELL_SUMMARY} <= set(velocity):
         return False
     return _find_emptied(velocity) is None
 
