@@ -143,7 +143,7 @@ reference: $(VENV)/.torch  ## write docs/api.md anew, after a change of docs/api
 	$(BIN)/python docs/api.py
 
 ##@ Benchmarks of speed and memory
-.PHONY: bench bench-series bench-glacier bench-cluster bench-wait bench-first-run bench-large memory scale
+.PHONY: bench bench-series bench-glacier bench-cluster bench-wait bench-first-run bench-cubes bench-large memory scale
 
 bench: EXTRAS := bench
 bench: $(VENV)/.installed  ## compare speed and accuracy of matching with other software; fails if a ratio fell by 20 %
@@ -168,6 +168,9 @@ bench-wait: $(VENV)/.installed  ## time the README's call on a local archive; KE
 
 bench-first-run: wheel  ## time first and second runs in fresh environments, from the wheel and from the sources
 	$(BIN)/python -m benchmarks.cost.first_run dist/*.whl .
+
+bench-cubes: $(VENV)/.installed  ## compare CPU time and memory of stackstac's and odc-stac's cubes with those of `open_cube`
+	OPENBLAS_NUM_THREADS=1 $(BIN)/python -m benchmarks.cost.any_cube
 
 bench-large: $(VENV)/.installed  ## time and profile the default chain on a pair of 5000 px and on 20 dates
 	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 $(BIN)/python -m benchmarks.cost.large_scenes

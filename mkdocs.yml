@@ -31,6 +31,7 @@ nav:
       - The explorer: explore.md
       - Scenes and archives: reading.md
       - Your own images: own-images.md
+      - Your own cube: cubes.md
       - Radar: radar.md
       - Velocities of others: others.md
       - Figures and exports: plots.md

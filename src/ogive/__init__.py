@@ -57,6 +57,7 @@ if TYPE_CHECKING:
     from .store.explain import explain
     from .track import pairs as pairs
     from .track import track
+    from .track._map_overlapping import map_overlapping
     from .track.pairs import PairRules, make_pairs
     from .track.tile import try_tile
     from .validate import diagnose
@@ -93,6 +94,7 @@ _exports = LazyExports(
         ".store._append": "append",
         ".store.explain": "explain",
         ".track": "track",
+        ".track._map_overlapping": "map_overlapping",
         ".track.pairs": "PairRules make_pairs",
         ".track.tile": "try_tile",
         ".validate.diagnose": "why",
@@ -172,6 +174,7 @@ __all__ = [
     "learn",
     "local_items",
     "make_pairs",
+    "map_overlapping",
     "map_windows",
     "masks",
     "mean_map",

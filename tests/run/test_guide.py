@@ -26,6 +26,8 @@ from support.region_outputs import make_glaciers, make_grid, make_mosaic, make_u
 CONFIG = RunConfig.model_validate({"search": {"source": "images"}})
 WARNINGS = {
     "Warning": guide.SEARCH,
+    result.REPEATED_PIXELS: guide.REPEATS,
+    result.REPEATED_IMAGE: guide.REPEATS,
     result.MOVING_GROUND: guide.OFFSETS,
     result.CHANGED_OUTLINES: guide.MARGIN,
     result.SQUARE_CHIPS: guide.MARGIN,

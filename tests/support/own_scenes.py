@@ -20,13 +20,13 @@ def texture(shape: tuple[int, int], shift: tuple[int, int] = (0, 0), seed: int =
     return np.roll(5000 + 500 * surface / surface.std(), shift, (0, 1))
 
 
-def save(path: Path, values: Any, transform: Affine = GRID.affine) -> None:
+def save(path: Path, values: Any, transform: Affine = GRID.affine, nodata: int | None = None) -> None:
     """Write a GeoTIFF of one band."""
     path.parent.mkdir(parents=True, exist_ok=True)
     profile = {"driver": "GTiff", "count": 1, "dtype": "uint16", "crs": "EPSG:32632", "transform": transform}
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", rasterio.errors.NotGeoreferencedWarning)
-        with rasterio.open(path, "w", height=values.shape[0], width=values.shape[1], **profile) as file:
+        with rasterio.open(path, "w", height=values.shape[0], width=values.shape[1], nodata=nodata, **profile) as file:
             file.write(values.astype("uint16"), 1)
 
 

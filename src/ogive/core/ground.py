@@ -264,7 +264,7 @@ def assert_map(geobox: GeoBox) -> None:
     """
     if is_map(geobox):
         return
-    crs = _choose_projection(geobox)
+    crs = choose_projection(geobox)
     raise GridError(
         "grid",
         rule="must lie on a map in metres or feet, because degrees are no lengths",
@@ -297,7 +297,7 @@ def assert_nearly_true(geobox: GeoBox) -> None:
         )
 
 
-def _choose_projection(geobox: GeoBox) -> str:
+def choose_projection(geobox: GeoBox) -> str:
     """Choose a projection for a grid in degrees: its UTM zone, or polar stereographic near the poles."""
     lon, lat = apply_affine(geobox.affine, geobox.shape.x / 2, geobox.shape.y / 2)
     if not -80 <= lat <= 84:

@@ -4,7 +4,6 @@ import logging
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
-from datetime import datetime
 from functools import partial
 from typing import Any
 
@@ -12,7 +11,6 @@ import numpy as np
 import pandas as pd
 import pystac
 import xarray as xr
-from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from xarray.core import indexing
 
@@ -23,7 +21,7 @@ from ..core._inputs.arguments import accepts_text
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._runtime.progress import count_parts
 from ..core._runtime.unreadable import record_unreadable
-from ..errors import ItemError, ParameterError, ReadError, SearchError, enough_memory
+from ..errors import ParameterError, ReadError, SearchError, enough_memory
 from ..scenes import _acquisitions, _footprints, sensors
 from ..scenes._missing_band import drop_scenes_without_band
 from ..scenes._remote import signing
@@ -41,6 +39,7 @@ from ._io.rasters import OwnReader, asset_from_item
 from ._left_out import warn_if_beyond_scenes, warn_if_not_shared
 from ._pixel_sizes import mark_own_pixels
 from ._previews import read_usable_fractions
+from ._scene_labels import list_scene_labels, read_time
 from ._stack import Band, Scene, SceneStack, adapt_scenes
 
 log = logging.getLogger("ogive")
@@ -161,7 +160,7 @@ def open_cube(
     # 1. List the files of each scene, and choose the grid.
     band = _normalize_bands(band)
     matchable = drop_scenes_without_band(_acquisitions.select_matchable(items), band)
-    ordered = sorted(matchable, key=lambda item: (_acquisition_time(item), str(item.id)))
+    ordered = sorted(matchable, key=lambda item: (read_time(item), str(item.id)))
     if not ordered:
         raise SearchError("items", rule="must hold at least one scene", value=0, fix="widen the search")
     scenes = tuple(_scene_from_item(item, band, sign) for item in ordered)
@@ -197,7 +196,7 @@ def open_cube(
         stack = indexing.LazilyIndexedArray(SceneStack(scenes, geobox, kind, reader, resampling))
         data[kind] = xr.Variable(dims[kind], stack, {"grid_mapping": "mapping", **attrs})
     # 3. Label the cube.
-    coords = {**grids.georeference(geobox), **_scene_coordinates(ordered), **footprints}
+    coords = {**grids.georeference(geobox), **list_scene_labels(ordered), **footprints}
     if isinstance(band, tuple):
         coords["band"] = ("band", np.array(band, object))
     coords["resampled"] = ("time", np.array(resampled))
@@ -280,23 +279,6 @@ def preview_scenes(
     return fractions, errors
 
 
-def _acquisition_time(item: pystac.Item) -> np.datetime64:
-    """Return an item's time in UTC, or the start of its time range."""
-    with wrap_parse_errors(f"item {item.id!r:.80}"):
-        stamp = item.datetime or item.common_metadata.start_datetime
-        if stamp is None:
-            raise ItemError(f"item {item.id}", rule="needs a datetime", fix="leave the item out")
-        return to_datetime64(stamp)
-
-
-def to_datetime64(time: datetime) -> np.datetime64:
-    """Convert a time to UTC without a zone, as the time coordinate holds it."""
-    stamp = pd.Timestamp(time)
-    if stamp.tzinfo:
-        stamp = stamp.tz_convert("UTC").tz_localize(None)
-    return stamp.as_unit("ns").to_datetime64()
-
-
 def _normalize_bands(band: object) -> str | tuple[str, ...] | Mapping[str, str] | None:
     """Validate `band`, and return one name, a tuple of two or more, or a mapping by sensor."""
     if band is None or isinstance(band, str):
@@ -343,26 +325,6 @@ def _scene_from_item(item: pystac.Item, band: BandChoice, sign: Sign | str | Non
 
 def _check_href(item: pystac.Item, key: str) -> str:
     return check_asset_href(item, key, _acquisitions.asset_href(item, key))
-
-
-def _scene_coordinates(items: list[pystac.Item]) -> dict[str, tuple[str, NDArray[Any]]]:
-    """Return the coordinates of a cube along `time`: the times, ids and metadata of the scenes."""
-    rows = []
-    for item in items:
-        with wrap_parse_errors(f"item {item.id!r:.80}"):
-            rows.append(
-                {
-                    "scene_id": item.id,
-                    **_acquisitions.scene_metadata(item),
-                    "time_error": _acquisitions.time_error(item),
-                }
-            )
-    coords = {"time": ("time", np.array([_acquisition_time(item) for item in items]))}
-    for name in rows[0]:
-        values = [row[name] for row in rows]
-        dtype = np.float64 if isinstance(values[0], float) else object
-        coords[name] = ("time", np.array(values, dtype))
-    return coords
 
 
 def _warn_of_area(aoi: Any, items: Iterable[pystac.Item], footprints: Sequence[str], grid: GeoBox) -> None:

@@ -22,7 +22,7 @@ from ._io.dated_rasters import DatedRaster, list_rasters
 from ._io.loaders import OdcReader
 from ._io.quantities import QuantityFile, same_quantity_unit
 from ._io.rasters import OwnReader, adapt_to_grid
-from ._open import to_datetime64
+from ._scene_labels import to_datetime64
 from ._stack import Band, Scene, SceneStack
 
 log = logging.getLogger("ogive")

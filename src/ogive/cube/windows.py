@@ -29,6 +29,7 @@ from ..core._velocity.median_map import time_dimension
 from ..core.blocks import BlockCost, BlockJob, JobContext, pick
 from ..errors import ParameterError
 from . import quality
+from ._any_array import as_cube
 from ._overlap import split_with_halo
 from ._unreadable import unwrap_lazy
 from ._window_reader import Blocks
@@ -47,7 +48,7 @@ _OUTPUTS_EXAMPLE = 'such as {"slope": "float32"}, or {"slope": ("float32", {"uni
 
 @standard_input(decode=False)
 def map_windows(
-    cube: xr.Dataset,
+    cube: xr.Dataset | xr.DataArray,
     function: WindowFunction,
     *,
     halo: int,
@@ -62,9 +63,9 @@ def map_windows(
 
     Parameters
     ----------
-    cube : xr.Dataset
+    cube : xr.Dataset or xr.DataArray
         Maps on (time, y, x) or (y, x), such as those of `open_cube`, `open_stack` or `open_store`: lazily indexed, in
-        Dask chunks or in memory.
+        Dask chunks or in memory. An array of images, as `track` takes it, becomes the variables `image` and `mask`.
     function : callable
         Its parameters name variables of the cube, as in `def roughness(image, mask)`. It gets a north-up window of each
         map, (y, x) or (band, y, x), and the scene's value of each variable along time alone, such as `sun_elevation`.
@@ -104,6 +105,8 @@ def map_windows(
     for name, value, minimum in (("halo", halo, 0), ("tile", tile, 1), ("bytes_per_pixel", bytes_per_pixel, 0)):
         if not isinstance(value, int | np.integer) or isinstance(value, bool) or value < minimum:
             raise ParameterError(name, rule=f"must be an integer of at least {minimum}", value=repr(value))
+    if isinstance(cube, xr.DataArray):
+        cube = as_cube(cube)
     time = time_dimension(cube)
     maps, per_scene = _select_inputs(cube, function, time)
     coords = {}

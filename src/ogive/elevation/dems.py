@@ -25,8 +25,8 @@ from ..core._datasets import standard_input
 from ..core._tables.units import metres_per
 from ..cube._dem_stack import DemStack, Layer, SmoothField
 from ..cube._io.rasters import adapt_to_grid, window_offset
-from ..cube._open import to_datetime64
 from ..cube._open_stack import check_arguments, check_grid_arguments, choose_stack_grid, make_scene
+from ..cube._scene_labels import to_datetime64
 from ..cube._stack import Scene
 from ..errors import ItemError, ParameterError, enough_memory, join_names
 from ..scenes._remote.signing import Sign

@@ -22,7 +22,7 @@ import xarray as xr
 from safetensors.torch import load_file
 from torch import Tensor
 
-from ..core._datasets import standard_input
+from ..core._datasets import Images, standard_input
 from ..core._files import write_file
 from ..core._inputs.arguments import read_fields
 from ..errors import OgiveError, PairError, ParameterError
@@ -124,7 +124,7 @@ class Finetuned:
 
 @standard_input()
 def finetune(
-    cube: xr.Dataset,
+    cube: Images,
     pairs: pd.DataFrame,
     output: str | Path,
     *,
@@ -139,7 +139,7 @@ def finetune(
 
     Parameters
     ----------
-    cube : xr.Dataset
+    cube : xr.Dataset or xr.DataArray
         From `open_cube`, of one band or several.
     pairs : pd.DataFrame
         From `make_pairs(cube)`; among them must be triplets, A with B, B with C and A with C.
@@ -180,6 +180,7 @@ def finetune(
     arXiv:1711.07837). The weights with the best median closure are kept, unless the RMS closure grows, or the bias on
     synthetic pairs grows by over 1 % or newly exceeds 3 %. An existing network is never overwritten.
     """
+    assert isinstance(cube, xr.Dataset)
     torch.set_num_threads(1)
     tuning = tuning or Tuning()
     stem = Path(output)

@@ -99,6 +99,12 @@ OFFSETS = Section(
     flags="The title “no stable ground”, or a warning that ground off the outlines moves or drifts.",
     remedy="Include rock in the area, and name all ice in `stable.ice`.",
 )
+REPEATS = Section(
+    "Repeated pixels",
+    looks="Ice reads too slow. Images were enlarged by nearest neighbour, or one has two dates.",
+    flags="A warning.",
+    remedy="Export them with cubic resampling, and remove the copy.",
+)
 SEARCH = Section(
     "Ice beyond the search",
     looks="The fastest ice is empty or too slow.",
@@ -117,4 +123,18 @@ MISSING_PARTS = Section(
     flags="The report names each. In a region, `incomplete` marks the glaciers.",
     remedy="Mend the cause and run again; finished work is kept. Do not compare means of different ice.",
 )
-SECTIONS = (ICEFALL, OUTLET, SHADOW, SNOW, MARGIN, WINTER, MELANGE, BEND, OFFSETS, SEARCH, ERRORS, MISSING_PARTS)
+SECTIONS = (
+    ICEFALL,
+    OUTLET,
+    SHADOW,
+    SNOW,
+    MARGIN,
+    WINTER,
+    MELANGE,
+    BEND,
+    OFFSETS,
+    REPEATS,
+    SEARCH,
+    ERRORS,
+    MISSING_PARTS,
+)

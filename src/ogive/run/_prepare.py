@@ -24,6 +24,7 @@ from ..core._storage._ledger import is_store
 from ..core._storage.paths import as_path
 from ..cube._io.cache_policy import reserve_run
 from ..cube._overcast import find_overcast
+from ..cube._repeats import find_native_pixels, mark_native_pixels
 from ..errors import PairError, ParameterError, StoreError, join_names
 from ..track import radar, stack_of, track
 from ..track._metres import read_lengths
@@ -197,6 +198,9 @@ def prepare_matching(
         )
         if scenes.usable_fraction is not None:
             choices = choices.keep_previews(scenes.usable_fraction)
+        if check and not history and config.cube.resolution is None:
+            choices = replace(choices, native_pixels=find_native_pixels(cube, {}))
+    cube = mark_native_pixels(cube, choices.native_pixels)
 
     # 3. The lazy matches. The cells are chosen on the grid of the matches, so these may be built twice.
     cube_to_match = restore_stored_cube(config, cube)

@@ -3,6 +3,7 @@
 import logging
 from collections.abc import Container, Iterable
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -23,6 +24,7 @@ from ..core._storage._ledger import Ledger
 from ..core._storage.paths import as_path
 from ..cube import open_cube
 from ..cube._pixel_sizes import mark_own_pixels
+from ..cube._repeats import find_native_pixels, mark_native_pixels
 from ..errors import GridError, ParameterError, StoreError
 from ..kernels import Kernel
 from ..store._append import pair_names
@@ -264,13 +266,19 @@ def _find_current_scenes(config: RunConfig, kernel: Kernel, stored: xr.Dataset, 
     previewed = {} if choices is None else choices.recall_previews()
     unwanted = {*copies, *overcast}
     readable_items, usable_fraction = preview_run(config, items, fallbacks, cube, stored_ids | unwanted, previewed)
-    if choices is not None and not set(usable_fraction.dropna().index) <= previewed.keys():
-        save_choices(choices.keep_previews(usable_fraction), as_path(config.output))
     if readable_items is not items:
         cube = _open_on_grid(config, readable_items, image_grid)
     if config.cube.resolution is None and not find_enforced_pixel(config, cube):
         cube = mark_own_pixels(cube)
     cube = without_empty(drop_scenes(cube, unwanted), usable_fraction)
+    if choices is not None:
+        if not set(usable_fraction.dropna().index) <= previewed.keys():
+            choices = choices.keep_previews(usable_fraction)
+            if choices.native_pixels:  # a run goes on as it began
+                new_scenes = drop_scenes(cube, {*stored_ids, *previewed})
+                choices = replace(choices, native_pixels=find_native_pixels(new_scenes, choices.native_pixels))
+            save_choices(choices, as_path(config.output))
+        cube = mark_native_pixels(cube, choices.native_pixels)
     return _CurrentScenes(readable_items, cube, alignment, copies, overcast)
 
 

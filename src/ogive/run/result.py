@@ -12,6 +12,7 @@ from .. import store
 from ..core._advice import advise
 from ..core._storage.paths import AnyPath, read_file
 from ..errors import ParameterError
+from ..track._image_faults import REPEATED_IMAGE, REPEATED_PIXELS
 from ._display import format_html, format_rows, shorten_path
 from ._schema import elevation, structure
 from ._steps.exports import GLACIERS, is_export, list_exports
@@ -38,7 +39,7 @@ STANDING_RELIEF = "Standing relief"
 place."""
 CALVING = "Calving front"
 """Key of `RunResult.notes` for a glacier that may end in water, and whose front the run does not know."""
-DOUBTS = (MOVING_GROUND, CHANGED_OUTLINES, SQUARE_CHIPS, STANDING_RELIEF, CALVING)
+DOUBTS = (REPEATED_PIXELS, REPEATED_IMAGE, MOVING_GROUND, CHANGED_OUTLINES, SQUARE_CHIPS, STANDING_RELIEF, CALVING)
 """The keys of the notes that warn of a problem with all velocities. These notes are shown first, as warnings."""
 MEAN_MAP = "Mean map"
 """Key of `RunResult.notes` for the coverage of the mean map, and for those of its values that are less reliable."""

@@ -1,5 +1,6 @@
 """A minimal scheduler that computes the graph of one block in the thread of its task."""
 
+import sys
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -46,3 +47,11 @@ def compute_keys(graph: Mapping[Any, Any], keys: Sequence[Any]) -> list[Any]:
             if not remaining_uses[source]:
                 del values[source]
     return [values[key] for key in keys]
+
+
+def gather_futures(graph: dict[Any, Any]) -> dict[Any, Any]:
+    """Replace the chunks of persisted arrays by their values: a worker that computes a block alone cannot get them."""
+    distributed = sys.modules.get("distributed")
+    if distributed is None:
+        return graph
+    return graph | {key: node.result() for key, node in graph.items() if isinstance(node, distributed.Future)}

@@ -22,6 +22,7 @@ from ..cluster._affinity import Task
 from ..cluster._dispatch import SHARED_FOLDER_FIX
 from ..core import options
 from ..core._advice import advise
+from ..core._runtime.block_warnings import collect_warnings
 from ..core._runtime.unreadable import collect_unreadable
 from ..core._storage import storage_of
 from ..core._storage._ledger import NEXT, PRESENT, BlockLayout, Ledger, Plan, digests, key_of, list_checksums
@@ -32,7 +33,7 @@ from ..cube._io import cache_policy
 from ..cube._window_reader import restrict_to_scenes, stack_behind
 from ..errors import StoreError
 from ._append_state import fill_up_batch
-from ._graph import compute_keys
+from ._graph import compute_keys, gather_futures
 from ._template import encode_block
 
 _BLOCKS_PER_CULL = 16
@@ -132,7 +133,7 @@ class BlockGrid(BlockLayout):
                 culled.update(dict.fromkeys(group, graph.cull(group_keys).to_dict()))
             keys = self.keys(todo[key])
             file = io.BytesIO()
-            block_graph = cull(culled.pop(key), list(keys.values()))[0]
+            block_graph = gather_futures(cull(culled.pop(key), list(keys.values()))[0])
             _Packer(file, packed_sources, run, _find_scenes_read(block_graph)).dump((block_graph, keys))
             return key, file.getvalue(), where[key]
 
@@ -294,10 +295,16 @@ def run_block(
     # 1. The values.
     try:
         graph, keys = cloudpickle.loads(blob)
-        with options.using(**settings), cache_policy.run_scope(run, pixels), collect_unreadable() as notes:
+        with (
+            options.using(**settings),
+            cache_policy.run_scope(run, pixels),
+            collect_unreadable() as notes,
+            collect_warnings() as warnings,
+        ):
             values = dict(zip(keys, compute_keys(graph, list(keys.values())), strict=True))
         # Scenes that can never be read: their pairs are flagged, and the row records why.
         row |= {"unreadable": notes} if notes else {}
+        row |= {"warnings": warnings} if warnings else {}
         if inspector is not None and (suspects := inspector(values)):
             row["suspects"] = suspects
     except Exception as error:  # any failure becomes a row with its reason; the driver decides what to do about it
@@ -309,7 +316,10 @@ def run_block(
             # 2. The last block of a store that is extended has old layers, too: they are read back.
             has_old_layers = span[plan.dims[0]][0] < kept
             if has_old_layers:
-                row["kept"] = list_checksums(ledger.row(key) or {})
+                old_row = ledger.row(key) or {}
+                row["kept"] = list_checksums(old_row)
+                if "warnings" in old_row:
+                    row["warnings"] = row.get("warnings", {}) | old_row["warnings"]
             if values:
                 stored: dict[str, str] = {}
                 if has_old_layers:

@@ -24,10 +24,9 @@ from ..core import grid as grids
 from ..core import ground, provenance
 from ..core._advice import advise, register_stored
 from ..core._crs import get_transformer
-from ..core._datasets import standard_input
+from ..core._datasets import Images, standard_input
 from ..core._velocity import not_asked
 from ..core.kinds import Kind, register_own_kind
-from ..cube import quality
 from ..cube._bands import PREFIX
 from ..cube._unreadable import unwrap_lazy
 from ..cube.windows import map_windows
@@ -91,7 +90,7 @@ class _Stack(NamedTuple):
 
 @standard_input(directions="unused", north_up=True)
 def map_ice(
-    cube: xr.Dataset,
+    cube: Images,
     *,
     velocity: xr.Dataset | str | PathLike[str] | None = None,
     months: Sequence[int] | None = None,
@@ -109,7 +108,7 @@ def map_ice(
 
     Parameters
     ----------
-    cube : xr.Dataset
+    cube : xr.Dataset or xr.DataArray
         Reflectances from `open_cube(items, ["red", "nir", "swir16"])`. Near infrared is optional; it finds some lakes.
     velocity : xr.Dataset or path, optional
         The result of `classify_motion`, or a velocity with errors, on any grid. Dark ground that moves and is joined to
@@ -150,6 +149,7 @@ def map_ice(
     * A stack of many years shows about the smallest extent in that time.
     * Level 1 of Landsat 4 to 7 holds digital numbers, and is flagged `not_reflectance`: use Level 2.
     """
+    assert isinstance(cube, xr.Dataset)
     _check_arguments(threshold, quantile, min_scenes, tile)
     stack = _select_stack(cube, months)
     days = np.unique(stack.times.astype("datetime64[D]"), return_inverse=True)[1]
@@ -295,11 +295,9 @@ def draw_outlines(
 
 def _select_stack(cube: xr.Dataset, months: Sequence[int] | None) -> _Stack:
     """Choose bands and scenes; nothing is read."""
-    if "image" not in cube or not {"time", "y", "x"} <= set(cube["image"].dims):
-        raise ParameterError("cube", rule="needs images along time", value=dict(cube.sizes), fix=_OPEN_FIX)
     geobox = grids.geobox_of(cube)
     ground.assert_map(geobox)
-    cube = quality.with_mask(cube.isel(band=_find_bands(cube)))
+    cube = cube.isel(band=_find_bands(cube))
     notes = (
         [] if cube.sizes["band"] > 2 else [f"without near infrared, turbid lakes can pass for ice. Fix: {_OPEN_FIX}"]
     )

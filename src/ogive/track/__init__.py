@@ -1,11 +1,12 @@
 """Feature tracking: match pairs of images from a cube, and return a lazy velocity cube.
 
-pairs, ladder   choose the pairs of scenes; `radar` adds the rules for radar scenes
-_track          `track`: checks its arguments, and calls the following in turn
-_stacks         the layers of the result, each a pair or a stack of pairs
-blocks          cuts the result into blocks, and makes one Dask task of each
-_block_matcher  the work of one task: read, prepare and match
-_dataset        units (`_metres`), coordinates and attributes (`_provenance`) of the result
+pairs, ladder     choose the pairs of scenes; `radar` adds the rules for radar scenes
+_track            `track`: checks its arguments, and calls the following in turn
+_map_overlapping  the same matching in pixels, for images without dates or a map
+_stacks           the layers of the result, each a pair or a stack of pairs
+blocks            cuts the result into blocks, and makes one Dask task of each
+_block_matcher    the work of one task: read, prepare and match
+_dataset          units (`_metres`), coordinates and attributes (`_provenance`) of the result
 """
 
 from ._dataset import pair_error

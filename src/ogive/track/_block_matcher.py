@@ -16,6 +16,7 @@ from numpy.typing import NDArray
 
 from .. import flags
 from ..core._runtime.allocator import retain_freed_memory
+from ..core._runtime.block_warnings import warn_once
 from ..core._runtime.cores import share_pairs
 from ..cube import quality
 from ..cube._window_reader import Blocks, Span, Window, Windows, begin_reading, read_window
@@ -23,6 +24,7 @@ from ..kernels import Kernel, KernelBase, Multipass
 from ..kernels._contract import Displacements
 from ..kernels._strips.texture import Outline, add_texture
 from ._ice import IceMask
+from ._image_faults import WindowSample, describe_faults, sample_window
 from ._matching import (
     Extent,
     Guide,
@@ -52,8 +54,8 @@ class _Tile(NamedTuple):
     """Row of the tile in the layout."""
     x: int
     """Column of the tile in the layout."""
-    pixels: Sequence[NDArray[Any]] = ()
-    """Image and mask of all scenes, with the halo, if the cube is in Dask chunks; else empty."""
+    pixels: Sequence[Mapping[int, NDArray[Any]]] = ()
+    """Images and masks by the position of their scene, with the halo, if they come through Dask; else empty."""
     wanted: NDArray[np.bool_] | None = None
     """The cells whose results are used; None for all."""
 
@@ -95,6 +97,8 @@ class BlockMatcher:
         The reader of the cube; None if the cube is in Dask chunks.
     kernel, blocks, prior, unreadable, ranges, wanted, ice, own_pixels
         As in `map_overlapping`.
+    times : array of datetime64, optional
+        The times of the cube's scenes, by which warnings name them.
     """
 
     source: Windows | None
@@ -106,8 +110,9 @@ class BlockMatcher:
     wanted: WantedCells | None = None
     ice: IceMask | None = None
     own_pixels: Mapping[int, OwnPixels] | None = None
+    times: NDArray[np.datetime64] | None = None
 
-    def __call__(self, *inputs: NDArray[Any]) -> Displacements:
+    def __call__(self, *inputs: Any) -> Displacements:
         """Match a block, and return the kernel's outputs, each (layers, ny, nx).
 
         The inputs are the scenes of each layer (`groups`), and the block's index along batch, y and x as three arrays
@@ -134,7 +139,8 @@ class BlockMatcher:
         crop = wanted.crop(blocks, tile.y, tile.x)
         rows = _count_from(crop.spans[0], tile.y * blocks.tile)
         columns = _count_from(crop.spans[1], tile.x * blocks.tile)
-        pixels = [array[..., _find_pixels(rows, blocks), _find_pixels(columns, blocks)] for array in tile.pixels]
+        part = (..., _find_pixels(rows, blocks), _find_pixels(columns, blocks))
+        pixels = [{scene: windows[scene][part] for scene in find_last_uses(groups)} for windows in tile.pixels]
         is_wanted = wanted.cells(tile.y, tile.x)
         matched = self._match_by_pixel_size(groups, layers, _Tile(crop, tile.y, tile.x, pixels, is_wanted))
         for name, values in result.items():
@@ -180,6 +186,7 @@ class BlockMatcher:
         if tile.wanted is not None and self.wanted is not None:
             halo_cells = blocks.halo // blocks.step
             wanted_with_halo = extent.crop(self.wanted.cells(tile.y, tile.x, halo_cells), blocks.step)
+        samples: dict[int, WindowSample] = {}
 
         def match_some_layers(positions: Iterator[int]) -> None:
             """Fill these layers of `result`. Each thread that calls it has its own prepared scenes."""
@@ -190,7 +197,7 @@ class BlockMatcher:
                 # 1. Read and prepare the scenes that no earlier layer has used.
                 for scene in scenes:
                     if scene not in prepared:
-                        prepared[scene] = self._prepare(scene, tile, extent, outline, wanted_with_halo)
+                        prepared[scene] = self._prepare(scene, tile, extent, outline, wanted_with_halo, samples)
                 # 2. Match the pair, or the stack of pairs.
                 layer = {name: values[k] for name, values in result.items()}
                 guide = self._find_guide(int(layers[k]), tile)
@@ -202,6 +209,8 @@ class BlockMatcher:
                         del prepared[scene]
 
         share_pairs(match_some_layers, range(len(groups)))
+        for topic, text in describe_faults(samples, self.times).items():
+            warn_once(self, topic, text)
         return result
 
     def _fill_layer(
@@ -244,12 +253,14 @@ class BlockMatcher:
         extent: Extent,
         outline: Outline | None,
         wanted_with_halo: NDArray[np.bool_] | None,
+        samples: dict[int, WindowSample],
     ) -> Any:
-        """Read a scene's window of a tile, and return what the kernel prepares from it; None if it is unreadable."""
+        """Read a scene's window, add it to `samples`, and return what the kernel prepares; None if it is unreadable."""
         window = self._read_window(scene, tile, extent)
         if window is None:
             return None
         image, mask = window
+        samples[scene] = sample_window(image)
         valid = quality.usable(mask)
         (top, _), (left, _) = extent.spans
         if type(self.kernel) is Multipass:
@@ -266,7 +277,8 @@ class BlockMatcher:
         if self.source is not None:
             return read_window(self.source, scene, tile.blocks, tile.y, tile.x, self.unreadable, extent.spans)
         images, masks = tile.pixels
-        return extent.crop(images[scene]), extent.crop(masks[scene])
+        # Other blocks get the same windows, and a kernel may write into its image.
+        return extent.crop(images[scene]).copy(), extent.crop(masks[scene])
 
     def _allocate_outputs(self, n_layers: int, tile: _Tile) -> Displacements:
         """Return an uninitialised array (layers, ny, nx) for each output of the kernel."""

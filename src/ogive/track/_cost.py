@@ -47,6 +47,11 @@ def estimate_cost(job: BlockMatcher, groups: Sequence[NDArray[np.int64]], veloci
             coarse_bytes = memory(coarse.scale_blocks(blocks), groups, coarse.kernel, strips=strips)
             memory_bytes = max(memory_bytes, coarse_bytes)
 
+    if job.source is None:  # Dask brings the windows of all scenes of a block before it begins
+        n_scenes = max(_count_scenes(groups[blocks.rows(batch)]) for batch in range(n_batches))
+        window_pixels = math.prod(stop - start for start, stop in (blocks.window(0, 0), blocks.window(1, 0)))
+        memory_bytes += read_bytes(blocks.bands) * n_scenes * window_pixels
+
     return BlockCost(
         blocks=n_wanted_blocks,
         memory_bytes=memory_bytes,

@@ -16,6 +16,7 @@ from numpy.typing import ArrayLike, NDArray
 from ..core._advice import advise
 from ..core._runtime.words import format_count
 from ..core.grid import YEAR_DAYS
+from ..cube._any_array import MISSING_LABELS
 
 log = logging.getLogger("ogive")
 
@@ -107,7 +108,8 @@ def number_seasons(days: NDArray[np.float64]) -> NDArray[np.int64]:
 
 def warn_of_parallax(pairs: pd.DataFrame, scenes: pd.DataFrame) -> None:
     """Warn of orbits that were guessed from dates, and of pairs from two orbits. `scenes` is from `pairing_table`."""
-    if text := describe_assumed(scenes["relative_orbit"]):
+    text = describe_assumed(scenes["relative_orbit"])
+    if text and MISSING_LABELS not in scenes:  # an array has had a warning of its own
         log.warning("%s", text)
     tracks = name_tracks(scenes["relative_orbit"])
     across = is_across(tracks[pairs["i1"]], tracks[pairs["i2"]])

@@ -16,6 +16,7 @@ from ..core import ground
 from ..core._advice import advise
 from ..core._dates import parse_timestamps
 from ..core._runtime.words import format_count
+from ..cube._any_array import MISSING_LABELS, as_cube, check_for_pairs
 from ..errors import GridError, PairError, join_names
 from ..scenes import _acquisitions, _footprints
 from ..scenes._time_of_day import DATE_ONLY_ERROR_H
@@ -26,7 +27,7 @@ from ._overpasses import earlier_pairs
 
 log = logging.getLogger("ogive")
 
-Scenes = xr.Dataset | pd.DataFrame | Iterable[pystac.Item]
+Scenes = xr.Dataset | xr.DataArray | pd.DataFrame | Iterable[pystac.Item]
 """A cube, a scene table or items."""
 SceneCollection = xr.Dataset | pd.DataFrame | list[pystac.Item]
 """A cube, a scene table or a list of items: unlike an iterator, it can be read more than once."""
@@ -47,8 +48,16 @@ _REMAKE_FIX = advise("make the pairs from this cube: {make_pairs(cube, ...)}")
 
 
 def collect_scenes(scenes: Scenes) -> SceneCollection:
-    """Return a cube or a table as it is, and items as a list."""
+    """Return any array of images as a cube, a table as it is, and items as a list."""
+    if isinstance(scenes, xr.DataArray) or (isinstance(scenes, xr.Dataset) and not _is_scene_list(scenes)):
+        scenes = as_cube(scenes, "scenes")
+        check_for_pairs(scenes)
     return scenes if isinstance(scenes, xr.Dataset | pd.DataFrame) else list(scenes)
+
+
+def _is_scene_list(dataset: xr.Dataset) -> bool:
+    """Return True if a dataset names its scenes as `open_cube` does. Pairs then need neither its pixels nor a grid."""
+    return "scene_id" in dataset.coords and ("sensor" in dataset.coords or not {"y", "x"} <= set(dataset.coords))
 
 
 def build_scene_table(scenes: Scenes) -> pd.DataFrame:
@@ -57,6 +66,7 @@ def build_scene_table(scenes: Scenes) -> pd.DataFrame:
     `footprint` holds shapes in metres, or None; `loose` marks a footprint that may be larger than the valid pixels.
     `time_error` is the uncertainty of the time of day [hours]. `track` is the orbit, or the path of a Landsat scene.
     """
+    scenes = collect_scenes(scenes)
     table = _tabulate_cube(scenes) if isinstance(scenes, xr.Dataset) else _tabulate_items(scenes)
     table["datetime"] = _to_utc(table["datetime"], "scenes")
     for column, default in _DEFAULTS.items():
@@ -81,6 +91,8 @@ def _tabulate_cube(cube: xr.Dataset) -> pd.DataFrame:
             columns[column] = np.atleast_1d(cube.variables[coordinate].values)
     table = pd.DataFrame(columns)
     table["footprint"] = _footprints_in_cube(cube)
+    if cube.encoding.get(MISSING_LABELS):
+        table[MISSING_LABELS] = True
     if stored := cube.encoding.get(STORED_GEOMETRIES):
         table[STORED_GEOMETRIES] = table["id"].map(stored)
     return table

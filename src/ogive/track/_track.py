@@ -13,9 +13,8 @@ from odc.geo.geobox import GeoBox
 from ..core import grid as grids
 from ..core import ground
 from ..core._advice import advise
-from ..core._datasets import standard_input
+from ..core._datasets import Images, standard_input
 from ..core.provenance import OWN_PIXELS
-from ..cube import quality
 from ..errors import GridError, PairError, ParameterError
 from ..kernels import NCC, Custom, Guided, Kernel, Multipass, Speckle
 from . import blocks as block_layer
@@ -32,7 +31,7 @@ from ._wanted import WantedCells
 
 @standard_input(north_up=True)
 def track(
-    cube: xr.Dataset,
+    cube: Images,
     pairs: pd.DataFrame,
     kernel: Kernel | Callable[..., Any] | None = None,
     *,
@@ -50,9 +49,10 @@ def track(
 
     Parameters
     ----------
-    cube : xr.Dataset
-        From `open_cube`. A pair is matched on the native pixels of its coarser scene (`own_pixel`), and the kernel's
-        chip sizes count those pixels. The vectors are then interpolated to the cells of the cube.
+    cube : xr.Dataset or xr.DataArray
+        From `open_cube`, or any array of dated, georeferenced images, such as those of stackstac, odc-stac and
+        rioxarray (docs/cubes.md). With `open_cube`, a pair is matched on the native pixels of its coarser scene
+        (`own_pixel`), and the kernel's chip sizes count those. The vectors are then interpolated to the cube's cells.
     pairs : pd.DataFrame
         From `make_pairs`. Their scenes are found by id. Where the tiles of an archive overlap, several pairs may come
         from the same two overpasses. The first pair that measures a cell keeps it; the later ones have no data there.
@@ -121,7 +121,7 @@ def track(
     keeps the block size that it started with. If that is smaller than the default, pass it as `tile` when you resume,
     or the run takes several times as long.
 
-    The bound on the memory of a block omits what a `Custom` function allocates and the pixels of a cube in Dask chunks.
+    The bound on the memory of a block omits what a `Custom` function allocates, and what computes a cube's chunks.
 
     The GPU code has never run on a GPU. It is designed as follows:
 
@@ -138,8 +138,8 @@ def track(
     ...                          "date_dt": [10.0, 10.0, 10.0]}), "30D")
     [[0, 1], [2]]
     """
+    assert isinstance(cube, xr.Dataset)
     # 1. Refuse what does not fit together.
-    cube = quality.with_mask(cube)
     kernel = matcher(kernel, pairs)
     if stack is not None or prior is None:  # a prior turns off the default stack of `Speckle`
         stack = stack_of(kernel, stack)
@@ -220,9 +220,14 @@ def matcher(kernel: Kernel | Callable[..., Any] | None, pairs: pd.DataFrame | No
 
 def _check_grid(geobox: GeoBox) -> None:
     """Refuse a grid whose pixels are not square, or that is not a map projection."""
-    if not np.isclose(abs(geobox.resolution.x), abs(geobox.resolution.y)):
-        raise GridError("cube", rule="pixels must be square", value=tuple(geobox.resolution.xy))
     ground.assert_map(geobox)
+    width, height = abs(geobox.resolution.x), abs(geobox.resolution.y)
+    if not np.isclose(width, height):
+        fix = (
+            "in Python, load it with the native `resolution=` of the images, or import odc.geo.xr and pass "
+            f'`cube.odc.reproject(cube.odc.crs, resolution={max(width, height):.3g}, resampling="cubic")`'
+        )
+        raise GridError("cube", rule="pixels must be square", value=tuple(geobox.resolution.xy), fix=fix)
 
 
 def _check_kernel(kernel: Kernel, *, has_prior: bool, has_stack: bool, has_ice: bool) -> None:

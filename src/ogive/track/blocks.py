@@ -6,8 +6,8 @@ kernel's halo around it, prepares each scene once, and matches every pair of the
     cube (lazily indexed) ──window + halo──► prepare (once per scene) ──► match (once per pair) ──► {name: array}
 
 If the cube is read window by window, the halo is just a larger read, and blocks exchange nothing. If it is already in
-Dask chunks, the same job gets its window from Dask's overlap exchange. Both paths, and every tiling, give the same bits
-(tests/track/test_blocks.py).
+Dask chunks, the same job gets its windows through Dask (`_chunk_windows.py`). Both paths, and every tiling, give the
+same bits (tests/track/test_blocks.py).
 
 This file sizes the blocks, builds their graph, and answers the questions of `write`. `_block_matcher.py` does the work
 within a block, and `_cost.py` predicts its memory.
@@ -29,7 +29,6 @@ from ..core.blocks import BlockCost, BlockIndex, BlockJob, Chunks, JobContext, R
 from ..core.blocks import pick as pick_output  # `pick` here is an old name, with other arguments
 from ..cube import quality
 from ..cube._io.cache_policy import current_policy
-from ..cube._overlap import split_with_halo
 from ..cube._regions import pixels_read, plan_regions
 from ..cube._window_reader import Blocks as Blocks
 from ..cube._window_reader import Windows as Windows
@@ -38,6 +37,7 @@ from ..cube._window_reader import read_bytes as read_bytes
 from ..errors import ParameterError
 from ..kernels import NCC, Kernel, Multiband, Multipass
 from ._block_matcher import BlockMatcher
+from ._chunk_windows import cut_windows
 from ._cost import estimate_cost
 from ._cost import memory as memory
 from ._gpu import CARD_FRACTION, why_no_card
@@ -70,6 +70,8 @@ _MULTIPASS_TILE_PIXELS = 1536
 _MULTIPASS_WIDE_TILE_PIXELS = 2048
 """Pixels along a tile's side for `Multipass`, in jobs of up to four pairs."""
 _MULTIPASS_MAX_TILE_CELLS = 512
+_MAX_CARRIED_BYTES = 2**25
+"""Every task carries a whole cube in memory up to this size. Of a larger one, it gets only its windows."""
 _TILE_MULTIPLE_CELLS = 32
 """The side of a default tile is a multiple of this number of cells."""
 
@@ -128,7 +130,7 @@ def plan(cube: xr.Dataset, count: int, kernel: Kernel, tile: int | None = None, 
             "kernel",
             rule=f"must compare several bands, as the cube has {bands}",
             value=type(kernel).__name__,
-            fix="choose one band, or hs_robust or flow_net",
+            fix="choose one band, as in `cube.isel(band=0)` or `cube['nir']`, or the kernel hs_robust or flow_net",
         )
     cells = (height // kernel.step, width // kernel.step)
     if min(height, width) < max(np.max(kernel.chip), kernel.step):
@@ -202,12 +204,15 @@ def map_overlapping(
     width = blocks.cells[1] * blocks.step
     image = cube["image"].variable[..., :height, :width]
     mask = cube["mask"].variable[..., :height, :width]
-    if image.chunks is None:  # `.data` would read a lazily indexed cube
-        source = Windows(image, mask)
+    source = None
+    if image.chunks or mask.chunks or (_is_in_memory(image) and image.nbytes > _MAX_CARRIED_BYTES):
+        scenes = [sorted(find_last_uses(groups[blocks.rows(k)])) for k in range(len(blocks.chunks[0]))]
+        for pixels, outside in ((image, np.float32(np.nan)), (mask, np.uint8(quality.NO_DATA))):
+            if not pixels.chunks and not _is_in_memory(pixels):
+                pixels = pixels.chunk({"time": 1, "y": _TILE_PIXELS, "x": _TILE_PIXELS})
+            inputs += [cut_windows(pixels, scenes, blocks, outside, wanted), "byx"]
     else:
-        source = None
-        inputs += _cut_windows(image, blocks, outside=np.nan)
-        inputs += _cut_windows(mask, blocks, outside=quality.NO_DATA)
+        source = Windows(image, mask)
     job = MatchJob(
         source=source,
         kernel=kernel,
@@ -218,6 +223,7 @@ def map_overlapping(
         wanted=wanted,
         ice=ice,
         own_pixels=own_pixels,
+        times=cube["time"].values if cube["time"].dtype.kind == "M" else None,
     )
     matches = da.blockwise(
         job,
@@ -233,13 +239,8 @@ def map_overlapping(
     return {name: pick_output(matches, name, dtype) for name, dtype in outputs(kernel).items()}
 
 
-def _cut_windows(variable: xr.Variable, blocks: Blocks, outside: float) -> tuple[da.Array, str]:
-    """Rechunk pixels to one window with its halo for each tile; return it with its axes, as `da.blockwise` takes it."""
-    rows = tuple(cells * blocks.step for cells in blocks.chunks[1])
-    columns = tuple(cells * blocks.step for cells in blocks.chunks[2])
-    windows = split_with_halo(variable.data, (rows, columns), blocks.halo, outside)
-    axes = "tcyx" if variable.ndim == 4 else "tyx"
-    return windows, axes
+def _is_in_memory(variable: xr.Variable) -> bool:
+    return isinstance(variable._data, np.ndarray)  # `.data` would read a lazily indexed cube
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)

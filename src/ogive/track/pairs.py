@@ -12,7 +12,6 @@ from typing import Any
 
 import numpy as np
 import pandas as pd
-import pystac
 import xarray as xr
 
 from ..core._advice import advise
@@ -45,9 +44,7 @@ The pairs across orbits hold a parallax on ice; `correct.parallax` needs short p
 
 
 @accepts_text
-def make_pairs(
-    scenes: xr.Dataset | pd.DataFrame | Iterable[pystac.Item], rules: PairRules | None = None, **changes: Any
-) -> pd.DataFrame:
+def make_pairs(scenes: Scenes, rules: PairRules | None = None, **changes: Any) -> pd.DataFrame:
     """Make all pairs of scenes that follow the rules.
 
     The scenes of a pair overlap and come from different overpasses. Two kinds of pairs are left out:
@@ -62,7 +59,8 @@ def make_pairs(
     Parameters
     ----------
     scenes : cube, scene table or items
-        Positions `i1`, `i2` in the result count along the cube's `time`, or the rows of the table.
+        A cube is any array of images that `track` takes. Positions `i1`, `i2` in the result count along its `time`, or
+        the rows of the table.
     rules : PairRules, optional
         Default: `PairRules()`, for radar with 5 to 12 days.
     **changes

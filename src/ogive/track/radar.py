@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ..core import grid as grids
-from ..core._datasets import standard_input
+from ..core._datasets import Images, standard_input
 from ..cube import SceneStack, masks
 from ..cube._unreadable import unwrap_lazy
 from ..errors import PairError, ParameterError, ReadError, join_names
@@ -79,7 +79,7 @@ def _number_tracks(times: "pd.Series[pd.Timestamp]") -> "pd.Series[int]":
 
 @standard_input()
 def without_melt(
-    cube: xr.Dataset, pairs: pd.DataFrame, ice: Any = None, *, crs: Any = None, max_change: float = MAX_CHANGE
+    cube: Images, pairs: pd.DataFrame, ice: Any = None, *, crs: Any = None, max_change: float = MAX_CHANGE
 ) -> pd.DataFrame:
     """Drop the radar pairs between whose scenes snow has become wet or frozen; reads every scene at low resolution.
 
@@ -87,7 +87,7 @@ def without_melt(
 
     Parameters
     ----------
-    cube : xr.Dataset
+    cube : xr.Dataset or xr.DataArray
     pairs : pd.DataFrame
         From `make_pairs(cube)`.
     ice, crs : optional
@@ -102,6 +102,7 @@ def without_melt(
     ParameterError
         `max_change` is not positive.
     """
+    assert isinstance(cube, xr.Dataset)
     if not max_change > 0:
         raise ParameterError("max_change", rule="must be positive [dB]", value=max_change, fix="use 3")
     pairs = locate_pairs(cube, pairs)

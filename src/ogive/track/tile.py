@@ -12,8 +12,7 @@ from ..core import grid as grids
 from ..core import provenance
 from ..core._affine import apply_affine
 from ..core._crs import get_transformer, read_crs
-from ..core._datasets import standard_input
-from ..cube import quality
+from ..core._datasets import Images, standard_input
 from ..cube.places import read_point
 from ..errors import GridError, PairError, ParameterError
 from ..kernels import Kernel
@@ -37,7 +36,7 @@ class _AxisWindow(NamedTuple):
 
 @standard_input(north_up=True)
 def try_tile(
-    cube: xr.Dataset,
+    cube: Images,
     pairs: pd.DataFrame,
     kernel: Kernel | Callable[..., Any] | None = None,
     *,
@@ -52,7 +51,7 @@ def try_tile(
 
     Parameters
     ----------
-    cube : xr.Dataset
+    cube : xr.Dataset or xr.DataArray
         From `open_cube`; only the window under the tile is read.
     pairs : pd.DataFrame
         From `make_pairs(cube)`.
@@ -100,7 +99,7 @@ def try_tile(
     >>> dict(try_tile(cube, pairs, NCC(chip=16, search=4, refine="quadric"), x=x, y=y, cells=4)["vx"].sizes)
     {'mid_date': 1, 'y': 4, 'x': 4}
     """
-    cube = quality.with_mask(cube)
+    assert isinstance(cube, xr.Dataset)
     kernel = matcher(kernel, pairs)
     if cells < 1:
         raise ParameterError("cells", rule="must be at least 1", value=cells)

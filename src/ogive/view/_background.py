@@ -18,6 +18,7 @@ from rasterio.warp import reproject, transform_bounds
 from ..core import grid, ground
 from ..core._files import expand_home
 from ..core._velocity.median_map import median_valid
+from ..cube._any_array import as_cube
 from ..errors import GridError, ParameterError
 
 MOST_PIXELS = 2400
@@ -44,6 +45,8 @@ def read_background(
     """
     if isinstance(source, xr.Dataset) and "image" in source:
         source = source["image"]
+    elif isinstance(source, xr.Dataset) and "time" in source.dims:
+        source = as_cube(source, name)["image"]
     image: xr.DataArray | None
     if isinstance(source, str | PathLike):
         image = _read_file(expand_home(source), frame, name, pixel)

@@ -25,6 +25,7 @@ from .axes import (
     unusual_axes,
 )
 from .directions import check_directions
+from .georeference import label_like, read_georeference
 from .needs import Need, provide
 from .values import decode_values
 from .variables import restore_variables
@@ -34,6 +35,8 @@ P = ParamSpec("P")
 R = TypeVar("R")
 Directions = Literal["refuse", "warn", "unused"]
 Product = Literal["map", "series", "pairs"]
+Images = xr.Dataset | xr.DataArray
+"""The annotation of an argument that is any array of dated, georeferenced images."""
 
 _GRID_ARGUMENTS = ("like", "grid")
 """Arguments that only supply a grid."""
@@ -53,6 +56,8 @@ def standard_input(
     A dataset may be the path of anything that `open_velocity` opens. `when` may be a time: the function then gets its
     velocities as a series of that one window, and other datasets cut to that time. It gets `when=0` if one layer is
     left, else None.
+
+    An argument with the annotation `Images` arrives as a dataset in the form of `open_cube`.
 
     A result that is a map runs along y and x as the first argument does, or as `like` or `grid`.
 
@@ -87,6 +92,7 @@ def standard_input(
         parameters = inspect.signature(function).parameters
         names = list(parameters)
         datasets = [name for name, parameter in parameters.items() if parameter.annotation is xr.Dataset]
+        cubes = {name for name, parameter in parameters.items() if parameter.annotation is Images}
 
         @wraps(function)
         def call(*args: P.args, **kwargs: P.kwargs) -> R:
@@ -94,6 +100,8 @@ def standard_input(
             if of_run and hasattr(arguments.get(names[0]), "open_map"):
                 is_timed = arguments.get("when") is not None or bool(arguments.get("all_dates"))
                 arguments[names[0]] = _open_product(arguments[names[0]], of_run, is_timed=is_timed)
+            for name in cubes & arguments.keys():
+                arguments[name] = registry.load("readers", "cube")(arguments[name], name)
             arguments |= {name: _read_dataset(arguments[name], name) for name in datasets if name in arguments}
             if arguments.get("when") is not None:
                 arguments |= _select_when(arguments, averages=averages and not arguments.get("all_dates"))
@@ -115,7 +123,9 @@ def standard_input(
             positional = [*(standardised[name] for name in names[: len(args)]), *args[len(names) :]]
             result = function(*positional, **{name: standardised[name] for name in kwargs})
             if axes and not north_up and isinstance(result, xr.Dataset | xr.DataArray):
-                return even_chunks(reorder(result, invert_order(axes)))  # type: ignore[type-var]
+                result = even_chunks(reorder(result, invert_order(axes)))  # type: ignore[type-var]
+            if isinstance(result, xr.DataArray):
+                return label_like(result, arguments.get("grid"))  # type: ignore[return-value]
             return result
 
         return accepts_text(call)
@@ -202,7 +212,7 @@ def _standardise(
 ) -> Any:
     """Return an argument in standard form; the same object if it needs no change."""
     if isinstance(value, xr.Dataset | xr.DataArray):
-        out = name_mapping(value)  # type: ignore[type-var]
+        out = read_georeference(name_mapping(value), name)  # type: ignore[type-var]
         if name not in _GRID_ARGUMENTS:
             if directions != "unused":
                 check_directions(out, name, warn=directions == "warn")

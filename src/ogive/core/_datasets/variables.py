@@ -59,7 +59,7 @@ def restore_variables(dataset: xr.Dataset) -> xr.Dataset:
     >>> restore_variables(cells.where(cells["vx"] != 1.0))["flag"].values.tolist()
     [2, 64, 8]
     """
-    out = apply_fill_values(dataset)
+    out = _restore_text(apply_fill_values(dataset))
     if "image" in out and "mask" in out:
         return _restore_mask(out)
     if "vx" not in out and ("flag" not in out or _is_users_kind(out)):
@@ -72,6 +72,13 @@ def restore_variables(dataset: xr.Dataset) -> xr.Dataset:
     dtypes = {name: dtype for name, dtype in _INTEGER_MAP_DTYPES.items() if name in out and out[name].dtype.kind == "f"}
     integers = {name: with_attrs(out[name].fillna(0).round().astype(t), out[name].attrs) for name, t in dtypes.items()}
     return out.assign(integers) if integers else out
+
+
+def _restore_text(dataset: xr.Dataset) -> xr.Dataset:
+    """Load the labels that `xarray.open_zarr` returns as NumPy's StringDType, which few functions of NumPy take."""
+    labels = {name: variable for name, variable in dataset.variables.items() if variable.dtype.kind == "T"}
+    loaded = {name: xr.Variable(label.dims, label.values.astype(object), label.attrs) for name, label in labels.items()}
+    return dataset.assign(loaded) if loaded else dataset
 
 
 def apply_fill_values(dataset: xr.Dataset) -> xr.Dataset:

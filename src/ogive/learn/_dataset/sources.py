@@ -15,8 +15,9 @@ from odc.geo.geobox import GeoBox
 
 from ...core import grid, ground
 from ...core._advice import advise
+from ...core._datasets.georeference import read_georeference
 from ...core._runtime.interrupts import interruptible_pool
-from ...cube.quality import with_mask
+from ...cube._any_array import as_cube
 from ...errors import GridError, MaskError, PairError, ParameterError
 from ...products.mosaic import vector_errors
 from .split import assign
@@ -39,7 +40,7 @@ class TileSource:
     glacier : str
         Its name; sources of one name are one glacier.
     cube : xr.Dataset
-        From `open_cube`; lazy.
+        Any cube that `track` takes; lazy.
     velocity : xr.Dataset
         From `track` on this cube, or `open_velocity`: any kernel, any step that divides the tile.
     ice : xr.DataArray
@@ -50,6 +51,10 @@ class TileSource:
     cube: xr.Dataset
     velocity: xr.Dataset
     ice: xr.DataArray
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "cube", as_cube(self.cube))
+        object.__setattr__(self, "ice", read_georeference(self.ice, "ice"))
 
 
 def step_of(source: TileSource) -> int:
@@ -173,7 +178,7 @@ def tiles_of(
     cells = size // step
     position = {name: k for k, name in enumerate(source.cube["scene_id"].values.tolist())}
     used = sorted({position[pair[name]] for _, pair in pairs for name in IDS})
-    window = with_mask(source.cube)[["image", "mask"]].isel(y=rows, x=columns).transpose("time", "y", "x")
+    window = source.cube[["image", "mask"]].isel(y=rows, x=columns).transpose("time", "y", "x")
     with interruptible_pool(_READERS) as pool:
         scenes = list(pool.map(lambda time: window.isel(time=time).compute(), used))
     images, masks = (np.stack([scene[name].values for scene in scenes]) for name in ("image", "mask"))

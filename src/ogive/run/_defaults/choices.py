@@ -105,6 +105,8 @@ class Choices:
     keeps_shortest : bool
         Whether the ice is so fast that thinning keeps the shortest pair of each image. False in runs begun by an
         earlier version.
+    native_pixels : dict of str to float
+        The pixel size on which each file is matched that was enlarged by nearest neighbour, by id [units of the map].
     """
 
     rungs: tuple[BaselineRange, ...] = DEFAULT_BASELINES
@@ -119,6 +121,7 @@ class Choices:
     empty: tuple[str, ...] = ()
     overcast: tuple[str, ...] = ()
     keeps_shortest: bool = False
+    native_pixels: dict[str, float] = field(default_factory=dict)
 
     @property
     def allows_shortcuts(self) -> bool:

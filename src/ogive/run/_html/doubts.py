@@ -11,6 +11,7 @@ from ...core import provenance
 from ...invert._coarse_pairs import COARSE_STUCK
 from ...invert._mean_fit.passes import Remark
 from ...products.regional.layout import describe_months
+from ...track._image_faults import REPEATED_IMAGE, REPEATED_PIXELS
 from .. import _guide as guide
 from .._guide import Doubt
 from .._steps.mean import mask_ice_cells
@@ -31,6 +32,8 @@ from .text import describe_uncorrected
 
 _SECTIONS = {
     "Warning": guide.SEARCH,
+    REPEATED_PIXELS: guide.REPEATS,
+    REPEATED_IMAGE: guide.REPEATS,
     MOVING_GROUND: guide.OFFSETS,
     CHANGED_OUTLINES: guide.MARGIN,
     SQUARE_CHIPS: guide.MARGIN,

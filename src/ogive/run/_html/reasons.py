@@ -19,8 +19,10 @@ from ...cube import masks
 from ...cube._narrow import find_narrow
 from ...invert._end_windows import describe_end_windows
 from ...kernels import Multipass
+from ...store._warning import read_block_warnings
 from ...track import radar
 from ...track._ice import AUTO
+from ...track._image_faults import REPEATED_IMAGE, REPEATED_PIXELS, REPEATED_PIXELS_FIX
 from ...track.ladder import ANNUAL, describe_baselines
 from ...track.pairs import describe_unpaired
 from .._defaults.choices import Choices, chooses_pairs, load_choices
@@ -56,6 +58,8 @@ def list_reasons(
     unpaired = describe_unpaired(load_left_out(config.output))
     notes = {
         "Warning": warning,
+        REPEATED_PIXELS: _describe_enlarged_files(raw, choices),
+        **read_block_warnings(f"{config.output}/{MATCHES}"),
         MOVING_GROUND: describe_moving_ground(config, velocity),
         CHANGED_OUTLINES: narrow_ice.get(CHANGED_OUTLINES),
         ICE: ice,
@@ -73,6 +77,17 @@ def list_reasons(
         "Time series": _describe_series(config, velocity, series),
     }
     return {topic: text for topic, text in notes.items() if text}
+
+
+def _describe_enlarged_files(raw: xr.Dataset, choices: Choices) -> str:
+    """Warn of the images that were matched on their native pixels, because their files repeat them; "" without any."""
+    enlarged = choices.native_pixels.keys() & set(provenance.read(raw).get("items", ()))
+    if not enlarged:
+        return ""
+    return (
+        f"{format_count(len(enlarged), 'image was', 'images were')} enlarged by nearest neighbour. The run matched "
+        f"at the native pixel size, but slow ice can still read a tenth too slow. Fix: {REPEATED_PIXELS_FIX}."
+    )
 
 
 def _describe_matching(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str:
@@ -207,8 +222,10 @@ def describe_moving_ground(config: RunConfig, velocity: xr.Dataset) -> str:
 
 
 def list_doubts(notes: dict[str, str], velocity: xr.Dataset) -> list[str]:
-    """List short warnings about a run's stable ground, outlines or chip size, for its summary."""
+    """List short warnings about a run's images, stable ground, outlines or chip size, for its summary."""
     doubts = {
+        "images were enlarged by nearest neighbour, so slow ice can read too slow": REPEATED_PIXELS in notes,
+        "two dates have the same image": REPEATED_IMAGE in notes,
         "ice narrower than the square chips reads too slow": SQUARE_CHIPS in notes,
         "ground off the outlines moves": MOVING_GROUND in notes,
         "the stable ground drifts, as snowy rock and slow ice do": bool(measure_removed_drift(velocity).velocity),

@@ -10,6 +10,7 @@ from ...core import grid as grids
 from ...core import ground
 from ...core._advice import advise
 from ...cube import masks, quality
+from ...cube._any_array import as_cube
 from ...cube._open_stack import open_stack
 from ...errors import GridError, MaskError, ParameterError
 
@@ -27,6 +28,8 @@ def read_scenes(image: Any, band: int | str | None) -> xr.Dataset:
         scenes = image.drop_vars(["image", "mask", "ice"], errors="ignore").to_dataset(name="image")
     elif isinstance(image, xr.Dataset) and "image" in image:
         scenes = image[[name for name in ("image", "mask", "mapping") if name in image.variables]]
+    elif isinstance(image, xr.Dataset) and "time" in image.dims:
+        scenes = as_cube(image, "image")
     else:
         value = f"variables {', '.join(map(str, image))}" if isinstance(image, xr.Dataset) else type(image).__name__
         raise ParameterError("image", rule="must be an image or a cube of images", value=value, fix=_FORMS)

@@ -213,7 +213,8 @@ class RangeCheck:
         else:  # a cube in Dask chunks: the window that the block had
             tile_y, tile_x = (seeds[0] // (blocks.tile * blocks.step)).tolist()
             first = np.array([blocks.window(0, tile_y)[0], blocks.window(1, tile_x)[0]])
-            read = _plan_chunk_reads(self.context, scenes, tile_y, tile_x)
+            batch = (pair + blocks.offset) // blocks.batch
+            read = _plan_chunk_reads(self.context, scenes, (batch, tile_y, tile_x))
         # 3. The prior within the window.
         prior = None
         if self.prior is not None:
@@ -396,12 +397,9 @@ def _plan_window_reads(
     return partial(_read_windows, windows)
 
 
-def _plan_chunk_reads(context: JobContext, scenes: list[int], y: int, x: int) -> Callable[[], list[Window]]:
-    """Return a function that computes the windows of some scenes that tile (y, x) gets from a cube in Dask chunks."""
-    keys: list[Key] = []
-    for array in context.inputs[-2:]:  # image and mask
-        leading_zeros = (0,) * (array.ndim - 2)
-        keys.append((array.name, *leading_zeros, y, x))
+def _plan_chunk_reads(context: JobContext, scenes: list[int], block: BlockIndex) -> Callable[[], list[Window]]:
+    """Return a function that computes the windows of some scenes that a block gets through Dask."""
+    keys: list[Key] = [(array.name, *block) for array in context.inputs[-2:]]  # image and mask
     graph = context.graph.cull(set(keys)).to_dict()
     return partial(_read_chunks, graph, keys, scenes)
 

@@ -1,0 +1,129 @@
+"""Images that were enlarged by nearest neighbour, the default of Earth Engine and stackstac.
+
+The same rows and columns repeat in every such image. Small shifts lock to that pattern, so slow ice reads too slow, and
+stable ground cannot show it.
+"""
+
+from collections.abc import Mapping
+from statistics import median_high
+
+import numpy as np
+import xarray as xr
+from numpy.typing import NDArray
+from odc.geo.geobox import GeoBox
+
+from ..core import grid as grids
+from ..core._affine import apply_affine
+from ..core._crs import get_transformer
+from ..core._inputs.urls import is_url
+from ..errors import ReadError
+from ._pixel_sizes import OWN_PIXEL, group_sizes
+from ._stack import Scene, SceneStack
+from ._window_reader import Windows, stack_behind
+
+_PATCH_PX = 24
+"""The side of a patch. It holds whole periods of the usual enlargements: 1.5, 2, 3, 4 and 6."""
+_MAX_PATCHES = 32
+_MIN_EDGES = 200
+"""The fewest edges from which their share is known to 0.02."""
+_MIN_EDGE_LEVELS = 5
+"""The height of a strong edge, in the smallest steps of its image. Lower ones recur by chance."""
+_MIN_GREY_LEVELS = 32
+"""A drawing or a map of classes has fewer, and its straight edges repeat by nature."""
+_MIN_REPEATED_SHARE = 0.1
+"""The share of repeated edges from which an image is enlarged. Web Mercator reaches it at a latitude of 26°."""
+_SAMPLE_PX = 384
+"""The side of the window that is read from a file."""
+
+
+def measure_enlargement(image: NDArray[np.floating]) -> float:
+    """Return the factor by which an image (..., y, x) repeats its rows and columns; 1 if its contrast shows none.
+
+    Examples
+    --------
+    >>> image = np.random.default_rng(0).standard_normal((80, 80))
+    >>> measure_enlargement(image), measure_enlargement(image.repeat(2, 0).repeat(2, 1))
+    (1.0, 2.0)
+    """
+    patches = _cut_patches(image[(0,) * (image.ndim - 2)])
+    share = _measure_repeated_columns(patches)
+    if share >= _MIN_REPEATED_SHARE:
+        share = min(share, _measure_repeated_columns(patches.swapaxes(1, 2)))
+    if not _MIN_REPEATED_SHARE <= share < 1 or np.unique(patches).size < _MIN_GREY_LEVELS:
+        return 1.0
+    return 1 / (1 - share)
+
+
+def _measure_repeated_columns(patches: NDArray[np.floating]) -> float:
+    """Return the share of the strong edges between two rows whose two pixels both recur in the next column.
+
+    Smooth or saturated snow has many equal neighbours too, but no strong edges.
+    """
+    is_equal = patches[..., 1:] == patches[..., :-1]
+    is_repeated = is_equal[:, 1:] & is_equal[:, :-1]
+    steps = np.abs(np.diff(patches[..., :-1], axis=1))
+    if not is_repeated.any() or not steps.any():
+        return 0.0
+    changes = steps[steps > 0]
+    is_strong = steps > max(2 * np.median(changes), _MIN_EDGE_LEVELS * changes.min())
+    return float(is_repeated[is_strong].mean()) if is_strong.sum() >= _MIN_EDGES else 0.0
+
+
+def _cut_patches(image: NDArray[np.floating]) -> NDArray[np.floating]:
+    """Return square patches without gaps, spread over the part of an image that has data."""
+    has_data = np.isfinite(image[::_PATCH_PX, ::_PATCH_PX])
+    corners = np.argwhere(has_data[:-1, :-1] & has_data[1:, 1:]) * _PATCH_PX
+    chosen = np.linspace(0, len(corners) - 1, min(len(corners), _MAX_PATCHES)).astype(int)
+    side = _PATCH_PX + 1
+    patches = np.array([image[y : y + side, x : x + side] for y, x in corners[chosen]]).reshape(-1, side, side)
+    return np.asarray(patches[np.isfinite(patches).all((1, 2))])
+
+
+def find_native_pixels(cube: xr.Dataset, known: Mapping[str, float]) -> dict[str, float]:
+    """Return the native pixel size of each enlarged local file of a cube, by the id of its scene [units of the map].
+
+    One window of each file is read. Scenes of about one size get the same, and `known` sizes are kept.
+    """
+    windows = Windows(cube["image"].variable, cube["mask"].variable)
+    stack = stack_behind(windows)
+    assert stack is not None
+    grid = grids.geobox_of(cube)
+    sizes = {}
+    for scene_id, scene in zip(cube["scene_id"].values, windows.scenes() or [], strict=True):
+        if scene_id not in known and not is_url(scene.bands[0].asset.href):
+            size = _measure_native_pixel(stack, scene, grid)
+            if size * (1 - _MIN_REPEATED_SHARE) >= abs(grid.resolution.x):
+                sizes[str(scene_id)] = size
+    shared: dict[float, float] = {}
+    for group in group_sizes([*sizes.values(), *known.values()]):
+        usual = min(set(group) & set(known.values()), default=float(f"{median_high(group):.3g}"))
+        shared |= dict.fromkeys(group, usual)
+    return {**known, **{scene_id: shared[size] for scene_id, size in sizes.items()}}
+
+
+def _measure_native_pixel(stack: SceneStack, scene: Scene, grid: GeoBox) -> float:
+    """Return the pixel size of a file before it was enlarged, in units of `grid`; 0 if it shows no enlargement."""
+    file = scene.bands[0].asset.geobox
+    centre = apply_affine(grid.affine, grid.width / 2, grid.height / 2)
+    column, row = apply_affine(~file.affine, *get_transformer(str(grid.crs), str(file.crs)).transform(*centre))
+    top = int(np.clip(row - _SAMPLE_PX / 2, 0, max(0, file.height - _SAMPLE_PX)))
+    left = int(np.clip(column - _SAMPLE_PX / 2, 0, max(0, file.width - _SAMPLE_PX)))
+    window = file[top : min(top + _SAMPLE_PX, file.height), left : min(left + _SAMPLE_PX, file.width)]
+    try:
+        factor = measure_enlargement(stack.read_window(scene, 0, window))
+    except ReadError:  # the matching reports it
+        return 0.0
+    if factor == 1:
+        return 0.0
+    # Along y, because a pixel in degrees is narrower along x.
+    below = get_transformer(str(file.crs), str(grid.crs)).transform(*apply_affine(file.affine, column, row + factor))
+    return float(np.hypot(*np.subtract(below, centre)))
+
+
+def mark_native_pixels(cube: xr.Dataset, sizes: Mapping[str, float]) -> xr.Dataset:
+    """Have `track` match these scenes on pixels of these sizes."""
+    if not sizes:
+        return cube
+    present = cube[OWN_PIXEL].values if OWN_PIXEL in cube.coords else abs(grids.geobox_of(cube).resolution.x)
+    native = [sizes.get(scene_id, 0.0) for scene_id in cube["scene_id"].values]
+    return cube.assign_coords({OWN_PIXEL: ("time", np.maximum(present, native))})
