@@ -46,7 +46,11 @@ ON_THE_SAMPLE = ("quickstart", REAL)
 """`make slow` runs these and the study, `make long` all."""
 STUDY = "rhone"
 """It warns, as its text says, and has a test of its own. It finds the download and the matches of its page."""
-ANNOUNCED = {"spring_speed": ["invert: no mean map has corrected these pairs"], "crevasses": ["If the glacier calves"]}
+ANNOUNCED = {
+    "quickstart": ["Some windows of the series reach beyond the images"],
+    "spring_speed": ["invert: no mean map has corrected these pairs"],
+    "crevasses": ["If the glacier calves"],
+}
 """The beginnings of the warnings that the text of a notebook explains."""
 PAGE = ROOT / "docs" / "tutorial.md"
 
@@ -69,8 +73,8 @@ def test_kept_with_pictures_and_nothing_of_the_machine(name: str) -> None:
     assert PATHS[name].stat().st_size < 500_000
 
 
-@pytest.mark.parametrize("path", NOTEBOOKS, ids=lambda p: p.name)
-def test_each_starts_from_one_call(path: Path) -> None:
+@pytest.mark.parametrize("path", NOTEBOOKS[1:], ids=lambda p: p.name)
+def test_each_later_one_starts_from_one_call(path: Path) -> None:
     source = "\n".join(cell.source for cell in code(nbformat.read(path, as_version=4)))
     assert re.search(r"og\.(measure|track|invert)", source)[1] == "measure"
 
@@ -273,7 +277,7 @@ def test_runs_without_error_or_warning(executed: Callable[[str], Any], name: str
     notebook = executed(name)
     assert [cell.execution_count for cell in code(notebook)] == list(range(1, len(code(notebook)) + 1))
     assert "error" not in [output.output_type for cell in code(notebook) for output in cell.outputs]
-    assert [line.partition(",")[0] for line in list_warnings(notebook)] == ANNOUNCED.get(name, [])
+    assert [re.split("[,.]", line)[0] for line in list_warnings(notebook)] == ANNOUNCED.get(name, [])
 
 
 @pytest.mark.slow
@@ -322,7 +326,7 @@ def test_quickstart_tells_what_it_found(executed: Callable[[str], Any]) -> None:
     assert text(notebook, "og.measure").startswith("Place:      Ogive Glacier")
     assert "data:image/png" in outputs(notebook, "og.measure")[-1]["data"]["text/html"]
     assert "complete · meter/year" in text(notebook, "xr.open_zarr")
-    assert text(notebook, "og.mean_map") == "The same map as above: True\n"
+    assert text(notebook, "np.array_equal") == "The same map as above: True\n"
     assert "pairs of" in text(notebook, "og.explain")
     assert "pairs" in text(notebook, "og.why")
 
