@@ -171,6 +171,8 @@ def test_other_functions_take_the_array(items, tmp_path, name):
     array = cube if name == "stackstac" else cube.to_dataarray()
     gaps = og.map_windows(array, lambda image: {"gap": np.isnan(image)}, halo=0, outputs={"gap": "uint8"})
     np.testing.assert_array_equal(gaps["gap"], ours["image"].isnull())
+    same = og.map_windows(array.to_dataset(name="a"), lambda a: {"b": a[0]}, halo=0, outputs={"b": "float32"})
+    np.testing.assert_array_equal(same["x"], cube["x"])
 
 
 @pytest.mark.slow

@@ -16,6 +16,7 @@ from ..core._runtime.progress import begin_step
 from ..core._storage.paths import AnyPath, as_path
 from ..core._velocity.corrections import drop_map
 from ..errors import ParameterError, command
+from ..track._image_faults import REPEATED_IMAGE
 from . import summary
 from ._advice import RUN_FILE
 from ._analyses.steps import report_analyses
@@ -143,7 +144,7 @@ def _report_stores(
     if calving:
         notes[CALVING] = f"{calving[0].upper()}{calving[1:]}. {advice}"
     for topic in DOUBTS:
-        if notes.get(topic):
+        if notes.get(topic) and topic != REPEATED_IMAGE:  # the matching has logged that one
             log.warning("%s", notes[topic])
     check = check_errors(raw, velocity, stable, ice, max_offset=config.stable.max_offset)
     doubts = reasons.list_doubts(notes, velocity)

@@ -47,7 +47,7 @@ def describe_faults(samples: Mapping[int, WindowSample], times: NDArray[np.datet
     if enlarged:
         warnings[REPEATED_PIXELS] = (
             f"Images repeat their pixels: that of {name(enlarged[0])} was enlarged "
-            f"{samples[enlarged[0]].enlargement:.1f} times by nearest neighbour. Slow ice can read a third too slow, "
+            f"{samples[enlarged[0]].enlargement:.1f} times by nearest neighbour. Slow ice can lose half its speed, "
             f"and the errors do not allow for it. Fix: {REPEATED_PIXELS_FIX}."
         )
     copies = defaultdict(list)

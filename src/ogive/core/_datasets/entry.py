@@ -70,7 +70,8 @@ def standard_input(
     north_up : bool
         Leave the result north-up, because its blocks are anchored to the north-west corner.
     decode : bool
-        Apply `decode_values` to datasets. False is for functions that take a unit, or hand values to the user's code.
+        Apply `decode_values` and `read_georeference`. False is for functions that take a unit, or hand values to the
+        user's code.
     of_run : {"map", "series", "pairs"}, optional
         What the function takes from the result of a run, given as its first argument. With `when` or `all_dates` the
         series stands for the map, and the pairs stand for a series that the run lacks. Default: a result is refused.
@@ -212,7 +213,9 @@ def _standardise(
 ) -> Any:
     """Return an argument in standard form; the same object if it needs no change."""
     if isinstance(value, xr.Dataset | xr.DataArray):
-        out = read_georeference(name_mapping(value), name)  # type: ignore[type-var]
+        out = name_mapping(value)  # type: ignore[type-var]
+        if decode:
+            out = read_georeference(out, name)  # type: ignore[type-var]
         if name not in _GRID_ARGUMENTS:
             if directions != "unused":
                 check_directions(out, name, warn=directions == "warn")

@@ -77,7 +77,8 @@ def label_like(mask: xr.DataArray, like: Any) -> xr.DataArray:
     shift = find_shift_to_centres(like)
     if shift is None or not any(shift) or mask.shape != (like.sizes["y"], like.sizes["x"]):
         return mask
-    return mask.assign_coords(y=like["y"].values, x=like["x"].values).assign_attrs(transform=_read_transform(like))
+    transform = list(_read_transform(like) or ())
+    return mask.assign_coords(y=like["y"].values, x=like["x"].values).assign_attrs(transform=transform)
 
 
 def _is_image(data: xr.Dataset | xr.DataArray) -> bool:

@@ -24,13 +24,12 @@ def as_cube(images: xr.Dataset | xr.DataArray, name: str = "cube") -> xr.Dataset
         They have no coordinates or no coordinate system, or are in degrees.
     """
     cube = read_georeference(as_pixels(images, name), name)
-    if not {"y", "x"} <= set(cube.coords) or not {"mapping", "spatial_ref"} & set(cube.variables):
-        raise GridError(
-            name,
-            rule="needs the coordinates y and x, and their coordinate system",
-            value=f"coordinates {', '.join(map(str, cube.coords)) or 'none'}",
-            fix='in Python, import rioxarray, and pass `cube.rio.write_crs("EPSG:...")`',
-        )
+    if not {"y", "x"} <= set(cube.coords):
+        fix = "load it with its coordinates, or reproject it if it is rotated"
+        raise GridError(name, rule="needs the coordinates y and x", value=dict(cube.sizes), fix=fix)
+    if not {"mapping", "spatial_ref"} & set(cube.variables):
+        fix = 'in Python, import rioxarray, and pass `cube.rio.write_crs("EPSG:...")`'
+        raise GridError(name, rule="needs a coordinate system", fix=fix)
     geobox = grids.geobox_of(reorder(cube, unusual_axes(cube)))
     if "mapping" not in cube.coords:
         if not ground.is_map(geobox):
