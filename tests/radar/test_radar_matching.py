@@ -101,7 +101,7 @@ def test_the_run_file_of_init_takes_radar_and_its_step_is_no_flow(world, tmp_pat
     text = runfile.template().replace("source: earth-search", f"source: {folder}").replace("stack: null", "stack: 999D")
     (tmp_path / "run.yaml").write_text(text.replace(" ice: null", f" ice: {folder / 'ice.gpkg'}"))
     config = run.load(tmp_path / "run.yaml").model_copy(update={"invert": None})
-    monkeypatch.setattr(run._reporting, "_report_stores", lambda *_: None)  # seconds of drawing
+    monkeypatch.setattr(run._reporting, "_report_stores", lambda *_, **__: None)  # seconds of drawing
     run.run(config, progress=False)
     velocity = og.open_velocity(tmp_path / "velocity" / run.VELOCITY).load()
     assert velocity["stack_count"].sum() == 3

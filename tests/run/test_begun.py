@@ -23,7 +23,7 @@ pytestmark = pytest.mark.slow
 @pytest.fixture(scope="module", autouse=True)
 def _without_report():
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(run._reporting, "_report_stores", lambda *_: None)
+        patch.setattr(run._reporting, "_report_stores", lambda *_, **__: None)
         patch.setattr(import_module("ogive.run.update"), "report", lambda output: None)
         yield
 
