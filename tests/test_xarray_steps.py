@@ -111,6 +111,7 @@ def test_a_cube_in_any_form_is_read_by_windows_and_gives_the_true_flow(inputs, t
     assert on_ice(inputs.velocity) == pytest.approx(SPEED, abs=2)
 
 
+@pytest.mark.slow
 def test_results_run_as_their_input_does_and_can_be_written(inputs, tmp_path):
     south_up = inputs.velocity.chunk(y=16, x=16).sortby("y")
     series = og.open_velocity(og.write(og.invert(south_up, every="15D"), tmp_path / "a.zarr", progress=False))
@@ -120,6 +121,7 @@ def test_results_run_as_their_input_does_and_can_be_written(inputs, tmp_path):
     np.testing.assert_allclose(picked["vx"].values, inputs.series["vx"].values[:, [9, 6]][:, :, [20, 12]], atol=0.5)
 
 
+@pytest.mark.slow
 def test_tiles_that_were_joined_in_any_order_are_one_map(inputs):
     parts = [inputs.velocity.isel(x=columns) for columns in (slice(14, None), slice(14))]
     joined = xr.concat(parts, "x", data_vars="all")
@@ -129,6 +131,7 @@ def test_tiles_that_were_joined_in_any_order_are_one_map(inputs):
         xr.testing.assert_equal(result.sortby("x"), step(inputs.velocity))
 
 
+@pytest.mark.slow
 def test_what_is_no_map_any_more_is_refused_by_name(inputs, tmp_path):
     series = inputs.series
     for data, message in (
@@ -142,6 +145,7 @@ def test_what_is_no_map_any_more_is_refused_by_name(inputs, tmp_path):
     assert not list(tmp_path.iterdir())
 
 
+@pytest.mark.slow
 def test_one_cell_is_exported(inputs, tmp_path):
     cell = inputs.series.isel(y=7, x=12)
     table = pd.read_csv(og.export.to_points(cell, tmp_path / "a.csv"))
@@ -209,6 +213,7 @@ def test_after_a_step_of_xarray_every_function_works_or_refuses(inputs, tmp_path
     assert not refused or "where" not in step
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lazy", [False, True])
 def test_where_gives_what_masking_the_vectors_gives(inputs, lazy):
     velocity = inputs.velocity.chunk(y=16, x=16) if lazy else inputs.velocity
@@ -225,6 +230,7 @@ def test_where_gives_what_masking_the_vectors_gives(inputs, lazy):
         assert restored[name].dtype == velocity[name].dtype
 
 
+@pytest.mark.slow
 def test_lazy_matches_stay_lazy_after_where(inputs, tmp_path):
     matches = og.track(inputs.cube, inputs.pairs, KERNEL)
     with dask.config.set(scheduler=lambda *_, **__: pytest.fail("computed")):
@@ -233,11 +239,13 @@ def test_lazy_matches_stay_lazy_after_where(inputs, tmp_path):
     xr.testing.assert_allclose(lazy[["vx", "vx_error"]].compute(), eager[["vx", "vx_error"]])
 
 
+@pytest.mark.slow
 def test_pairs_that_are_masked_as_a_whole_do_not_count_as_uncorrected(inputs):
     mosaic = og.mosaic(inputs.velocity.where(inputs.velocity["date_dt"] > 15))
     assert og.provenance.correction(mosaic).state == "all"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", ["coarsen", "interp", "where and coarsen"])
 def test_averaged_flags_name_no_false_reason(inputs, step):
     velocity = STEPS["coarsen"](STEPS["where"](inputs.velocity)) if " " in step else STEPS[step](inputs.velocity)
@@ -261,6 +269,7 @@ def test_one_pair_and_two_variables_can_be_filtered(inputs):
     assert og.filters.speed_limit(inputs.raw[["vx", "vy"]], 60)["v"].max() <= 60
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lazy", [False, True])
 def test_a_cube_after_where_is_masked(inputs, lazy):
     cube = inputs.cube.chunk(y=100, x=100) if lazy else inputs.cube
@@ -275,6 +284,7 @@ def test_mixed_classes_of_a_coarser_cube_are_not_matched():
     assert variables.restore_variables(cube)["mask"].values.tolist() == [[[quality.SNOW, quality.NO_DATA]]]
 
 
+@pytest.mark.slow
 def test_a_store_that_xarray_opened_is_taken_as_ours(inputs, tmp_path):
     store = og.write(inputs.raw.chunk(), tmp_path / "a.zarr", progress=False)
     plain = xr.open_zarr(store, consolidated=False)
@@ -337,6 +347,7 @@ def test_whatever_uses_directions_notices_a_reprojection(inputs, tmp_path, caplo
         assert re.search(r"was reprojected.* 5[34]\.\d degrees apart.*ogive\.regrid", caplog.text), name
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("library", ["rio", "odc"])
 def test_a_reprojected_velocity_has_speeds_but_no_directions(inputs, tmp_path, library):
     polar = getattr(inputs.velocity[["vx", "vy", "v", "flag"]], library).reproject("EPSG:3413")
@@ -350,6 +361,7 @@ def test_a_reprojected_velocity_has_speeds_but_no_directions(inputs, tmp_path, l
         og.flowline(og.open_velocity(tmp_path / "a.nc"), float(polar["x"].mean()), float(polar["y"].mean()))
 
 
+@pytest.mark.slow
 def test_the_advice_after_a_reprojection_works(inputs, tmp_path):
     polar = inputs.velocity.rio.reproject("EPSG:3413")
     turned = og.regrid(inputs.velocity, polar)

@@ -133,6 +133,7 @@ def test_odata_answer_of_cdse_has_everything_but_bands(data):
         catalog.band_asset(item)
 
 
+@pytest.mark.slow
 def test_pan_grid_is_that_of_the_asset_not_of_the_item(data):
     item = read_item(data, USGS)
     assert catalog.scene_geobox(item, "pan") == GeoBox(
@@ -401,6 +402,7 @@ def test_an_own_archive_is_searched_by_name(own, tmp_path):
     assert [item.id for item in items] == [item.id for item in world.items]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_remote", [False, True])
 def test_a_mosaic_is_read_by_region_and_year(tmp_path, is_remote, monkeypatch):
     monkeypatch.setattr("boto3.Session", lambda **_: pytest.fail("a public file needs no keys"))

@@ -190,6 +190,7 @@ def test_a_failed_login_points_to_version_6(earthaccess: Any, server: Server, re
     assert not server.requests
 
 
+@pytest.mark.slow
 @pytest.mark.real
 def test_the_tutorial_is_fetched_once(server: Server, tmp_path: Path) -> None:
     folder = tmp_path / "new" / "folder"
@@ -203,6 +204,7 @@ def test_the_tutorial_is_fetched_once(server: Server, tmp_path: Path) -> None:
     assert [request.path for request in server.requests[5:]] == ["/columbia.csv"]
 
 
+@pytest.mark.slow
 @pytest.mark.real
 def test_a_file_with_another_checksum_is_not_kept(server: Server, tmp_path: Path) -> None:
     (tmp_path / "files" / "columbia.csv").write_text("<html>")

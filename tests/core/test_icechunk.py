@@ -80,6 +80,7 @@ def test_a_repository_holds_the_same_objects_and_rows_as_a_folder(tmp_path) -> N
     assert not (tmp_path / "v.icechunk.lock").exists()
 
 
+@pytest.mark.slow
 def test_an_open_repository_and_any_zarr_reader(tmp_path) -> None:
     repo = icechunk.Repository.create(icechunk.local_filesystem_storage(str(tmp_path / "any name")))
     assert write(repo) is repo
@@ -209,6 +210,7 @@ def damage(path: Path, block: str, name: str) -> None:
     raise AssertionError(f"no file holds {name}")
 
 
+@pytest.mark.slow
 def test_a_saved_block_that_was_damaged_is_computed_again_and_no_other(tmp_path, monkeypatch) -> None:
     path, run_block = tmp_path / "v.icechunk", store._runner.run_block
 
@@ -229,6 +231,7 @@ def test_a_saved_block_that_was_damaged_is_computed_again_and_no_other(tmp_path,
     assert history(path) == WHOLE
 
 
+@pytest.mark.slow
 def test_damage_on_main_is_found_and_repaired_by_a_new_snapshot(tmp_path) -> None:
     path = tmp_path / "v.icechunk"
     write(path)
@@ -245,6 +248,7 @@ def test_damage_on_main_is_found_and_repaired_by_a_new_snapshot(tmp_path) -> Non
     assert history(path) == [WHOLE[0], *WHOLE]
 
 
+@pytest.mark.slow
 def test_blocks_that_fail_leave_main_alone_and_the_others_saved(tmp_path, monkeypatch) -> None:
     path, run_block = tmp_path / "v.icechunk", store._runner.run_block
 
@@ -330,6 +334,7 @@ def test_a_bucket_holds_a_repository_too(tmp_path) -> None:
 # --- refused --------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_what_is_not_ours_is_never_touched(tmp_path) -> None:
     folder = tmp_path / "mine.icechunk"
     folder.mkdir()
@@ -347,6 +352,7 @@ def test_what_is_not_ours_is_never_touched(tmp_path) -> None:
     assert next(iter(foreign.ancestry(branch="main"))).message == "theirs"
 
 
+@pytest.mark.slow
 def test_refusals_say_what_to_do(tmp_path, monkeypatch) -> None:
     with pytest.raises(StoreError, match="does not exist"):
         og.open_velocity(tmp_path / "none.icechunk")

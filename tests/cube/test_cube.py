@@ -422,6 +422,7 @@ def test_a_pixel_that_one_band_lacks_is_not_usable(banded) -> None:
     assert both == red == pytest.approx(1 - 40 / 150, abs=0.02)
 
 
+@pytest.mark.slow
 def test_bands_of_a_real_scene(data) -> None:
     """Two bands of 100 m (overviews, as they are published) and one of 200 m."""
     folder = data / "masks" / "s2_l2a_29RKH_cog"

@@ -102,6 +102,7 @@ def test_masks_that_cannot_be_used(tmp_path):
         masks.outlines(series(SQUARE), xr.Dataset(coords={"x": [1.0, 2.0], "y": [2.0, 1.0]}))
 
 
+@pytest.mark.slow
 def test_real_rock_on_the_yahtse_scene(data):
     """2 102 rock rings of the St. Elias Mountains, without a coordinate system in the file."""
     box = image_grid(data / "imagery/yahtse_landsat8_2016/LC80630182016200LGN00_B8_yahtse.TIF")
@@ -114,6 +115,7 @@ def test_real_rock_on_the_yahtse_scene(data):
     assert float(mask.mean()) == pytest.approx(0.04812, abs=1e-4)
 
 
+@pytest.mark.slow
 def test_real_glaciers_around_everest(data):
     box = image_grid(data / "imagery/everest_landsat7_20001030/LE71400412000304SGS00_B4.tif")
     file = data / "outlines/rgi60_15_everest/15_rgi60_glacier_outlines.gpkg"

@@ -180,6 +180,7 @@ def test_a_hole_does_not_bleed_into_its_neighbours(tmp_path, reader, nodata) -> 
     assert np.nanmin(values) > 1000
 
 
+@pytest.mark.slow
 def test_reading_over_http_gives_the_same_pixels(scenes) -> None:
     asset = scenes["sentinel"]
     window = SENTINEL[100:200, 90:190]
@@ -277,6 +278,7 @@ def test_a_missing_file_is_named(tmp_path, reader) -> None:
     assert re.match(f"scene S2A_one: .*readable .*{place}.*No such file.* Fix: .*address.* same line again", message)
 
 
+@pytest.mark.slow
 @both
 def test_a_truncated_file_is_an_error_and_never_nodata(scenes, tmp_path, reader) -> None:
     whole = Path(scenes["sentinel"].href).read_bytes()
@@ -303,6 +305,7 @@ def test_404_fails_at_once_and_names_the_address(scenes, reader) -> None:
     assert all(part in message for part in (f"{server.url}/sentinel.tif", "50 x 40 px", "404"))
 
 
+@pytest.mark.slow
 @both
 def test_503_is_tried_again_until_it_works(scenes, reader) -> None:
     asset = scenes["sentinel"]
@@ -426,6 +429,7 @@ def test_which_answers_are_for_good(scenes, status, permanent) -> None:
         assert failure(Asset("a", f"{server.url}/sentinel.tif", SENTINEL)).permanent == permanent
 
 
+@pytest.mark.slow
 @both
 def test_a_damaged_file_is_told_from_a_bad_connection(scenes, tmp_path, reader, caplog) -> None:
     whole = Path(scenes["sentinel"].href).read_bytes()

@@ -329,6 +329,7 @@ def test_dems_of_hooker_island_give_the_published_rate(data: Path) -> None:
     assert np.percentile(abs(difference), 95) < 0.002
 
 
+@pytest.mark.slow
 @pytest.mark.real("stac/dem")
 @pytest.mark.parametrize(
     ("name", "day", "epsg"),

@@ -212,6 +212,7 @@ def check_coarse_map(terrain, noise=1.0, offset=0.0, chunks=None):
     return elevation.check_trend(rates.chunk(chunks) if chunks else rates, points.dropna())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["columbia", "exploradores_aster_20120318", "hintereisferner_srtm", "yahtse_srtm50m"])
 def test_a_true_map_of_real_mountains_passes_the_check(data, name):
     with rasterio.open(next((data / "dem" / name).glob("*.tif"))) as file:
@@ -252,6 +253,7 @@ def test_a_check_needs_times_and_gives_no_rate_without_repeats():
     assert np.isnan(scores.loc["rate", "bias"])
 
 
+@pytest.mark.slow
 def test_icesat_on_hooker_island(data):
     folder = data / "truth" / "hooker_dem_series"
     points = elevation.read_altimetry(folder / "grdtrack_output.txt", columns=["x", "y", "elevation"], crs=32640)

@@ -26,6 +26,7 @@ def load(path):
         return heights, GeoBox(file.shape, file.transform, str(file.crs))
 
 
+@pytest.mark.slow
 def test_granules_give_their_best_segments_or_a_reason(data, caplog):
     assert len(elevation.read_altimetry(data / GRANULES)) == 215 + 2 + 69
     assert "06390106_001_01_gt1l.h5: not in NASA's layout" in caplog.text
@@ -66,6 +67,7 @@ def interpolate(heights, source, target):
     return map_coordinates(heights, [(lat - a.f) / a.e - 0.5, (lon - a.c) / a.a - 0.5], order=1, cval=np.nan)
 
 
+@pytest.mark.slow
 def test_degrees_go_to_utm_with_each_height_in_its_place(data):
     dems = elevation.open_dems(data / SRTM)
     grid = og.grid.geobox_of(dems)
@@ -75,6 +77,7 @@ def test_degrees_go_to_utm_with_each_height_in_its_place(data):
     assert np.nanmax(np.abs(misfit)) < 0.5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("to_datum", [None, "EGM96"])
 def test_a_geoid_in_degrees_against_an_ellipsoid_in_feet_shows_the_true_change(data, tmp_path, to_datum):
     def undulation(lon, lat):

@@ -365,6 +365,7 @@ def test_image_pairs_off_the_lattice_are_refused(tmp_path: Path) -> None:
         og.open_velocity([])
 
 
+@pytest.mark.slow
 def test_real_pair_of_version_1_flows_to_the_sea(data: Path) -> None:
     """Pine Island Glacier: the file has the later image first, its velocity counts forward in time."""
     path = next((data / "timeseries").glob("LE07*.nc"))
@@ -389,6 +390,7 @@ def test_real_pair_of_version_1_flows_to_the_sea(data: Path) -> None:
 # --- point tables -----------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_real_point_tables(data: Path) -> None:
     velocity = og.open_velocity(data / "timeseries" / "itslive_v2_point_columbia_61.1804_-146.9751.csv")
     assert_contract(velocity)
@@ -404,6 +406,7 @@ def test_real_point_tables(data: Path) -> None:
     assert series["v"].shape == (73, 1, 1)
 
 
+@pytest.mark.slow
 def test_dates_of_a_point_are_those_of_the_cube(data: Path) -> None:
     """A cube knows its dates: the rule for point tables finds them from what a table has."""
     cube = og.open_velocity(data / SE_TIBET)
@@ -427,6 +430,7 @@ def test_a_table_of_something_else_says_so(tmp_path: Path) -> None:
 # --- TICOI ------------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_real_ticoi_series(data: Path) -> None:
     path = data / "cubes" / "ticoi_argentiere" / "Argentiere_example_interp.nc"
     series, raw = og.open_velocity(path), xr.open_dataset(path, decode_cf=False)

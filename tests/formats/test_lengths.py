@@ -12,6 +12,8 @@ from ogive.core._datasets.lengths import convert_to_ground
 from ogive.errors import GridError, ParameterError, StoreError
 from ogive.testing.velocity_cubes import velocity_cube
 
+pytestmark = pytest.mark.slow
+
 DATES = ("2018-01-01", "2019-01-01")
 SPEEDS = ("vx", "vy", "v", "vx_error", "vy_error")
 
@@ -28,7 +30,6 @@ def twins(request):
     return ground, on_map.assign_attrs(lengths="map")
 
 
-@pytest.mark.slow
 def test_comparisons_convert(twins):
     ground, on_map = map(og.mosaic, twins)
     for sides in ((ground, on_map), (on_map.sortby("y"), ground)):
@@ -41,7 +42,6 @@ def test_comparisons_convert(twins):
     assert first == pytest.approx(second, abs=0.5)
 
 
-@pytest.mark.slow
 def test_fuse_converts_vectors_and_errors_where_lengths_differ(twins):
     ground, on_map = twins
     both = og.fuse([on_map.chunk(y=3, x=2), ground], names=["a", "b"])
@@ -51,7 +51,6 @@ def test_fuse_converts_vectors_and_errors_where_lengths_differ(twins):
     np.testing.assert_array_equal(og.fuse([on_map])["vx"], on_map["vx"])
 
 
-@pytest.mark.slow
 def test_a_map_of_many_chunks_is_converted_without_a_warning(twins):
     on_map = og.mosaic(twins[1])
     wide = on_map.pad(y=(0, 8), x=(0, 7), mode="edge").assign_attrs(on_map.attrs)
@@ -60,7 +59,6 @@ def test_a_map_of_many_chunks_is_converted_without_a_warning(twins):
     assert not convert_to_ground(wide)["vx"].equals(wide["vx"])
 
 
-@pytest.mark.slow
 def test_metres_of_a_map_do_not_go_to_another_map(twins):
     box = og.grid.geobox_of(twins[0])
     lon, lat = box.geographic_extent.centroid.coords[0]
@@ -72,7 +70,6 @@ def test_metres_of_a_map_do_not_go_to_another_map(twins):
         np.testing.assert_allclose(got["v"], expected["v"], rtol=1e-4)
 
 
-@pytest.mark.slow
 def test_undeclared_lengths_are_announced_and_wrong_ones_refused(twins, caplog):
     assert "lengths" not in og.fuse([twins[0], twins[1].drop_attrs(deep=False)], names=["a", "b"]).attrs
     assert "velocities[1] does not declare" in caplog.text
@@ -89,13 +86,11 @@ def test_a_store_without_the_attribute_continues_unless_its_numbers_differ(twins
         og.write(og.fuse(twins, names=["a", "b"]), tmp_path / "map.zarr")
 
 
-@pytest.mark.slow
 def test_an_export_is_not_taken_for_itslive_by_its_author(twins, tmp_path):
     path = og.export.to_itslive(twins[0], tmp_path / "a.zarr", author="ITS_LIVE")
     assert og.open_velocity(path).attrs["lengths"] == "ground"
 
 
-@pytest.mark.slow
 def test_files_of_both_lengths_are_not_stacked(twins, tmp_path):
     paths = [tmp_path / "a.tif", tmp_path / "b.tif"]
     for pairs, path in zip(twins, paths, strict=True):

@@ -116,6 +116,7 @@ def from_isce3(path):
     return og.open_velocity(path, dem=dem).isel(mid_date=0).compute()
 
 
+@pytest.mark.slow
 @pytest.mark.real("products/nisar_isce3")
 def test_the_processors_file_on_a_polar_map(data):
     """3 m east and 2 m south in 12 days, on a map that is turned by 53 degrees."""
@@ -130,6 +131,7 @@ def test_the_processors_file_on_a_polar_map(data):
         assert abs(velocity[name] - true).max() < 0.1
 
 
+@pytest.mark.slow
 @pytest.mark.real("products/nisar_isce3")
 def test_the_processors_file_of_a_shear(data):
     velocity = from_isce3(data / "products/nisar_isce3/goff_utm_shear.h5")

@@ -79,6 +79,7 @@ def test_every_function_applies_scale_offset_fill_value_and_unit(inputs, encoded
         assert_same(got, expected)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("encode", [all_at_once, *long(packed, filled, converted)])
 @pytest.mark.parametrize("name", ["series", "rates", "thickness"])
 def test_each_encoding_is_decoded_once_and_lazily(inputs, tmp_path, name, encode):
@@ -118,6 +119,7 @@ def test_each_band_has_its_own_scale_offset_and_unit(inputs, tmp_path):
         elevation.read_thickness(bands.sel(band=1))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [{}, {"masked": True}, {"mask_and_scale": True}])
 def test_a_packed_thickness_is_the_same_as_path_and_array(inputs, tmp_path, options):
     path = save_bands(tmp_path / "a.tif", inputs.coarse, ["h"], [9000], scales=[0.1], offsets=[100], units=["ft"])
@@ -157,6 +159,7 @@ def export_both(result, folder, names):
     return og.export.to_geotiff(result, folder / "a.tif", variable=names), og.export.to_netcdf(result, folder / "a.nc")
 
 
+@pytest.mark.slow
 def test_thickness_is_read_back_with_its_error_flags_and_date(inputs, tmp_path):
     thickness = elevation.read_thickness(inputs.thickness["thickness"], date="1990-07-01").compute()
     names = ["thickness_error", "thickness", "flag"]
@@ -190,6 +193,7 @@ def test_other_results_are_read_back(inputs, tmp_path):
     np.testing.assert_array_equal(dems["elevation"], inputs.aligned["elevation"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("names", [["vx", "vy", "vx_error", "vy_error"], ["v"]])
 def test_a_geotiff_of_all_dates_is_read_back(inputs, tmp_path, names):
     back = og.open_velocity(og.export.to_geotiff(inputs.series, tmp_path / "a.tif", variable=names, all_dates=True))

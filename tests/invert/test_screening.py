@@ -98,6 +98,7 @@ def test_few_long_pairs_are_left_out_if_they_are_stuck_and_only_then(count, foun
     assert not any(is_left_out(seed, stuck=1.0) for seed in range(100))
 
 
+@pytest.mark.slow
 def test_five_stuck_pairs_do_not_bend_the_months_of_columbia_glacier(data):
     velocity = open_velocity(next((data / "timeseries").glob("*columbia*.csv"))).load()
     years = [velocity[f"acquisition_date_img{k}"].dt.year.values for k in (1, 2)]
@@ -317,6 +318,7 @@ def test_hold_outs_come_near_the_best_tuned_inversion(data, name, best, count):
     assert none["median"] > 0.95 * default["median"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", holdout.POINTS)
 def test_decorrelation_is_seen_at_the_real_points(data, name):
     assert gathered(holdout.point(data, name).training, Screening())[2] == 180.0
@@ -330,6 +332,7 @@ def test_decorrelation_is_seen_on_the_fast_pixels_of_the_real_cube(data):
     assert 0.4 <= seen.mean() < 0.9
 
 
+@pytest.mark.slow
 def test_the_real_cube_repeats_pairs(data):
     ds = xr.open_zarr(data / holdout.CUBE, decode_timedelta=False)
     fields, t1, t2 = read_pair_fields(ds)

@@ -127,6 +127,7 @@ def shown(one: Any, two: Any, flow: Any) -> Any:
     return cost_volume.volume(one, two, flow, kernel.limit(), kernel.fall)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("motion", [0, 1])
 def test_volume_and_network_turn_with_the_images(sample, motion) -> None:
     from ogive.kernels._networks.layers import ANSWER, VOLUME, FlowNetwork
@@ -150,6 +151,7 @@ def test_volume_and_network_turn_with_the_images(sample, motion) -> None:
     np.testing.assert_allclose(other, along(ANSWER, plain), atol=1e-4)
 
 
+@pytest.mark.slow
 def test_where_the_field_is_right_both_images_agree() -> None:
     image = fractal_scene(96, seed=2)(*np.mgrid[:96, :96].astype(float)).astype(F)
     kernel = HornSchunck()

@@ -244,6 +244,7 @@ def test_low_contrast_has_a_full_peak_where_opencv_gives_none(data) -> None:
     assert got.max() == pytest.approx(1, abs=1e-6)
 
 
+@pytest.mark.slow
 def test_ties_go_to_the_first_in_row_order(data) -> None:
     folders = sorted((data / FIXTURES / "peak").iterdir())
     assert len(folders) == 5

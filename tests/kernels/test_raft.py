@@ -157,6 +157,7 @@ def test_the_kernel_finds_what_the_network_finds_on_the_whole(shipped, twice) ->
     np.testing.assert_allclose(sigma, kernel._card.spread * np.exp(scale.clip(-5, 3))[inner], rtol=1e-3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("motion", ["transposed", *long("upside down")])
 def test_the_network_turns_with_the_images(motion) -> None:
     torch.manual_seed(0)
@@ -260,6 +261,7 @@ def test_the_halo_holds_what_the_network_sees_and_the_relaxation() -> None:
 # --- training ---
 
 
+@pytest.mark.slow
 def test_a_part_of_a_sample_is_where_its_truth_says() -> None:
     from ogive.learn.samples import sample
 

@@ -34,6 +34,7 @@ def test_checksums_of_the_table(name):
     assert sums(pair) == SUMS[name]
 
 
+@pytest.mark.slow
 def test_checksum_of_the_alpine_case(data):
     pair = truth_pair("P4", image=data / "imagery" / "everest_landsat7_20001030" / "LE71400412000304SGS00_B4.tif")
     assert pair.image1.shape == (591, 736)

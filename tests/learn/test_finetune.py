@@ -116,6 +116,7 @@ def test_spread_is_that_of_the_kernel() -> None:
     np.testing.assert_allclose(losses.spread(torch.from_numpy(cells)[None])[0].numpy(), kernel, atol=1e-6)
 
 
+@pytest.mark.slow
 def test_census_is_zero_at_the_truth_and_leads_there() -> None:
     one, two, ok = shifted(2, -3)
     assert losses.census(one, two, ok, ok, constant(2, -3)).item() < 1e-4
@@ -437,6 +438,7 @@ def test_what_cannot_be_learned_from_is_refused(
         tuned.finetune(*change(cube, pairs), tmp_path / "mine", weights=str(start))
 
 
+@pytest.mark.slow
 def test_a_wrong_parameter_is_named(cube, pairs, start, tmp_path) -> None:
     learn = functools.partial(tuned.finetune, cube, pairs, weights=str(start))
     with pytest.raises(ParameterError, match=r"held_out: .*ids of the cube's scenes .*nowhere"):

@@ -249,6 +249,7 @@ def test_seasons_are_windows_of_an_inversion() -> None:
         og.season(2020, 2019)
 
 
+@pytest.mark.slow
 def test_points_of_two_sources_in_spring(data: Path) -> None:
     """Speed of every April from a point table and a synthetic cube of our own at the same place, in one inversion."""
     itslive = og.open_velocity(data / "timeseries" / "itslive_v2_point_columbia_61.1804_-146.9751.csv")

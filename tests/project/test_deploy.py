@@ -140,6 +140,7 @@ def closure(requirements: list[Requirement]) -> dict[str, str]:
     return found
 
 
+@pytest.mark.slow
 def test_the_image_has_the_versions_of_these_tests() -> None:
     # The image has JupyterLab, which tests do not need.
     versions, here = locked(), closure(asked(extras_of_the_image() - {"notebook"}))
@@ -395,6 +396,7 @@ def test_the_gateway_offers_nothing_else(options: dict[str, Any]) -> None:
         cluster_of("daskhub", **options)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", HUBS)
 def test_every_profile_makes_a_right_pod(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     # There is no Kubernetes to be found, and none is needed to make a pod.

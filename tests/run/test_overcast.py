@@ -161,11 +161,13 @@ SWISS = [
 OUTLETS = ["outlets/jakobshavn_2009", "outlets/jakobshavn_2011", "outlets/crane"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [*map(real_set, OUTLETS), *(real_set(f"imagery/swiss_s2_{name}") for name in SWISS)])
 def test_real_outlets_and_cut_out_glaciers_lose_no_scene(name, data):
     assert screen(data / name / "images") == []
 
 
+@pytest.mark.slow
 @pytest.mark.real("imagery/khumbu_hillshades")
 def test_real_scenes_that_overlap_few_others_are_kept(data):
     items = og.local_items(data / "imagery/khumbu_hillshades/images")
@@ -173,6 +175,7 @@ def test_real_scenes_that_overlap_few_others_are_kept(data):
     assert find_overcast(items, cube, None) == []
 
 
+@pytest.mark.slow
 @pytest.mark.real("imagery/perito_moreno")
 def test_a_real_calving_glacier_loses_no_scene(data):
     assert screen(data / "imagery/perito_moreno", pixel_size=10) == []
@@ -186,6 +189,7 @@ def test_a_real_ice_stream_is_kept_between_two_copies_of_an_earlier_image(site, 
     assert screen(write(tmp_path, {0: first, 10: second, 20: first})) == []
 
 
+@pytest.mark.slow
 @pytest.mark.real("imagery/still_s2_planchon")
 def test_the_overcast_half_of_a_real_winter_is_found(data):
     folder = data / "imagery/still_s2_planchon/images"

@@ -13,6 +13,8 @@ from ogive.scenes.local import write_items
 from support.runs import answer_only
 from support.valley import TEXTURE, make_landsat, make_sentinel, write
 
+pytestmark = pytest.mark.slow
+
 TILES = {
     "32TLR": (32632, 300_000, 5_100_000),
     "32TLS": (32632, 300_000, 5_200_020),
@@ -35,7 +37,6 @@ def plan(area, items, output):
     return run.prepare(config, check=False, items=og.search(area, source=items))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("names", [("31TGL", "32TLR"), ("32TLR", "31TGL")])
 def test_the_zone_that_covers_the_area_is_taken(names, tmp_path):
     for area, tile in (([6.93, 45.90, 7.06, 45.91], "32TLR"), ([6.30, 45.90, 6.60, 45.91], "31TGL")):
@@ -57,7 +58,6 @@ def test_the_glaciers_of_mont_blanc_need_no_resampling(data, every, tmp_path):
         assert not cube["resampled"].any()
 
 
-@pytest.mark.slow
 def test_north_and_south_of_a_zone_are_one_grid(tmp_path):
     values = TEXTURE[:90, :90]
     south, north = lay(32718, 600_000, 4_800_000, 90), lay(32618, 600_000, -5_200_000, 90)
@@ -74,7 +74,6 @@ def test_north_and_south_of_a_zone_are_one_grid(tmp_path):
     assert (velocity["corr"].median(("y", "x")) > 0.999).all()
 
 
-@pytest.mark.slow
 @answer_only()
 def test_an_area_across_two_zones_gets_its_whole_map_and_its_updates(tmp_path):
     area, items = (5.982, 45.900, 6.018, 45.906), []

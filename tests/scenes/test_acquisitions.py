@@ -40,6 +40,7 @@ def test_the_latest_version_of_an_acquisition_is_found(caplog) -> None:
     assert "2 older versions of scenes" in caplog.text
 
 
+@pytest.mark.slow
 def test_real_halves_of_a_tile_stay_and_all_are_read_where_they_are(data: Path) -> None:
     """Recorded at Earth Search: one of 148 scenes has two parts, and 101 name a bucket where they are not."""
     found = search(None, source=data / "stac/itslive_monitoring_s2/S2B_19DEE_20231129_0_L1C_pages.json")

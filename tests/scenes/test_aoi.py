@@ -251,6 +251,7 @@ def test_bounds_are_kept(west, south, width, height, form):
     assert resolve_aoi(aoi).bounds == pytest.approx(box)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("rgi_id", "path"),
     [
@@ -313,6 +314,7 @@ def test_outlines_of_the_other_version_or_missing(data):
         resolve_aoi("RGI60-11.00001", "/nowhere/rgi.gpkg")
 
 
+@pytest.mark.slow
 def test_real_file_without_crs(data):
     with pytest.raises(SearchError, match="needs a coordinate system"):
         resolve_aoi(data / OUTLINES / "st_elias_rock" / "StEliasMtn_utm7v_rock.gmt")

@@ -87,6 +87,7 @@ def test_a_hillshade_is_not_matched_with_photographs(tmp_path):
     assert "in a folder without other images" in "".join(items.extra_fields[LEFT_OUT].values())
 
 
+@pytest.mark.slow
 def test_real_hillshades_keep_their_names(data):
     items = local_items(data / "imagery/khumbu_hillshades/images")
     assert (len(items), f"{items[0].datetime:%Y-%m-%d %H:%M}") == (27, "2003-05-07 04:45")
@@ -186,6 +187,7 @@ def test_a_stated_orbit_ends_the_guessing(tmp_path):
     assert len(og.make_pairs(local_items(tmp_path, relative_orbit=1), days=(1, 40))) == 15
 
 
+@pytest.mark.slow
 @pytest.mark.real("imagery/swiss_s2_rhone", "imagery/swiss_s2_oberaletsch")
 @pytest.mark.parametrize("glacier", ["rhone", "oberaletsch"])
 def test_real_scenes_get_the_same_pairs_without_their_names(glacier, data, tmp_path):

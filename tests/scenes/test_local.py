@@ -48,6 +48,7 @@ def test_yahtse_pair(data):
     pystac.Item.from_dict(items[0].to_dict())
 
 
+@pytest.mark.slow
 def test_berlin_pair(data):
     items = local_items(data / BERLIN, relative_orbit=122)
     table = scene_table(items)

@@ -296,6 +296,7 @@ def test_orthorectified_images_may_keep_their_names_and_cameras(name, how, tmp_p
 # --- Planet ----------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_planet_with_its_json_and_mask(data, tmp_path):
     source, scene = data / "products/planet_udm2_2015", "20151119_025740_0c74"
     for name in (f"{scene}_metadata.json", f"{scene}_3B_udm2_clip.tif"):

@@ -160,6 +160,7 @@ def test_missing_or_damaged_outlines_are_named(tmp_path: Path) -> None:
     assert "neither" in refuse("Aletsch", gpd.GeoDataFrame(geometry=ALPS.geometry)).rule
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "rgi_id"),
     [

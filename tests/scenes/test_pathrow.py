@@ -42,6 +42,7 @@ def landsat(real: list[dict[str, Any]]) -> list[tuple[str, int, int, Any]]:
     return [(name[:4], int(path), int(row), shape(f["geometry"])) for name, path, row, f in rows if path is not None]
 
 
+@pytest.mark.slow
 def test_every_real_landsat_scene_is_found_at_its_centre(landsat: list[tuple[str, int, int, Any]]) -> None:
     assert len(landsat) > 110
     for platform, path, row, footprint in landsat:
@@ -66,6 +67,7 @@ def test_centres_of_landsat_8_and_9_agree_with_the_published_orbit(landsat: list
     assert np.abs(across).max() < 5  # the satellites keep their path within 5 km
 
 
+@pytest.mark.slow
 def test_nominal_footprints_cover_real_ones(landsat: list[tuple[str, int, int, Any]]) -> None:
     shares = []
     for platform, path, row, footprint in landsat:

@@ -129,6 +129,7 @@ def test_static_catalog_and_items_over_http(recorded, tmp_path):
         assert {request.status for request in server.requests} == {503, 200}
 
 
+@pytest.mark.slow
 def test_landsat_recording(data):
     items = search(None, "2023-12/2024-01", source=data / LANDSAT, sensor="landsat-c2-l1", max_cloud=40)
     table = scene_table(items, (85.9, 27.8, 86.1, 28.0))
@@ -143,6 +144,7 @@ def test_landsat_recording(data):
 # ---------------------------------------------------------------------------------------------------- the API itself
 
 
+@pytest.mark.slow
 def test_pages_are_followed(recorded, api):
     before = len(api.requests)
     found = search(None, source=api.url)
@@ -151,6 +153,7 @@ def test_pages_are_followed(recorded, api):
     assert ids(found) == ids(recorded)
 
 
+@pytest.mark.slow
 def test_small_pages(recorded, api, monkeypatch):
     monkeypatch.setattr("ogive.scenes._remote.stac_api.ITEMS_PER_PAGE", 25)
     before = len(api.requests)
@@ -158,6 +161,7 @@ def test_small_pages(recorded, api, monkeypatch):
     assert sum(request.path == "/search" for request in api.requests[before:]) == 6
 
 
+@pytest.mark.slow
 def test_server_that_fails_twice_is_asked_again(recorded):
     few = list(recorded)[:3]
     with stac_server(few, fail_first=2) as server:
@@ -165,6 +169,7 @@ def test_server_that_fails_twice_is_asked_again(recorded):
         assert server.statuses("/search") == [503, 503, 200]
 
 
+@pytest.mark.slow
 def test_server_that_keeps_failing(recorded):
     with stac_server(list(recorded)[:3], fail_first=1000) as server:
         with options.using(patience=0.2), pytest.raises(SearchError, match=r"busy.*503.*later"):
@@ -172,6 +177,7 @@ def test_server_that_keeps_failing(recorded):
         assert set(server.statuses("/")) == {503}
 
 
+@pytest.mark.slow
 def test_named_endpoint_sends_its_own_collections(monkeypatch):
     endpoints = catalog.endpoints()
     with stac_server([make(1), make(2, collection="sentinel-2-l1c"), make(3)]) as server:
@@ -184,6 +190,7 @@ def test_named_endpoint_sends_its_own_collections(monkeypatch):
             search(None, source="usgs", sensor="landsat")
 
 
+@pytest.mark.slow
 def test_intake_reader_searches():
     with stac_server([make(1), make(40)]) as server:
         reader = catalog.open_catalog("stac")["earth-search"]
@@ -191,6 +198,7 @@ def test_intake_reader_searches():
         assert ids(reader.read(datetime="2021-01", sensor="sentinel-2")) == ["S2A_32TPS_20210102_0_L2A"]
 
 
+@pytest.mark.slow
 def test_long_outline_is_sent_as_its_hull():
     angles = np.linspace(0, 2 * np.pi, 2000, endpoint=False)
     radii = 0.3 + 0.1 * np.cos(5 * angles) - 0.02 * (np.arange(angles.size) % 10 > 0)

@@ -13,6 +13,8 @@ from ogive.store import _resume
 from ogive.testing.fakes.stores import lazy_velocity, velocity_of_pairs
 from support.servers import range_server
 
+pytestmark = pytest.mark.slow
+
 PROBES = {".zgroup", ".zattrs", ".zmetadata"}
 """What zarr asks for to learn whether a store is of version 2."""
 
@@ -21,7 +23,6 @@ def schema(path: Path) -> int:
     return int(json.loads((path / "zarr.json").read_text())["attributes"]["schema_version"])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("grown", [False, True])
 def test_few_requests_open_a_store_and_read_a_pixel(grown: bool, tmp_path: Path) -> None:
     path = og.write(velocity_of_pairs(0, 2 if grown else 4), tmp_path / "v.zarr", progress=False)
@@ -50,7 +51,6 @@ def test_every_object_that_xarray_asks_for_is_there(tmp_path: Path) -> None:
     assert missing <= PROBES
 
 
-@pytest.mark.slow
 def test_a_store_that_was_begun_earlier_keeps_its_layout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path = tmp_path / "v.zarr"
     with monkeypatch.context() as earlier:
@@ -66,7 +66,6 @@ def test_a_store_that_was_begun_earlier_keeps_its_layout(tmp_path: Path, monkeyp
     assert schema(path) == grid.SCHEMA_VERSION
 
 
-@pytest.mark.slow
 def test_labels_that_are_missing_or_no_texts_stay_what_they_are(tmp_path: Path) -> None:
     labels = {"source": np.array(["own", None, np.nan, "ITS_LIVE"], object), "track": np.array([4, 5, 6, 7], object)}
     ds = lazy_velocity((4, 8, 8), (4, 8, 8)).assign_coords({name: ("mid_date", v) for name, v in labels.items()})
@@ -75,7 +74,6 @@ def test_labels_that_are_missing_or_no_texts_stay_what_they_are(tmp_path: Path) 
     assert found["track"].values.tolist() == [4, 5, 6, 7]
 
 
-@pytest.mark.slow
 def test_lazy_dates_keep_their_unit(tmp_path: Path) -> None:
     days = np.arange("2020-01-01", "2020-01-05", dtype="M8[D]").astype("M8[ns]")
     ds = lazy_velocity((4, 8, 8), (2, 8, 8)).assign(seen=xr.Variable("mid_date", days).chunk({"mid_date": 2}))

@@ -161,6 +161,7 @@ def test_a_wrong_rule_is_named(rules, message) -> None:
         og.make_pairs(table(*FOUR), **rules)
 
 
+@pytest.mark.slow
 def test_the_published_pairs_of_a_landsat_scene_are_found_exactly(data) -> None:
     folder = data / "stac" / "itslive_monitoring_landsat_138041"
     features = json.loads((folder / "landsat_scene1_return_itemcollection.json").read_text())["features"]

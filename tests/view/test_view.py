@@ -510,6 +510,7 @@ def read(vx: Path, vy: Path, factor: float) -> xr.Dataset:
     return single(x, y, box)
 
 
+@pytest.mark.slow
 def test_kaskawulsh_flows_east_and_slows_down(data: Path) -> None:
     folder = data / "velocity" / "kaskawulsh_glaft"
     velocity = read(*(folder / f"20180304-20180405_velo-raw_{c}.tif" for c in ("vx", "vy")), 365)

@@ -25,6 +25,7 @@ def geodesic_km2(shape):
     return abs(pyproj.Geod(ellps="WGS84").geometry_area_perimeter(shape.segmentize(0.01))[0]) / 1e6
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "ids", "areas"),
     [
@@ -42,6 +43,7 @@ def test_files_of_the_rgi_give_their_own_ids_and_areas(data, name, ids, areas):
     np.testing.assert_allclose(table["area_km2"], theirs[areas], rtol=1e-3, atol=1e-3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["rgi.zip", "rgi.parquet", "rgi.geojson", "rgi.fgb", "swiss.gpkg"])
 def test_all_formats_give_the_same_glaciers(data, name, tmp_path):
     path, glaciers = tmp_path / name, gpd.read_file(data / MONT_BLANC)

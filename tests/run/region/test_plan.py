@@ -108,6 +108,7 @@ def test_an_archive_searched_in_squares_and_years_gives_the_plan_of_its_file(dat
     assert unit.first.year == 2022, "pairs span the turn of the year"
 
 
+@pytest.mark.slow
 @pytest.mark.real("stac/cdse")
 @pytest.mark.parametrize(
     ("name", "signer", "assets"),
