@@ -5,18 +5,20 @@ valley: a year of a glacier of 20 km, in a box of 15 km. decade: ten years of a 
 Each is a default run on a real local cluster with one worker, with modelled vectors in place of the kernel. CPU times
 and memory are measured; the client's include the scheduler. The time on 50 workers is computed, without latency: the
 client's time, and for each spell of work the longest chain of its tasks, or a fiftieth of their sum. Linux only.
+
+With --bucket, the runs write to S3 on 127.0.0.1, and the table counts its requests and the bytes of its responses.
 """
 
 import argparse
 import json
 import logging
 import re
-import shutil
 import sys
 import tempfile
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable
+from contextlib import ExitStack
 from graphlib import TopologicalSorter
 from pathlib import Path
 from typing import Any
@@ -27,11 +29,14 @@ from distributed import SchedulerPlugin, WorkerPlugin
 
 import ogive as og
 from benchmarks.cost import cluster_gain_glacier as glacier
+from benchmarks.cost.cluster_gain_bucket import RequestLog, logged_bucket, sum_sizes
 from ogive.core._runtime import progress
+from ogive.core._storage import storage_of
+from ogive.core._storage.paths import AnyPath, as_path
 
 WORKERS = 50
-RECORDS = {"valley": (1, 1536), "decade": (10, 256), "quick": (0.5, 256)}
-"""The years of each record, and the side of its images [px]."""
+RECORDS = {"valley": (1, 1496), "decade": (10, 296), "quick": (0.5, 296)}
+"""The years of each record, and the side of its images [px]: 187 and 37 cells, which fill no whole chunks."""
 STEPS = {
     "reading previews": "previews",
     "reading and matching": "matching",
@@ -100,8 +105,10 @@ def time_spell(spell: dict[Any, list[Any]], seconds: dict[Any, float]) -> float:
 class Meter(progress._StepProgress):
     """Takes the place of a run's progress lines, and books what each step has used."""
 
-    def __init__(self, client: Any) -> None:
+    def __init__(self, client: Any, log: RequestLog | None) -> None:
         super().__init__()
+        self.log = log
+        self.requests: list[pd.DataFrame] = []
         self.client = client
         self.rows: dict[str, Counter[str]] = defaultdict(Counter)
         self.step = ""
@@ -131,13 +138,21 @@ class Meter(progress._StepProgress):
             row["tasks"] += sum(map(len, spells))
             row["client GB"] = max(row["client GB"], client_peak)
             row["worker GB"] = max(row["worker GB"], worker_peak)
+        if self.log is not None:
+            self._book_requests(self.log.read_new())
         spells.clear()
         self.worker_start = worker_cpu
 
+    def _book_requests(self, requests: pd.DataFrame) -> None:
+        if self.step:
+            self.rows[self.step]["requests"] += len(requests)
+            self.rows[self.step]["MB down"] += requests["bytes"].sum() / 1e6
+            self.requests.append(requests.assign(step=self.step))
 
-def measure(client: Any, run: Callable[[], Any]) -> pd.DataFrame:
+
+def measure(client: Any, log: RequestLog | None, run: Callable[[], Any]) -> pd.DataFrame:
     """Return the table of one run."""
-    meter = Meter(client)
+    meter = Meter(client, log)
     token = progress._step_progress.set(meter)
     try:
         result = run()
@@ -148,34 +163,39 @@ def measure(client: Any, run: Callable[[], Any]) -> pd.DataFrame:
     is_peak = table.columns.str.endswith("GB")
     table.loc["all"] = table.max().where(is_peak, table.sum())
     table.attrs["speed"] = result.summary["Speed"]
+    if log is not None:
+        table.attrs["requests"] = pd.concat(meter.requests).to_csv(index=False)
     return table
 
 
-def run_record(client: Any, folder: Path, name: str) -> pd.DataFrame:
+def run_record(client: Any, log: RequestLog | None, folder: Path, output: AnyPath) -> pd.DataFrame:
+    """Run the record that has the name of the output; its scenes lie in the folder."""
+    name = output.name
     years, size = RECORDS[name]
     source = glacier.write_scenes(folder / f"scenes of {name}", years, size)
     outline = glacier.write_outline(folder / f"{name}.geojson", size)
     first = pd.Timestamp(glacier.LAST_YEAR + 1, 1, 1) - pd.DateOffset(months=round(12 * years))
     dates = f"{first:%Y-%m-%d}/{glacier.LAST_YEAR}"
-    settings = {"source": source, "ice": outline, "output": folder / name, "client": client, "progress": False}
-    shutil.rmtree(folder / name, ignore_errors=True)
-    return measure(client, lambda: og.measure(outline, dates, **settings))
+    settings = {"source": source, "ice": outline, "output": output, "client": client, "progress": False}
+    storage_of(output).clear()
+    return measure(client, log, lambda: og.measure(outline, dates, **settings))
 
 
-def run_update(client: Any, output: Path) -> pd.DataFrame:
+def run_update(client: Any, log: RequestLog | None, folder: Path, output: AnyPath) -> pd.DataFrame:
     """Add January to a finished run."""
     settings = json.loads((output / "run.json").read_text())
     first = settings["search"]["datetime"].split("/")[0]
     settings["search"]["datetime"] = f"{first}/{glacier.END:%Y-%m-%d}"
-    file = output.with_name("update.json")
+    file = folder / "update.json"
     file.write_text(json.dumps(settings | {"output": str(output)}))
-    return measure(client, lambda: og.update(file, client=client, progress=False))
+    return measure(client, log, lambda: og.update(file, client=client, progress=False))
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("runs", nargs="+", choices=[*RECORDS, "update"], help="an update extends the run before it")
-    parser.add_argument("--keep", type=Path, help="a folder in which scenes and runs stay")
+    parser.add_argument("--keep", type=Path, help="a folder in which scenes, runs and lists of requests stay")
+    parser.add_argument("--bucket", action="store_true", help="write the runs to a bucket")
     parser.add_argument("--json", type=Path, help="write the figures to this file")
     parser.add_argument("--against", type=Path, help="also print ratios to such a file, of another commit")
     arguments = parser.parse_args()
@@ -186,18 +206,28 @@ def main() -> None:
     other = json.loads(arguments.against.read_text()) if arguments.against else {}
 
     figures = {}
-    with tempfile.TemporaryDirectory() as scratch, og.cluster.connect("local", workers=1) as client:
-        folder = (arguments.keep or Path(scratch)).resolve()
+    with ExitStack() as stack:
+        scratch = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        folder = (arguments.keep or scratch).resolve()
+        url, log = stack.enter_context(logged_bucket(scratch / "log")) if arguments.bucket else (folder, None)
+        client = stack.enter_context(og.cluster.connect("local", workers=1))
         client.register_plugin(TaskClock())
         client.register_plugin(Spells())
+        output = folder / "quick"
         if "quick" not in arguments.runs:
-            run_record(client, folder, "quick")  # loads the code
-        record = ""
+            run_record(client, None, folder, output)  # loads the code
         for name in arguments.runs:
-            record = record if name == "update" else name
-            table = run_update(client, folder / record) if name == "update" else run_record(client, folder, name)
+            if name == "update":
+                table = run_update(client, log, folder, output)
+            else:
+                output = as_path(url) / name
+                table = run_record(client, log, folder, output)
             figures[name] = table.to_dict("index")
             print(f"\n{name}: {table.attrs['speed']}; the truth is {glacier.SPEED:.0f} m/yr")
+            if log is not None:
+                (folder / f"requests of {name}.csv").write_text(table.attrs.pop("requests"))
+                stored = sum_sizes(str(output)) / 1e6
+                print(f"{stored:.0f} MB are stored, and {table.loc['all', 'MB down'] / stored:.1f} times that downloaded")
             if name in other:
                 table.loc["all, relative"] = table.loc["all"] / pd.Series(other[name]["all"])
             print(table.round(2).to_string(), flush=True)

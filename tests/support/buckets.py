@@ -49,20 +49,26 @@ def bucket_server() -> Iterator[str]:
     str
         The bucket's URL, `s3://...`.
     """
-    with _moto() as endpoint:
-        settings = {
-            "AWS_ENDPOINT_URL": endpoint,
-            "AWS_ALLOW_HTTP": "true",
-            "AWS_ACCESS_KEY_ID": "test-key",
-            "AWS_SECRET_ACCESS_KEY": "planted-secret-of-the-bucket",
-            "AWS_REGION": "us-east-1",
-            "AWS_DEFAULT_REGION": "us-east-1",
-            "AWS_EC2_METADATA_DISABLED": "true",
-        }
-        with mock.patch.dict(os.environ, settings):
-            made = urllib.request.Request(f"{endpoint}/glaciers", method="PUT")
-            with urllib.request.urlopen(made, timeout=30):
-                yield "s3://glaciers"
+    with _moto() as endpoint, use_endpoint(endpoint) as url:
+        yield url
+
+
+@contextlib.contextmanager
+def use_endpoint(endpoint: str) -> Iterator[str]:
+    """Put a local S3 server and dummy keys into the environment, make a bucket there, and yield its URL."""
+    settings = {
+        "AWS_ENDPOINT_URL": endpoint,
+        "AWS_ALLOW_HTTP": "true",
+        "AWS_ACCESS_KEY_ID": "test-key",
+        "AWS_SECRET_ACCESS_KEY": "planted-secret-of-the-bucket",
+        "AWS_REGION": "us-east-1",
+        "AWS_DEFAULT_REGION": "us-east-1",
+        "AWS_EC2_METADATA_DISABLED": "true",
+    }
+    with mock.patch.dict(os.environ, settings):
+        made = urllib.request.Request(f"{endpoint}/glaciers", method="PUT")
+        with urllib.request.urlopen(made, timeout=30):
+            yield "s3://glaciers"
 
 
 @dataclass
