@@ -28,6 +28,7 @@ from ogive.core._runtime import retries
 from ogive.cube._io.assets import compare_grids
 from ogive.cube._io.environment import read_environment
 from ogive.cube._io.loaders import _minimal_item
+from ogive.cube._io.rasters import warp
 from ogive.cube._io.read import Asset, OdcReader, StackstacReader, read
 from ogive.errors import GridError, ParameterError, ReadError
 from ogive.scenes._remote import signing
@@ -683,6 +684,9 @@ def test_only_scenes_in_buckets_look_for_keys(scenes, reader, has_keys, tmp_path
             patch.delenv(name)
         remote = Asset("a", f"{server.url}/cogs.s3.amazonaws.com/a.tif", SENTINEL)
         np.testing.assert_array_equal(*(read(reader, asset, window, "cubic") for asset in (local, remote)))
+        with read_environment(local, None):
+            preview = warp(np.ones((50, 50), "f4"), window.affine, window.crs, window.zoom_out(5), "average", 0.2)
+        assert (preview == 1).all()
     assert sessions == []
     read(OdcReader(), Asset("a", "s3://scenes/sentinel.tif", SENTINEL), window, "cubic")
     assert sessions

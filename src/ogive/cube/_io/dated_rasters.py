@@ -18,6 +18,7 @@ import pyproj
 import pystac
 import rasterio
 from odc.geo.geobox import GeoBox
+from rasterio.session import DummySession
 
 from ...core import limits
 from ...core._advice import advise
@@ -207,7 +208,7 @@ def _from_file(href: str, scene_id: str, dates: Dates, band: int | str | None, s
             with (
                 read_environment(asset, signer, retries.attempt) as signed,
                 detect_refusal(signed.href),
-                rasterio.Env(**sidecars),
+                rasterio.Env(session=DummySession(), **sidecars),
             ):
                 return hedge(signed.href, describe, kind="header")
         except (ItemError, MissingDriverError):

@@ -26,7 +26,6 @@ from rasterio.enums import MaskFlags, Resampling
 from rasterio.errors import CRSError, NotGeoreferencedWarning
 from rasterio.io import MemoryFile
 from rasterio.vrt import WarpedVRT
-from rasterio.warp import reproject
 from rasterio.windows import Window
 
 from ...core._affine import apply_affine, compose_affine
@@ -289,25 +288,16 @@ def warp(
 ) -> NDArray[np.float32]:
     """Resample an image to a window; a pixel's value does not depend on the window that contains it."""
     height, width = window.shape
-    out = np.full((height, width), np.nan, np.float32)
     # GDAL would guess from the window how much smaller the pixels become.
     warp_options = {"resampling": Resampling[resampling], "XSCALE": scale, "YSCALE": scale}
+    window_crs = str(window.crs)
+    window_transform = window.affine
     if crs == window.crs:
         # Work in window pixels, far from the origin: GDAL takes an identity transform for "not georeferenced".
-        origin = Affine.translation(_ORIGIN_PX, _ORIGIN_PX)
-        reproject(
-            values,
-            out,
-            src_transform=compose_affine(origin, compose_affine(~window.affine, transform)),
-            src_crs=_PLANAR_CRS,
-            src_nodata=np.nan,
-            dst_transform=origin,
-            dst_crs=_PLANAR_CRS,
-            dst_nodata=np.nan,
-            **warp_options,
-        )
-        return out
-    # Between two systems `reproject` interpolates positions along the window's rows, to an eighth of a pixel.
+        window_transform = Affine.translation(_ORIGIN_PX, _ORIGIN_PX)
+        transform = compose_affine(window_transform, compose_affine(~window.affine, transform))
+        crs = window_crs = _PLANAR_CRS
+    # Not `reproject`: it places pixels only to an eighth of their size, and makes boto3 sessions if AWS keys are set.
     profile = {"driver": "GTiff", "height": values.shape[0], "width": values.shape[1], "count": 1, "dtype": "float32"}
     with MemoryFile() as memory:
         with memory.open(**profile, crs=str(crs), transform=transform, nodata=np.nan) as file:
@@ -316,8 +306,8 @@ def warp(
             memory.open() as file,
             WarpedVRT(
                 file,
-                crs=str(window.crs),
-                transform=window.affine,
+                crs=window_crs,
+                transform=window_transform,
                 height=height,
                 width=width,
                 src_nodata=np.nan,
