@@ -30,11 +30,12 @@ def test_few_requests_open_a_store_and_read_a_pixel(grown: bool, tmp_path: Path)
         og.append(velocity_of_pairs(2, 4), path, progress=False)
     with range_server(tmp_path) as server:
         velocity = og.open_velocity(f"{server.url}/v.zarr")
-        assert len(server.requests) <= 3
+        # The root and the write id twice, the plan, and each small variable.
+        assert len(server.requests) <= 5 + sum(variable.chunks is None for variable in velocity.variables.values())
         assert {request.status for request in server.requests} == {200}
         server.requests.clear()
         found = velocity["vx"][:, 30, 40].values
-        assert len(server.requests) <= 2
+        assert sum("write_id" not in request.path for request in server.requests) <= 2
     np.testing.assert_array_equal(found, velocity_of_pairs(0, 4)["vx"][:, 30, 40].values)
 
 

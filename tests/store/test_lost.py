@@ -65,13 +65,24 @@ def path(tmp_path) -> Path:
         (["vx/c/1/0/1"], [(1, 0, 1)]),
         (OLD_BLOCKS, FIRST_BATCH),
         (["zarr.json"], []),
+        (METADATA, []),
         ([*METADATA, "ledger/template.zip"], []),
         ([*METADATA, *LEDGER, *OLD_BLOCKS], FIRST_BATCH),
         ([*METADATA, *LEDGER, *OLD_BLOCKS, "zarr.json"], FIRST_BATCH),
         ([*METADATA, *OLD_BLOCKS, "ledger/plan.json", "zarr.json"], FIRST_BATCH),
         (["*/*", "*/c/*", "*/c/*/*/*"], ALL),
     ],
-    ids=["a chunk", "blocks", "root", "template", "ledger", "ledger and root", "plan and root", "all but the root"],
+    ids=[
+        "a chunk",
+        "blocks",
+        "root",
+        "axes",
+        "template",
+        "ledger",
+        "ledger and root",
+        "plan and root",
+        "all but the root",
+    ],
 )
 def test_a_loss_is_an_error_until_the_same_write_repairs_it(path, patterns, computed, caplog) -> None:
     before = contents(path)
@@ -88,7 +99,7 @@ def test_a_loss_is_an_error_until_the_same_write_repairs_it(path, patterns, comp
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("patterns", [METADATA, ["ledger/plan.json"], ["ledger/template.zip"]], ids=str)
+@pytest.mark.parametrize("patterns", [["*/zarr.json"], ["ledger/plan.json"], ["ledger/template.zip"]], ids=str)
 def test_what_has_a_copy_is_read_and_restored_from_it(path, patterns) -> None:
     before, expected = contents(path), og.open_velocity(path).compute()
     lose(path, *patterns)
@@ -199,6 +210,7 @@ def test_an_extended_store_is_repaired_even_during_the_next_append(tmp_path, cap
     path = write(velocity_of_pairs(0, 4), tmp_path / "v.zarr")
     og.append(velocity_of_pairs(4, 8), path, progress=False)
     before = contents(path)
+    attrs = og.open_velocity(path).attrs
     lose(path, *OLD_BLOCKS, "x/zarr.json", "x/c/0")
 
     def interrupt(row) -> None:
@@ -207,7 +219,7 @@ def test_an_extended_store_is_repaired_even_during_the_next_append(tmp_path, cap
     with pytest.raises(KeyboardInterrupt):
         og.append(velocity_of_pairs(8, 12), path, progress=False, watch=interrupt)
     assert "has lost objects of 4 of its 8 blocks" in caplog.text
-    write(velocity_of_pairs(0, 8).assign_attrs(og.open_velocity(path).attrs), path)
+    write(velocity_of_pairs(0, 8).assign_attrs(attrs), path)
     assert sorted(COMPUTED) == FIRST_BATCH
     assert contents(path) == before
 
@@ -233,7 +245,7 @@ def test_a_bucket_is_read_without_listing_and_repaired(on_workers, monkeypatch) 
     with bucket_server() as bucket:
         url = write(lazy_velocity(), f"{bucket}/expired-{on_workers}.zarr")
         before = contents(url)
-        lose(url, *METADATA, *OLD_BLOCKS)
+        lose(url, "*/zarr.json", *OLD_BLOCKS)
         with monkeypatch.context() as patch:
             patch.delattr("obstore.list")
             opened = og.open_velocity(url)

@@ -39,6 +39,8 @@ def status(
         if "incomplete" in state:
             lost = format_count(state["incomplete"], "finished block has", "finished blocks have")
             console.print(f"{lost} lost objects. Fix: {LOSS_FIX}", markup=False)
+        if "outdated" in state:
+            console.print(state["outdated"], markup=False)
         if "new" in state:
             console.print(f"being extended by {format_count(state['new'], 'pair')}, to appear when all blocks are done")
         for row in state["failures"]:
@@ -96,13 +98,20 @@ def _list_stores(path: str) -> list["AnyPath"]:
 
 def _read_status(path: str | Path) -> dict[str, Any]:
     from .. import store
-    from ..core._storage import open_ledger
+    from ..core._storage import open_ledger, storage_of
+    from ..core._storage._ledger import attributes_of, is_store
+    from ..core._storage.location import find_latest
+    from ..store._ages import find_age_error
     from ..store._lost import find_losses
 
     count = store.status(path)
     rows = store.ledger(path)
-    if blocks := find_losses(*open_ledger(path), rows).blocks:
+    if blocks := find_losses(*open_ledger(find_latest(path)), rows).blocks:
         count["incomplete"] = len(blocks)
     failed = [row for row in rows if row["status"] == "failed"]
     lost = {note["scene"]: note["error"] for row in rows for note in row.get("unreadable", ())}
-    return {**count, "failures": failed, "lost": lost}
+    state: dict[str, Any] = {**count, "failures": failed, "lost": lost}
+    target = storage_of(path)
+    if is_store(target) and (error := find_age_error(path, attributes_of(target))):
+        state["outdated"] = str(error)
+    return state

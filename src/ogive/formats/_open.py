@@ -27,7 +27,7 @@ from ._velocity_maps import has_maps, is_geotiff, is_map, open_maps
 from ._zeros import warn_of_zeros
 
 
-def open_foreign(path: Any, given: Given = NOTHING, *, partial: bool = False) -> xr.Dataset:
+def open_foreign(path: Any, given: Given = NOTHING, *, partial: bool = False, store: Any = None) -> xr.Dataset:
     """Open what others made or saved: a file, a store, a URL, or a list of image pairs or velocity maps.
 
     Parameters
@@ -37,6 +37,8 @@ def open_foreign(path: Any, given: Given = NOTHING, *, partial: bool = False) ->
         What the caller says of it.
     partial : bool
         Open a copy of a store that was not finished, too.
+    store : zarr's store, optional
+        What reads the path, if the caller has it already.
 
     Raises
     ------
@@ -51,7 +53,7 @@ def open_foreign(path: Any, given: Given = NOTHING, *, partial: bool = False) ->
         paths = [expand_home(str(p)) for p in (path if isinstance(path, list | tuple) else [path])]
         if not paths:
             raise StoreError("paths", rule="needs at least one file", value=0)
-        opened = _open(paths, given, partial)
+        opened = _open(paths, given, partial, store)
         warn_of_zeros(opened, strip_secrets(paths[0]))
         if "projection" in opened.attrs or "mapping" not in opened.variables:
             return opened
@@ -59,7 +61,7 @@ def open_foreign(path: Any, given: Given = NOTHING, *, partial: bool = False) ->
         return opened.assign_attrs(projection=str(opened["mapping"].attrs.get("spatial_epsg", "")))
 
 
-def _open(paths: list[str], given: Given, partial: bool) -> xr.Dataset:
+def _open(paths: list[str], given: Given, partial: bool, store: Any) -> xr.Dataset:
     name = paths[0]
     if is_nisar(name):
         given._replace(dem=None).assert_unneeded(name)
@@ -75,7 +77,7 @@ def _open(paths: list[str], given: Given, partial: bool) -> xr.Dataset:
     if Path(name).suffix.lower() in (".csv", ".parquet", ".gpkg"):
         given.assert_unneeded(name, ("dates",))
         return open_point(name, given)
-    raw = name_axes(open_raw(name))
+    raw = name_axes(open_raw(name, store))
     if "img_pair_info" in raw.variables:
         given.assert_unneeded(name, ("dates",))
         return open_granules(paths, given)

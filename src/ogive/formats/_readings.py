@@ -141,15 +141,16 @@ def read_lengths(raw: xr.Dataset) -> dict[str, str]:
     return {LENGTHS: MAP} if is_itslive else {}
 
 
-def open_raw(name: str) -> xr.Dataset:
-    """Open a netCDF file or a Zarr store, nothing decoded."""
+def open_raw(name: str, store: Any = None) -> xr.Dataset:
+    """Open a netCDF file or a Zarr store, nothing decoded; `store` as in `open_foreign`."""
     try:
         if Path(name).suffix.lower() in _NETCDF:
             raw: xr.Dataset = xr.open_dataset(name, decode_cf=False, chunks=None)
         else:
             with warnings.catch_warnings():  # without consolidated metadata it only takes longer
                 warnings.simplefilter("ignore", RuntimeWarning)
-                store = Bucket(name).zarr() if is_url(name) and not _is_known(name) else name
+                if store is None:
+                    store = Bucket(name).zarr() if is_url(name) and not _is_known(name) else name
                 assert_codecs(zarr.open_group(store, mode="r"), name)
                 with zarr.config.set({"async.concurrency": 64}):  # coordinates may have a hundred chunks
                     raw = xr.open_zarr(store, decode_cf=False, chunks=None)

@@ -20,13 +20,15 @@ from ..core._advice import advise
 from ..core._attrs import OPTIONAL_LABELS
 from ..core._inputs.arguments import accepts_text
 from ..core._storage import open_ledger, storage_of
-from ..core._storage._ledger import COMPLETE, LOSS_FIX, NEXT, STATUS, Ledger, Plan, attributes_of, schema_of
+from ..core._storage._ledger import LOSS_FIX, NEXT, STATUS, WRITING, Ledger, Plan, attributes_of, schema_of
+from ..core._storage.drafts import finish_swap, remove_draft
 from ..core._storage.icechunk import Snapshot
 from ..core._storage.lock import only_writer
 from ..core._storage.objects import is_url
 from ..core.kinds import DEFINITION, PAIR_DIMENSION, SERIES, attach_definition, kind_in
 from ..errors import StoreError
 from ._append_state import APPENDED, dimensions_of_arrays, pending_plan, publish, publish_if_done, roll_back
+from ._edits import find_edits, make_edit_error
 from ._identity.graph import Computation, identify_computation
 from ._identity.metadata import find_difference, find_pixel_difference, merge_attributes, suggest_lengths
 from ._identity.scene_files import SceneFiles, warn_of_replaced
@@ -148,6 +150,7 @@ def _extend(ds: xr.Dataset, ledger: Ledger, runner: Runner, check_lock: Callable
     # 2. Plan the extended store.
     _assert_blocks_fit(grid, plan, store)
     extended, objects = _plan_extension(grid, stored, plan, origin)
+    remove_draft(ledger.target)  # it would lack the new layers
     extended = _begin_or_resume(ledger, extended, objects, origin, scenes, overwrite)
     # 3. Compute the new blocks; those of the first batch may hold old layers as well.
     task = partial(runner.block, path=store, job=extended.job, kept=old_layers)
@@ -224,11 +227,18 @@ def _noun(dim: str) -> str:
 def _open_extensible(ledger: Ledger) -> tuple[Plan, xr.Dataset]:
     """Return the plan and the opened template of a store; refuse one that is unfinished or cannot grow."""
     store = ledger.target.name
+    finish_swap(ledger.target)
     open_ledger(store)  # raises if this is no store
     publish_if_done(ledger)
     _, plan = open_ledger(store)
+    # The extended store gets its old dates and its metadata from the ledger.
+    edits = find_edits(ledger, plan)
+    if edits.changed or edits.added:
+        raise make_edit_error(store, edits)
+    if edits.has_other_root:
+        log.warning("%s: another program has changed its attributes. An append restores those of ogive", store)
     attrs = attributes_of(ledger.target)
-    if attrs.get(STATUS) != COMPLETE:
+    if attrs.get(STATUS) == WRITING:
         raise StoreError(store, rule="is not finished", fix="run the same write again, then append")
     kind = kind_in(attrs)
     dim = kind.append_dimension
@@ -366,7 +376,7 @@ def _plan_extension(
     attrs = {name: value for name, value in stored.attrs.items() if name not in from_template}
     attrs["provenance"] = _extend_provenance(new, stored, dim)
     extended = xr.Dataset(variables, attrs=attrs).set_coords(list(new.coords))
-    objects = build_template(extended, schema_of(plan))
+    objects = build_template(extended, schema_of(plan), like=plan.metadata)
     extended_plan = make_plan(objects, plan.dims, chunks, fingerprint(extended, origin), plan.job, plan.tiles)
     return extended_plan, objects
 

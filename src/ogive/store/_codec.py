@@ -6,6 +6,7 @@ with the offset and length of each chunk, and a checksum of that index. Zarr han
 
 import os
 from collections.abc import Mapping
+from io import BytesIO
 from itertools import product
 from math import prod
 from pathlib import Path
@@ -16,6 +17,8 @@ import numpy as np
 import xarray as xr
 from numcodecs import Zstd  # type: ignore[import-untyped]  # comes with zarr, which compresses with it
 from numpy.typing import NDArray
+
+from ..core._storage.replaced import OpenedVersion
 
 _CHUNK_CODECS = [
     [{"name": "bytes", **byte_order}, {"name": "zstd", "configuration": {"level": level, "checksum": True}}]
@@ -98,6 +101,13 @@ def encode_file(array: Mapping[str, Any], block: Any, spans: Mapping[str, list[i
     return key, b"".join(parts)
 
 
+def decompress_file(array: Mapping[str, Any], data: bytes) -> bytes:
+    """Return the contents of all chunks in a file of any array; raise ValueError or RuntimeError if it is damaged."""
+    layout = read_layout(array)
+    spans = [[0, len(data)]] if layout is None else _read_index(BytesIO(data), layout).reshape(-1, 2).tolist()
+    return b"".join(Zstd().decode(data[offset : offset + length]) for offset, length in spans if offset != _ABSENT)
+
+
 class FolderArray:
     """A variable of a store in a folder, as the source of a Dask array.
 
@@ -109,9 +119,14 @@ class FolderArray:
     folder : Path
         The folder of its files.
     layout : Layout
+    version : OpenedVersion
+        The version of the store that the layout describes; None in the pickled tasks of earlier releases.
     """
 
-    def __init__(self, array: xr.Variable, folder: Path, layout: Layout) -> None:
+    version: OpenedVersion | None = None
+
+    def __init__(self, array: xr.Variable, folder: Path, layout: Layout, version: OpenedVersion) -> None:
+        self.version = version
         self.array = array
         self.folder = folder
         self.layout = layout
@@ -123,9 +138,13 @@ class FolderArray:
         is_box = len(key) == self.ndim and all(isinstance(part, slice) and part.step in (None, 1) for part in key)
         if is_box:
             try:
-                return self._read([range(size)[part] for size, part in zip(self.shape, key, strict=True)])
+                values = self._read([range(size)[part] for size, part in zip(self.shape, key, strict=True)])
             except (OSError, ValueError, RuntimeError):  # the last is the decompressor's
                 pass
+            else:
+                if self.version is not None:
+                    self.version.assert_current()
+                return values
         return np.asarray(self.array[key].values)
 
     def _read(self, box: list[range]) -> NDArray[Any]:

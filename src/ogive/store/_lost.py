@@ -7,7 +7,7 @@ store once.
 
 import json
 import logging
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
@@ -16,19 +16,20 @@ from numpy.typing import NDArray
 
 from ..core._runtime.words import format_count
 from ..core._storage._ledger import (
-    COMPLETE,
     ROOT,
     STATUS,
+    WRITING,
     Ledger,
     Plan,
-    attributes_of,
     has_lost_root,
+    is_finished,
     is_store,
     key_of,
     make_loss_error,
     schema_of,
 )
-from ..core._storage.objects import Storage, map_keys, put_all
+from ..core._storage.objects import Bucket, Folder, Storage, map_keys, put_all
+from ._edits import OmittedChunks, is_known_root, list_restructured
 from ._template import mark_unfinished, template_variables
 
 log = logging.getLogger("ogive")
@@ -66,7 +67,7 @@ class RequiredObjects:
     is_finished : bool array
         The finished blocks along `dims`.
     template : frozenset of str
-        The keys outside blocks that are read from the store.
+        The chunks outside blocks.
     """
 
     store: str
@@ -76,8 +77,13 @@ class RequiredObjects:
     template: frozenset[str]
 
     @classmethod
-    def from_plan(cls, store: str, plan: Plan, done: Iterable[str] | None, *, has_template: bool) -> "RequiredObjects":
-        """Describe a store with these blocks done; None stands for a complete one."""
+    def from_plan(
+        cls, store: str, plan: Plan, done: Iterable[str] | None, restructured: Collection[str]
+    ) -> "RequiredObjects":
+        """Describe a store with these blocks done; None stands for a complete one.
+
+        The plan says nothing about the files of the arrays that another program has `restructured`.
+        """
         dims: tuple[str, ...]
         indices: Iterable[tuple[int, ...]]
         if done is not None:
@@ -89,10 +95,12 @@ class RequiredObjects:
         else:
             dims = ()
             indices = [()]
-        is_finished = np.zeros([len(plan.blocks[dim]) for dim in dims], bool)
+        is_done = np.zeros([len(plan.blocks[dim]) for dim in dims], bool)
         for index in indices:
-            is_finished[index] = True
-        return cls(store, list_block_arrays(plan), dims, is_finished, frozenset(() if has_template else plan.objects))
+            is_done[index] = True
+        arrays = {name: array_dims for name, array_dims in list_block_arrays(plan).items() if name not in restructured}
+        template = (key for key in plan.objects if not key.endswith(ROOT) and key.split("/")[0] not in restructured)
+        return cls(store, arrays, dims, is_done, frozenset(template))
 
     def __contains__(self, key: str) -> bool:
         name, *chunk = key.split("/")
@@ -114,11 +122,19 @@ class Losses(NamedTuple):
 
 
 def find_losses(ledger: Ledger, plan: Plan, rows: list[dict[str, Any]] | None = None) -> Losses:
-    """List a store and compare it with its plan; no object of a block is read."""
-    is_complete = attributes_of(ledger.target).get(STATUS) == COMPLETE
+    """List a store and compare it with its plan. What another program has omitted or removed is no loss."""
+    root = ledger.target.get(ROOT)
+    is_complete = json.loads(root)["attributes"].get(STATUS) != WRITING
     # The rows of a complete store may have expired with their objects.
     done = None if is_complete else ledger.find_done(plan, rows)
     present = set(ledger.target.objects())
+    is_edited = isinstance(ledger.target, Folder | Bucket) and not is_known_root(ledger, plan, root)
+    restructured = list_restructured(plan, root) if is_edited else set()
+    omitted = OmittedChunks(ledger) if is_edited else ()
+
+    def is_lost(key: str) -> bool:
+        return key not in present and key.split("/")[0] not in restructured and key not in omitted
+
     arrays = list_block_arrays(plan)
     blocks = set()
     for index in plan:
@@ -128,14 +144,14 @@ def find_losses(ledger: Ledger, plan: Plan, rows: list[dict[str, Any]] | None = 
             for name, dims in arrays.items()
             if not any(k for dim, k in position.items() if dim not in dims)
         }
-        if not keys <= present and (done is None or key_of(index) in done):
+        if (done is None or key_of(index) in done) and any(map(is_lost, keys)):
             blocks.add(key_of(index))
-    return Losses(sorted(plan.objects.keys() - present), blocks)
+    return Losses(sorted(filter(is_lost, plan.objects)), blocks)
 
 
 def is_intact(target: Storage) -> bool:
     """Return True if a complete store is there with its plan and all its objects; this lists the store."""
-    if not is_store(target) or attributes_of(target).get(STATUS) != COMPLETE:
+    if not is_finished(target):
         return False
     plan = (ledger := Ledger(target)).plan()
     return plan is not None and not any(find_losses(ledger, plan))
@@ -144,15 +160,19 @@ def is_intact(target: Storage) -> bool:
 def repair_losses(ledger: Ledger, plan: Plan, rows: list[dict[str, Any]]) -> set[str]:
     """Restore lost metadata and coordinates from the ledger's template; return the blocks to compute again."""
     losses = find_losses(ledger, plan, rows)
-    name = ledger.target.name
-    if losses.template:
-        log.warning("%s: has lost metadata or coordinates, which are restored from its ledger", name)
-        objects = ledger.template()[1]
-        put_all(ledger.target, {key: objects[key] for key in losses.template})
+    restore_template(ledger, losses.template)
     if losses.blocks:
         text = "%s: has lost objects of %d of %s, which are computed again"
-        log.warning(text, name, len(losses.blocks), format_count(plan.count, "block"))
+        log.warning(text, ledger.target.name, len(losses.blocks), format_count(plan.count, "block"))
     return losses.blocks
+
+
+def restore_template(ledger: Ledger, keys: Collection[str]) -> None:
+    """Restore these lost objects from the ledger's template."""
+    if keys:
+        objects = ledger.template()[1]
+        log.warning("%s: has lost metadata or coordinates, which are restored from its ledger", ledger.target.name)
+        put_all(ledger.target, {key: objects[key] for key in keys})
 
 
 def restore_plan_and_root(ledger: Ledger, plan: Plan, objects: Mapping[str, bytes]) -> None:

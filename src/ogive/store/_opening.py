@@ -1,21 +1,18 @@
 """`open_store` and `open_velocity`.
 
-Opening takes three requests: the root object, the ledger's template, and the ledger's record of the computation. The
-template has all coordinates in one object. If it is missing, damaged or out of step with the root, as while a store is
-extended, each coordinate is read by itself.
+Values, dates and codecs come from the store alone. The ledger only says which chunks must exist, how large the blocks
+are, and whether the store has been replaced.
 """
 
-import asyncio
 import contextlib
-from collections.abc import Mapping, Sequence
+import json
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import xarray as xr
 import zarr
-from obstore.exceptions import BaseError
-from zarr.storage import ObjectStore
 
 from ..core import limits
 from ..core._advice import advise
@@ -23,39 +20,45 @@ from ..core._datasets.values import decode_values
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.untrusted import assert_codecs, wrap_parse_errors
 from ..core._inputs.urls import is_http
-from ..core._runtime.retries import Retries
 from ..core._runtime.words import format_count
 from ..core._storage import open_ledger, storage_of
 from ..core._storage._ledger import (
-    COMPLETE,
     ROOT,
     STATUS,
     WRITING,
     Ledger,
     Plan,
     attributes_of,
+    check_schema,
     count_blocks,
-    digest,
     has_lost_root,
+    is_finished,
     is_store,
     make_loss_error,
 )
+from ..core._storage.drafts import DRAFT_SUFFIX, locate_draft
 from ..core._storage.icechunk import Snapshot
-from ..core._storage.objects import Bucket, Folder, Storage, wait_if_busy
+from ..core._storage.objects import Storage, map_keys
 from ..core._storage.paths import AnyPath, as_path
+from ..core._storage.replaced import OpenedVersion, ReplacedError, make_replaced_error
 from ..core.kinds import PAIR_DIMENSION
 from ..errors import StoreError
 from ..formats import open_foreign
 from ..formats._readings import Given
+from ._ages import warn_if_older
+from ._edits import is_known_root, list_restructured
 from ._lost import RequiredObjects, assert_no_metadata_lost
 from ._old_runs import correct_old_pairs
-from ._preflight.shared_files import SharedStore
+from ._reading import make_checked_store
 from ._resume import state_token
 from ._schema import drop_derived
-from ._template import open_dataset, to_buffers
+from ._template import list_arrays, open_dataset, to_buffers
 
 if TYPE_CHECKING:
     import icechunk
+
+_MAX_RESTARTS = 2
+"""One swap can interrupt the opening of the old store, and then that of the draft."""
 
 
 @accepts_text
@@ -80,7 +83,7 @@ def open_store(
     ------
     StoreError
         There is no store, its schema is newer, or it is unfinished (see `partial`). Reading raises it, too, where a
-        finished block has lost an object.
+        finished block has lost an object, or if the store has been replaced since it was opened.
 
     Notes
     -----
@@ -96,9 +99,12 @@ def open_store(
     Products of others have neither. `ogive.provenance.correction(dataset)` gives the count for any velocity, series or
     mosaic.
 
-    Each block is one file per variable. From 2 MB on, the file is a shard with chunks of 32 x 32 cells, which makes
-    time series at a point cheap to read. The ledger holds `plan.json` (with the `tiles` that exist, if some were left
-    out), `computation.txt`, a copy of the metadata in `template.zip`, and one JSON file per block. Where an area of a
+    Each block is one file per variable. It is a shard with chunks of 32 x 32 cells if it has 2 MB or more, or if the
+    store has at least 16 pairs and the block is wider than 64 cells. That makes time series cheap to read. Beyond 1024
+    pairs, both numbers of cells are halved. A store keeps the chunks that it was begun with.
+
+    The ledger holds `plan.json` (with the `tiles` that exist, if some were left out), `computation.txt`,
+    `write_id.txt`, a copy of the metadata in `template.zip`, and one JSON file per block. Where an area of a
     block's matches has failed, its file lists up to three pairs as `suspects`, with cells at which `write` checks the
     search range. If `write` warned that the ice has left that range, `search.txt` holds the warning, and
     `ogive.store.search_warning(path)` returns it.
@@ -117,7 +123,7 @@ def open_store(
     * CDO skips acquisition dates and image names: It supports one time axis and no text. The velocities are right.
 
     The encoding differs from ITS_LIVE's. Velocities are float32, because slow ice needs steps below 1 m/yr. Dates are
-    int64 microseconds, which are exact. Empty blocks are written too, so a missing file always means damage.
+    int64 microseconds, which are exact. Empty blocks are written too, so that a lost file is noticed.
 
     Examples
     --------
@@ -239,180 +245,151 @@ def _open(
         return open_foreign(path, overrides)
     ds = _open_path(path, partial, snapshot, overrides)
     ds.encoding["source"] = storage_of(path).name
+    warn_if_older(path, ds.attrs)
     return ds
 
 
 def _open_path(
     path: "str | Path | icechunk.Repository", partial: bool, snapshot: str | datetime | None, overrides: Given
 ) -> xr.Dataset:
-    """Open one path as a store of ogive if it has a ledger, and otherwise as another program's product."""
+    """Open one path; begin again if its store is swapped meanwhile."""
     target = storage_of(path)
-    if snapshot is not None:
-        if not isinstance(target, Snapshot):
-            raise StoreError(target.name, rule="has no snapshots", fix="only Icechunk repositories have them")
-        target = target.versions.at(snapshot)
-    cached = _CachingStorage(target)
-    ds = None
-    if isinstance(target, Snapshot) or is_store(cached):
-        with wrap_parse_errors(target.name, StoreError):
-            ds = _open_with_ledger(cached, partial)
-    if ds is None:
-        try:
-            ds = open_foreign(path, overrides, partial=partial)
-        except StoreError:
-            is_lost = False
-            with contextlib.suppress(StoreError, OSError):  # the first error says more
-                is_lost = has_lost_root(target)
-            if is_lost:
-                raise make_loss_error(target.name, ROOT) from None
-            raise
-        limits.STORE.check(ds.sizes.get(PAIR_DIMENSION, 0), target.name)
-        return ds
-    overrides.assert_unneeded(target.name)
     if isinstance(target, Snapshot):
-        ds.encoding["snapshot"] = target.session.snapshot_id
+        overrides.assert_unneeded(target.name)
+        return _open_snapshot(target if snapshot is None else target.versions.at(snapshot), partial)
+    if snapshot is not None:
+        raise StoreError(target.name, rule="has no snapshots", fix="only Icechunk repositories have them")
+    for _ in range(_MAX_RESTARTS):
+        with contextlib.suppress(ReplacedError):
+            return _open_present(path, target, partial, overrides)
+    return _open_present(path, target, partial, overrides)
+
+
+def _open_present(path: Any, target: Storage, partial: bool, overrides: Given) -> xr.Dataset:
+    """Open what is at a path now: a store of ogive, another program's product, or a draft that is being swapped in."""
+    if is_store(target):
+        return _open_version(target, partial, overrides)
+    try:
+        return _open_foreign(path, partial, overrides)
+    except StoreError:
+        found = None
+        is_lost = False
+        with contextlib.suppress(StoreError, OSError, ValueError):  # the first error says more
+            is_lost = has_lost_root(target)
+            found = next(filter(is_finished, (locate_draft(target), target)), None)
+        if found is None and is_lost:
+            raise make_loss_error(target.name, ROOT) from None
+        if found is None:
+            raise
+    return _open_version(found, partial, overrides)
+
+
+def _open_foreign(path: Any, partial: bool, overrides: Given, source: Any = None) -> xr.Dataset:
+    ds = open_foreign(path, overrides, partial=partial, store=source)
+    limits.STORE.check(ds.sizes.get(PAIR_DIMENSION, 0), storage_of(path).name)
     return ds
 
 
-class _CachingStorage(Storage):
-    """A read-only storage that reads each object at most once. Each opening of a store makes a new one."""
-
-    def __init__(self, storage: Storage) -> None:
-        self.storage = storage
-        self.name = storage.name
-        self._cache = dict[str, bytes | None]()
-
-    def sidecar(self, suffix: str) -> "_CachingStorage":
-        return _CachingStorage(self.storage.sidecar(suffix))
-
-    def exists(self) -> bool:
-        return self.storage.exists()
-
-    def get(self, key: str) -> bytes:
-        if key not in self._cache:
-            self._cache[key] = None
-            with contextlib.suppress(FileNotFoundError):
-                self._cache[key] = self.storage.get(key)
-        data = self._cache[key]
-        if data is None:
-            raise FileNotFoundError(f"{self.name}/{key}")
-        return data
-
-    def objects(self) -> list[str]:
-        return self.storage.objects()
-
-    def zarr(self) -> Any:
-        return self.storage.zarr()
-
-    def put(self, key: str, data: bytes) -> None:
-        raise NotImplementedError("a caching storage is read-only")
-
-    delete = clear = put  # type: ignore[assignment]
+def _open_version(target: Storage, partial: bool, overrides: Given) -> xr.Dataset:
+    """Open a store of ogive in a folder or a bucket; raise a ReplacedError if it is swapped meanwhile."""
+    version = OpenedVersion(Ledger(target))
+    try:
+        with wrap_parse_errors(target.name, StoreError):
+            ds = _read_store(version, partial, overrides)
+    except (StoreError, FileNotFoundError):
+        if not is_store(target):
+            raise make_replaced_error(target.name) from None
+        version.assert_current()
+        raise
+    version.assert_current()
+    return ds
 
 
-class _Preloaded:
-    """Mixin for a store of zarr that serves some objects from memory, and raises for those that are lost."""
+def _read_store(version: OpenedVersion, partial: bool, overrides: Given) -> xr.Dataset:
+    """Open a store in its blocks; without a ledger, or in a form that another program gave it, as a saved copy."""
+    ledger = version.ledger
+    target = ledger.target
+    root = target.get(ROOT)
+    plan = _read_plan(ledger)
+    if plan is None:
+        attributes_of(target)  # refuses another schema
+        assert_no_metadata_lost(target)
+        return _open_foreign(target.name, partial, overrides, make_checked_store(version, None))
+    metadata = json.loads(root)
+    arrays = list_arrays(metadata)
+    check_schema(target.name, metadata["attributes"]["schema_version"])
+    done = _find_done(ledger, plan, metadata["attributes"], partial)
+    restructured = set() if is_known_root(ledger, plan, root) else list_restructured(plan, root)
+    required = RequiredObjects.from_plan(target.name, plan, done, restructured)
+    if restructured and {"vx", "vy"} <= arrays.keys():
+        return _open_foreign(target.name, partial, overrides, make_checked_store(version, required))
 
-    preloaded: Mapping[str, Any] = {}
-    required: RequiredObjects | None = None
-    """The objects whose absence is an error. None in the pickled tasks of earlier releases."""
-
-    async def get(self, key: str, prototype: Any = None, byte_range: Any = None) -> Any:
-        """Return the bytes of an object, or None."""
-        if key in self.preloaded and byte_range is None:
-            return self.preloaded[key]
-        data = await super().get(key, prototype, byte_range)  # type: ignore[misc]
-        self._assert_not_lost(key, data)
-        return data
-
-    def _assert_not_lost(self, key: str, data: object) -> None:
-        """Raise if a read gave None for an object that must exist; zarr would silently return fill values."""
-        if data is None and self.required is not None and key in self.required:
-            raise make_loss_error(self.required.store, key)
-
-
-class _PreloadedFolder(_Preloaded, SharedStore):
-    def get_sync(self, key: str, **options: Any) -> Any:
-        """Return the bytes of an object, or None, without an event loop; raise for an object that is lost."""
-        data = super().get_sync(key, **options)
-        self._assert_not_lost(key, data)
-        return data
-
-
-class _PreloadedBucket(_Preloaded, ObjectStore):  # type: ignore[type-arg]
-    async def get(self, key: str, prototype: Any = None, byte_range: Any = None) -> Any:
-        """Return the bytes of an object, or None; a busy bucket is waited for."""
-        name = self.required.store if self.required else key
-        retries = Retries(name)
-        while True:
-            try:
-                return await super().get(key, prototype, byte_range)
-            except BaseError as error:
-                # All reads of a process share this thread, so the waiting is done in another thread.
-                await asyncio.to_thread(wait_if_busy, name, error, retries)
+    overrides.assert_unneeded(target.name)
+    n_batches = len(plan.chunks[0]) if done is None and plan.chunks else 0
+    source = make_checked_store(version, required, n_batches=n_batches)
+    source.preloaded = to_buffers({ROOT: root} | _read_existing(target, required.template))
+    assert_codecs(zarr.open_group(source, mode="r", zarr_format=3), target.name)
+    ds = open_dataset(source, plan, arrays, state=state_token(ledger, plan, done is None, version.write_id))
+    source.preloaded = {}  # tasks carry the store, and need none of these objects
+    return drop_derived(ds)
 
 
-def _open_with_ledger(target: _CachingStorage, partial: bool) -> xr.Dataset | None:
-    """Open a store of ogive; return None if it has no ledger, like a copy that xarray saved.
+def _open_snapshot(target: Snapshot, partial: bool) -> xr.Dataset:
+    """Open a snapshot of a repository. It never changes, and Icechunk itself raises for a lost chunk."""
+    with wrap_parse_errors(target.name, StoreError):
+        ledger, plan = open_ledger(target)
+        done = _find_done(ledger, plan, attributes_of(target), partial)
+        source = target.zarr()
+        assert_codecs(zarr.open_group(source, mode="r", zarr_format=3), target.name)
+        ds = drop_derived(open_dataset(source, plan, {}, state=state_token(ledger, plan, done is None)))
+    ds.encoding["snapshot"] = target.session.snapshot_id
+    return ds
+
+
+def _read_plan(ledger: Ledger) -> Plan | None:
+    """Read the plan of a store, from its copy if it is lost or damaged; None if there is no ledger."""
+    with contextlib.suppress(StoreError):
+        if (plan := ledger.plan()) is not None:
+            return plan
+    with contextlib.suppress(FileNotFoundError, ValueError, StoreError):
+        return ledger.template()[0]
+    if ledger.target.name.endswith(DRAFT_SUFFIX):  # a swap moves its ledger first
+        return Ledger(storage_of(ledger.target.name.removesuffix(DRAFT_SUFFIX))).plan()
+    return ledger.plan()  # raises if it is damaged
+
+
+def _find_done(ledger: Ledger, plan: Plan, attrs: Mapping[str, Any], partial: bool) -> set[str] | None:
+    """Return the finished blocks of an unfinished store, and None for a finished one.
 
     Raises
     ------
     StoreError
-        It is unfinished, and `partial` is False.
+        It is too large; or it is unfinished, and `partial` is False.
     """
-    is_complete = attributes_of(target).get(STATUS, WRITING) == COMPLETE
-    ledger = Ledger(target)
-    plan, template = _read_template(target, ledger)
-    if plan is None:
-        assert_no_metadata_lost(target.storage)
+    limits.STORE.check(sum(plan.blocks.get(PAIR_DIMENSION, ())), ledger.target.name)
+    if attrs.get(STATUS) != WRITING:
         return None
-    limits.STORE.check(sum(plan.blocks.get(PAIR_DIMENSION, ())), target.name)
-    if not is_complete and not partial:
-        count = count_blocks(ledger, plan)
-        raise StoreError(
-            target.name,
-            rule="is not finished",
-            value=f"{count['done']} of {format_count(count['blocks'], 'block')} done, {count['failed']} failed",
-            fix=advise("run the same write again", "open it with {partial=True}"),
-        )
-    done = None if is_complete else ledger.find_done(plan)
-    required = RequiredObjects.from_plan(target.name, plan, done, has_template=bool(template))
-    source = _zarr_store(target.storage, target.get(ROOT), required)
-    assert_codecs(zarr.open_group(source, mode="r", zarr_format=3), target.name)
-    state = state_token(ledger, plan, is_complete)
-    consolidated = not isinstance(target.storage, Snapshot)
-    ds = open_dataset(source, plan, state=state, consolidated=consolidated, template=template)
-    if isinstance(source, _Preloaded):
-        source.preloaded = {}  # tasks carry the store, and need none of these objects
-    return drop_derived(ds)
+    if partial:
+        return ledger.find_done(plan)
+    count = count_blocks(ledger, plan)
+    raise StoreError(
+        ledger.target.name,
+        rule="is not finished",
+        value=f"{count['done']} of {format_count(count['blocks'], 'block')} done, {count['failed']} failed",
+        fix=advise("run the same write again", "open it with {partial=True}"),
+    )
 
 
-def _read_template(target: _CachingStorage, ledger: Ledger) -> tuple[Plan | None, dict[str, bytes]]:
-    """Read the plan of a store and the objects of its template.
+def _read_existing(target: Storage, keys: Iterable[str]) -> dict[str, bytes]:
+    """Read those of these objects that exist, all at once: xarray would wait for one after the other."""
+    objects = {}
 
-    The plan is None if there is no ledger. The template is empty if it is lost, damaged or does not match the root.
-    """
-    with contextlib.suppress(FileNotFoundError, ValueError, StoreError):
-        plan, objects = ledger.template()
-        if digest(target.get(ROOT)) in (plan.objects[ROOT], plan.unfinished):
-            return plan, objects
-    if not isinstance(target.storage, Snapshot) and Ledger(target.storage).plan() is None:
-        return None, {}
-    _, plan = open_ledger(target.storage)
-    return plan, {}
+    def read(key: str) -> None:
+        with contextlib.suppress(FileNotFoundError):
+            objects[key] = target.get(key)
 
-
-def _zarr_store(storage: Storage, root: bytes, required: RequiredObjects) -> Any:
-    """Return zarr's store for a storage, with the root object preloaded. Icechunk itself raises for a lost chunk."""
-    if isinstance(storage, Folder):
-        source: Any = _PreloadedFolder(storage.path, read_only=True)
-    elif isinstance(storage, Bucket):
-        source = _PreloadedBucket(storage.store, read_only=True)
-    else:
-        return storage.zarr()
-    source.preloaded = to_buffers({ROOT: root})
-    source.required = required
-    return source
+    map_keys(read, keys, target)
+    return objects
 
 
 def _find_velocity_of_run(path: object) -> AnyPath | None:
@@ -423,6 +400,7 @@ def _find_velocity_of_run(path: object) -> AnyPath | None:
         return None
     with contextlib.suppress(OSError, ValueError):  # opening it says what is wrong
         folder = as_path(path)
-        if (folder / "run.json").is_file() and (folder / "velocity.zarr").is_dir():
+        names = ("velocity.zarr" + DRAFT_SUFFIX, "velocity.zarr")
+        if (folder / "run.json").is_file() and any((folder / name).is_dir() for name in names):
             return folder / "velocity.zarr"
     return None

@@ -26,11 +26,13 @@ from ..core._storage import open_ledger
 from ..core._storage._ledger import PRESENT, Ledger, LedgerFiles, Plan, attributes_of, is_store, schema_of, seal, unseal
 from ..core._storage.icechunk import Snapshot
 from ..core._storage.objects import Storage
+from ..core._storage.replaced import OpenedVersion
 from ..core.grid import SCHEMA_VERSION
 from ..cube import _bands
 from ..errors import StoreError
 from . import _schema
 from ._append_state import APPENDED, pending_plan, publish_if_done, roll_back
+from ._edits import find_edits, make_edit_error
 from ._identity.graph import Computation, identify_computation
 from ._identity.metadata import find_difference, find_pixel_difference, suggest_lengths
 from ._identity.scene_files import Record, SceneFiles, warn_of_replaced
@@ -79,8 +81,7 @@ def write_record(
     scenes : dict, optional
         From `SceneFiles.record`, for all layers.
     """
-    # Two runs of one computation may differ in ways that no checksum detects; "writing" tells derived stores so.
-    record = {**asdict(origin), "pairs": layers, "scenes": scenes or {}, "writing": uuid4().hex}
+    record = {**asdict(origin), "pairs": layers, "scenes": scenes or {}}
     ledger.storage.put(files.computation, seal(record))
 
 
@@ -137,11 +138,13 @@ def is_same_release(record: dict[str, Any], origin: Computation) -> bool:
     )
 
 
-def state_token(ledger: Ledger, plan: Plan, is_complete: bool) -> str:
+def state_token(ledger: Ledger, plan: Plan, is_complete: bool, write_id: str | None = None) -> str:
     """Return a token that changes with the values of a store, without reading them: from its job and its run."""
     done = [] if is_complete else sorted(ledger.find_done(plan))
     job = hashlib.sha256(f"{plan.fingerprint} {done}".encode()).hexdigest()
-    return f"{job}.{read_record(ledger).get('writing', '')}"
+    # Two runs of one computation may differ in ways that no checksum detects. Up to 0.4.0, the record had their id.
+    write_id = write_id or OpenedVersion(ledger).write_id or read_record(ledger).get("writing", "")
+    return f"{job}.{write_id}"
 
 
 def compare(
@@ -292,9 +295,9 @@ class WriteRequest:
             return self
         return WriteRequest(ds, self.overwrite, self.resume, schema, where=self.where)
 
-    def build_plan(self, job: str) -> tuple[Plan, dict[str, bytes]]:
-        """Build the plan and the template of a new store, whose fingerprint is `job`."""
-        objects = build_template(self.grid.ds, self.schema)
+    def build_plan(self, job: str, like: dict[str, Any] | None = None) -> tuple[Plan, dict[str, bytes]]:
+        """Build the plan and the template of a store whose fingerprint is `job`; `like` as in `build_template`."""
+        objects = build_template(self.grid.ds, self.schema, like)
         return make_plan(objects, self.grid.dims, self.grid.chunks, job, job, self.grid.tiles), objects
 
     def describe_remainder(self, nothing_written: bool) -> str:
@@ -376,6 +379,12 @@ def find_resumable_plan(target: Storage, request: WriteRequest) -> Plan | None:
         publish_if_done(ledger)
         plan = open_ledger(target)[1]
         is_pending = pending_plan(ledger) is not None
+        edits = find_edits(ledger, plan)
+        # A repair would put the ledger's root back.
+        if edits.changed or (edits.has_other_root and find_losses(ledger, plan).blocks):
+            if request.overwrite:
+                return None
+            raise make_edit_error(target.name, edits)
     # An append cannot repair the old blocks, so it gives way to the write that does.
     if is_pending and not request.overwrite and not find_losses(ledger, plan).blocks:
         raise StoreError(target.name, rule="is being extended", fix="finish that by the same append or `ogive update`")

@@ -72,6 +72,7 @@ class Runner:
     ) -> None:
         self.progress = progress
         self.watch = watch
+        self._name = target.name
         self._threads = cost.threads[0] if cost is not None and client is None else workers
         self._side = 0 if cost is None else cost.region
         self._processes = 1 if cost is None or client is None else len(cost.threads)
@@ -119,7 +120,7 @@ class Runner:
         # 1. The blocks that remain.
         rows = ledger.rows() if rows is None else rows
         done = ledger.find_done(plan, rows)
-        name = ledger.target.name
+        name = self._name
         keys = {key_of((index[0] + first, *index[1:])): index for index in grid}
         todo = {key: index for key, index in keys.items() if key not in done}
         if done:

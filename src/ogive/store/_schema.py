@@ -8,6 +8,7 @@
 A store keeps its schema for good: resuming and appending write it as it was begun.
 """
 
+from math import ceil
 from typing import Any
 
 import numpy as np
@@ -16,6 +17,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core import grid
+from ..core._columns import choose_side
 from ..core._velocity.speed import with_speed_error
 from ..core.grid import SCHEMA_VERSION
 from ..core.kinds import COMPONENTS, OVERVIEW, PAIR_DIMENSION, VELOCITY, kind_of
@@ -27,7 +29,7 @@ _MIN_TEXT_CHARACTERS = 8
 _MIN_ID_CHARACTERS = {"image_id1": 64, "image_id2": 64}
 """Widths of text variables. Appending a longer text changes the type of its array."""
 _MIN_SHARD_BYTES = 2**21
-"""Blocks below this size are one chunk, not a shard. GDAL reads shards from version 3.13 on."""
+"""Smaller blocks are one chunk, unless they hold many columns of pairs. GDAL reads shards from version 3.13 on."""
 _INNER_CHUNK_CELLS = 32
 """Side of the chunks in a shard: a reader of one time series decodes 32 x 32 cells, not a whole block."""
 
@@ -105,14 +107,45 @@ def chunk_encoding(variable: xr.Variable, schema: int, one_map_per_chunk: bool) 
     """Return the chunks and shards of a variable that is computed block by block."""
     block = tuple(sizes[0] for sizes in variable.data.chunks)
     axes = list(zip(variable.dims, block, strict=True))
+    is_small = schema >= _FIRST_ITSLIVE_SCHEMA and 4 * np.prod(block) < _MIN_SHARD_BYTES
     if one_map_per_chunk:
         inner = tuple(size if dim in ("y", "x") else 1 for dim, size in axes)
-    elif schema >= _FIRST_ITSLIVE_SCHEMA and 4 * np.prod(block) < _MIN_SHARD_BYTES:
+    elif variable.dims == (PAIR_DIMENSION, "y", "x") and schema >= _FIRST_ITSLIVE_SCHEMA:
+        inner = _choose_pair_chunks(variable.shape, block, is_small=bool(is_small))
+    elif is_small:
         inner = block
     else:
         side = _INNER_CHUNK_CELLS
         inner = tuple(size if dim not in ("y", "x") or size % side else side for dim, size in axes)
-    return {"chunks": inner} | ({"shards": block} if inner != block else {})
+    if inner == block:
+        return {"chunks": block}
+    shard = tuple(ceil(size / chunk) * chunk for size, chunk in zip(block, inner, strict=True))
+    return {"chunks": inner, "shards": shard}
+
+
+def _choose_pair_chunks(shape: tuple[int, ...], block: tuple[int, ...], *, is_small: bool) -> tuple[int, ...]:
+    """Return the chunks of pairs, which maps and series read in columns. A small block of few columns stays whole.
+
+    Examples
+    --------
+    >>> [_choose_pair_chunks((n_pairs, 187, 20), (32, 187, 20), is_small=True) for n_pairs in (400, 4000)]
+    [(32, 32, 20), (32, 16, 16)]
+    >>> _choose_pair_chunks((400, 250, 250), (32, 100, 100), is_small=True)
+    (32, 25, 25)
+    """
+    column = choose_side(shape[0])
+    side = _INNER_CHUNK_CELLS if column >= _INNER_CHUNK_CELLS else _INNER_CHUNK_CELLS // 2
+    if is_small and (max(block[1:]) <= 2 * side or column > 2 * side):
+        return block
+    chunks = [block[0]]
+    for length, size in zip(shape[1:], block[1:], strict=True):
+        if size == length or size <= side:
+            # The only shard along an axis may reach beyond the grid.
+            chunks.append(min(size, side))
+        else:
+            divisors = [divisor for divisor in range(side // 2, size + 1) if size % divisor == 0]
+            chunks.append(min(divisors, key=lambda divisor: abs(divisor - side)))
+    return tuple(chunks)
 
 
 def _is_text(variable: xr.Variable) -> bool:

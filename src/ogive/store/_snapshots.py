@@ -130,6 +130,7 @@ def write_snapshot(versions: Versions, request: WriteRequest, runner: Runner, ch
     # 2. Compute the missing blocks.
     task = partial(compute_in_fork, block=partial(runner.block, job=plan.job), draft=draft.empty_fork)
     try:
+        draft.ledger.renew_write_id()
         write_record(draft.ledger, request.computation, scenes=request.scenes.record(scenes))
         failures = runner.compute(request.grid, plan, draft.ledger, task, check_lock, take=draft.merge_and_save)
         if not failures:

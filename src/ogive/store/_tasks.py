@@ -5,6 +5,7 @@ import sys
 import time
 import zlib
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from functools import lru_cache
 from typing import Any
 from uuid import uuid4
@@ -25,9 +26,19 @@ from ..core._advice import advise
 from ..core._runtime.block_warnings import collect_warnings
 from ..core._runtime.unreadable import collect_unreadable
 from ..core._storage import storage_of
-from ..core._storage._ledger import NEXT, PRESENT, BlockLayout, Ledger, Plan, digests, key_of, list_checksums
+from ..core._storage._ledger import (
+    NEXT,
+    PRESENT,
+    BlockLayout,
+    Ledger,
+    LedgerFiles,
+    Plan,
+    digests,
+    key_of,
+    list_checksums,
+)
 from ..core._storage.lock import block_lock
-from ..core._storage.objects import Storage, UnwritableError, is_url, put_all
+from ..core._storage.objects import Bucket, Storage, UnwritableError, is_url, put_all
 from ..core.blocks import BlockJob
 from ..cube._io import cache_policy
 from ..cube._window_reader import restrict_to_scenes, stack_behind
@@ -348,7 +359,13 @@ def run_block(
 
 def _read_current_plan(ledger: Ledger, job: str, kept: int) -> Plan:
     """Read the plan, and refuse it unless it is still this job's: tasks may outlive their driver."""
-    plan = ledger.plan(NEXT if kept else PRESENT)
+    files = NEXT if kept else PRESENT
+    plan = None
+    if isinstance(ledger.storage, Bucket):
+        with suppress(FileNotFoundError):
+            plan = _download_plan(ledger, files, ledger.storage.head(files.plan)["e_tag"] or uuid4().hex)
+    else:
+        plan = ledger.plan(files)
     if plan is None and not ledger.target.exists():
         raise UnwritableError(
             ledger.target.name, rule="is not there, or this worker does not see it", fix=SHARED_FOLDER_FIX
@@ -356,6 +373,12 @@ def _read_current_plan(ledger: Ledger, job: str, kept: int) -> Plan:
     if plan is None or plan.job != job or plan.drafting:
         raise UnwritableError(ledger.target.name, rule="was replaced by another job", fix="let that one finish")
     return plan
+
+
+@lru_cache(4)
+def _download_plan(ledger: Ledger, files: LedgerFiles, tag: str) -> Plan | None:
+    """Download each version of a plan once. It lists all scenes, so it may be larger than a block."""
+    return ledger.plan(files)
 
 
 def describe_failure(error: BaseException) -> dict[str, Any]:

@@ -35,7 +35,9 @@ GROWING_CHUNK_LENGTH = 16384
 """Chunk length of variables in memory along the dimension that `append` extends, for any number of layers."""
 
 
-def build_template(ds: xr.Dataset, schema: int = SCHEMA_VERSION) -> dict[str, bytes]:
+def build_template(
+    ds: xr.Dataset, schema: int = SCHEMA_VERSION, like: Mapping[str, Any] | None = None
+) -> dict[str, bytes]:
     """Build all objects of a store except those of its blocks; the root has the status "complete".
 
     Parameters
@@ -44,11 +46,17 @@ def build_template(ds: xr.Dataset, schema: int = SCHEMA_VERSION) -> dict[str, by
         Its lazy variables are written block by block, later.
     schema : int
         The layout of the store.
+    like : dict, optional
+        The root object of a store that is continued. Its blocks keep their chunks, whatever a new store would get.
     """
     kind = kind_of(ds)
     stored = _schema.to_stored_form(ds, schema)
     stored.attrs = {"kind": kind.name, **stored.attrs, "schema_version": schema, STATUS: COMPLETE}
     encoding = {str(name): _encoding(str(name), v, schema, kind) for name, v in stored.variables.items()}
+    for name, array in list_arrays(like or {}).items():
+        if name in stored.variables and stored.variables[name].chunks is not None:
+            begun = open_array(array, {})
+            encoding[name] |= {"chunks": begun.chunks, "shards": begun.shards}
     for name, value in ds.encoding.get(LEFT_OUT_VALUES, {}).items():
         encoding[name]["fill_value"] = value
     buffers: dict[str, Any] = {}
@@ -135,9 +143,19 @@ def to_buffers(objects: Mapping[str, bytes]) -> dict[str, Any]:
     return {key: default_buffer_prototype().buffer.from_bytes(data) for key, data in objects.items()}
 
 
-def open_dataset(
-    source: Any, plan: Plan, *, state: str = "", consolidated: bool = True, template: Mapping[str, bytes] | None = None
-) -> xr.Dataset:
+def list_arrays(root: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the metadata of each array that a root object lists; none if it is not consolidated."""
+    nodes = (root.get("consolidated_metadata") or {}).get("metadata", {})
+    return {name: node for name, node in nodes.items() if node["node_type"] == "array"}
+
+
+def open_array(metadata: Mapping[str, Any], chunks: Mapping[str, bytes]) -> Any:
+    """Open an array in memory, from its metadata and some of its chunks."""
+    buffers = to_buffers({ROOT: json.dumps(metadata).encode(), **chunks})
+    return zarr.open_array(MemoryStore(buffers), mode="r", zarr_format=3)
+
+
+def open_dataset(source: Any, plan: Plan, arrays: Mapping[str, Any], *, state: str = "") -> xr.Dataset:
     """Open a Zarr store as `open_store` returns it: maps lazy, everything else in memory.
 
     Parameters
@@ -145,21 +163,14 @@ def open_dataset(
     source
         Zarr's store.
     plan : Plan
+        It gives the size of the Dask chunks, and nothing else.
+    arrays : mapping
+        The arrays that the store's own root lists.
     state : str
         A token that changes with the values (`_resume.state_token`); it identifies results computed from them.
-    consolidated : bool
-        The root object holds the metadata of all variables.
-    template : mapping of str to bytes, optional
-        The objects that belong to no block, if they were read already.
     """
     options: dict[str, Any] = {"decode_timedelta": False, "mask_and_scale": True, "chunks": None, "zarr_format": 3}
-    ds: xr.Dataset
-    if template:
-        ds = xr.open_zarr(MemoryStore(to_buffers(template)), consolidated=True, **options)
-        rest = xr.open_zarr(source, consolidated=consolidated, drop_variables=template_variables(template), **options)
-        ds = ds.assign(rest.variables)
-    else:
-        ds = xr.open_zarr(source, consolidated=consolidated, **options)
+    ds: xr.Dataset = xr.open_zarr(source, consolidated=bool(arrays), **options)
     labels = ("mapping", "time_bnds", "image_id1", "image_id2", *ds.attrs.pop(LABELS, "").split())
     ds = ds.set_coords([name for name in labels if name in ds.data_vars])
     maps = [name for name, variable in ds.data_vars.items() if variable.ndim > 1]
@@ -176,7 +187,7 @@ def open_dataset(
         task_name = f"{STORE_PREFIX}{uuid4().hex}-{state}-{name}-{uuid4().hex}"
         variable = ds.variables[name]
         chunks = {dim: sizes.get(str(dim), -1) for dim in variable.dims}
-        array = _open_in_folder(source, plan, str(name), variable)
+        array = _open_in_folder(source, arrays.get(str(name)), str(name), variable)
         if array is None:
             lazy[name] = variable.chunk(chunks, name=task_name)
         else:
@@ -192,9 +203,8 @@ def open_dataset(
     return ds
 
 
-def _open_in_folder(source: Any, plan: Plan, name: str, variable: xr.Variable) -> FolderArray | None:
+def _open_in_folder(source: Any, array: Any, name: str, variable: xr.Variable) -> FolderArray | None:
     """Return the direct reader of a variable; None unless it lies in a folder, and its numbers need no decoding."""
-    array = plan.metadata.get("consolidated_metadata", {}).get("metadata", {}).get(name)
     layout = read_layout(array) if isinstance(source, LocalStore) and array is not None else None
     encoding = variable.encoding
     if layout is None or layout.dtype != variable.dtype or encoding.get("chunks") != layout.chunk_shape:
@@ -202,12 +212,12 @@ def _open_in_folder(source: Any, plan: Plan, name: str, variable: xr.Variable) -
     is_packed = bool({"scale_factor", "add_offset", "missing_value"} & encoding.keys())
     if is_packed or not np.isnan(encoding.get("_FillValue", np.nan)):
         return None
-    return FolderArray(variable, source.root / name, layout)
+    return FolderArray(variable, source.root / name, layout, source.version)
 
 
 def open_template(objects: Mapping[str, bytes], plan: Plan) -> xr.Dataset:
     """Open a template as a dataset; its blocks read as fill values."""
-    return open_dataset(MemoryStore(to_buffers(objects)), plan)
+    return open_dataset(MemoryStore(to_buffers(objects)), plan, list_arrays(plan.metadata))
 
 
 def template_variables(keys: Iterable[str]) -> set[str]:

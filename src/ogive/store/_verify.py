@@ -18,12 +18,15 @@ from ..core._storage._ledger import (
     PLAN,
     ROOT,
     TEMPLATE,
+    WRITE_ID,
     Ledger,
     Plan,
     digest,
     is_done,
     list_checksums,
+    unseal,
 )
+from ..core._storage.drafts import finish_swap
 from ..core._storage.icechunk import Snapshot
 from ..core._storage.lock import only_writer
 from ..core._storage.objects import Storage, map_keys
@@ -55,8 +58,9 @@ def verify(path: "str | Path | icechunk.Repository", *, repair: bool = False) ->
     path : path, URL or icechunk.Repository
     repair : bool
         Restore metadata and coordinates from the ledger's copy, delete leftover temporary files, and drop the rows of
-        bad blocks, so that the same `write` recomputes just these. An interrupted append is rolled back first. In a
-        repository, save the intact blocks for the same `write`, which then commits a complete snapshot to main.
+        bad blocks, so that the same `write` recomputes just these. That also undoes the edits of other programs. An
+        interrupted append is rolled back first. In a repository, save the intact blocks for the same `write`, which
+        then commits a complete snapshot to main.
 
     Returns
     -------
@@ -78,6 +82,8 @@ def verify(path: "str | Path | icechunk.Repository", *, repair: bool = False) ->
                 reopen(ledger.target, check.plan, check.bad_blocks)
         return _table(check.faults)
     with only_writer(ledger.target) if repair else nullcontext(), wrap_parse_errors(ledger.target.name, StoreError):
+        if repair:
+            finish_swap(ledger.target)
         check = _Check(ledger)
         faults = check.faults
         if repair:
@@ -141,6 +147,9 @@ class _Check:
             )
         self.record_fault = self._find_record_fault()
         ledger_faults = {PLAN: self.plan_fault, TEMPLATE: self.template_fault, COMPUTATION: self.record_fault}
+        _, problem = _try_read(lambda: unseal(ledger.storage.get(WRITE_ID))["id"], *parse_error_classes())
+        self.has_damaged_id = problem == "checksum"  # older stores have none
+        ledger_faults[WRITE_ID] = problem if self.has_damaged_id else ""
         self.faults += [Fault("", f"ledger/{name}", fault) for name, fault in ledger_faults.items() if fault]
         # 2. The store.
         self.damaged_keys = self._check_template()
@@ -213,6 +222,9 @@ class _Check:
             self.objects = {key: self.target.get(key) for key in self.plan.objects}
         if self.plan_fault:
             self.ledger.put_plan(self.plan)
+        # What has another checksum may be an edit, which open datasets and derived stores have read.
+        if self.has_damaged_id or any(Fault("", key, "checksum") in self.faults for key in self.damaged_keys):
+            self.ledger.renew_write_id()
         if self.record_fault:
             self.ledger.storage.delete(COMPUTATION)  # the plan's fingerprint covers the same
         if self.objects and self.template_fault:

@@ -1,7 +1,7 @@
 """`write` computes a lazy dataset into a store, or resumes an interrupted one; `remove` deletes a store."""
 
-import logging
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -9,33 +9,31 @@ from typing import TYPE_CHECKING, Any
 
 import xarray as xr
 
-from ..core._advice import advise
 from ..core._datasets import apply_fill_values, check_directions
 from ..core._inputs.arguments import accepts_text
 from ..core._storage import storage_of
 from ..core._storage._ledger import (
-    COMPLETE,
     COMPUTATION,
     NEXT,
     ROOT,
-    STATUS,
+    WRITE_ID,
     Ledger,
-    LostError,
     Plan,
-    attributes_of,
-    has_lost_root,
-    is_done,
+    is_finished,
     is_store,
 )
+from ..core._storage.drafts import finish_swap, locate_draft, remove_draft
 from ..core._storage.icechunk import Snapshot, snapshot_of
 from ..core._storage.lock import block_lock, only_writer
-from ..core._storage.objects import Storage, is_url, map_keys, put_all
+from ..core._storage.objects import Storage, is_url, map_keys
 from ..core.grid import read_cell_mask
 from ..core.kinds import attach_definition
 from ..errors import ClusterError, StoreError
-from ._lost import find_lost_metadata, has_expired, repair_losses, restore_plan_and_root
+from ._edits import back_up_if_edited
+from ._lost import has_expired, repair_losses
 from ._preflight.archives import OutOfReachError, assert_paid
 from ._preflight.shared_files import find_blocks_to_redo
+from ._restore import put_metadata, restore_ledger
 from ._resume import WriteRequest, find_resumable_plan, read_record, write_record
 from ._runner import Runner, Watch, make_failure_error
 from ._snapshots import write_snapshot
@@ -46,8 +44,6 @@ from .explain import assert_fits
 
 if TYPE_CHECKING:
     import icechunk
-
-log = logging.getLogger("ogive")
 
 
 @accepts_text
@@ -80,8 +76,9 @@ def write(
     client : distributed.Client, optional
         The cluster that computes. Default: threads of this process.
     overwrite : bool
-        Recompute everything and replace the ogive store at the path, whatever it holds; a repository keeps its old
-        snapshots. Nothing but an ogive store is ever replaced.
+        Recompute everything and replace the ogive store at the path, whatever it holds. A finished store stays until
+        the new one is complete, so both need room; a repository keeps its old snapshots. Nothing but an ogive store is
+        ever replaced.
     progress : bool
         Show a progress bar on the terminal.
     workers : int, optional
@@ -94,6 +91,7 @@ def write(
         exception from it acts like an interruption: running blocks finish, no other starts, and the same call resumes.
     resume : bool
         Matters only with `overwrite`: a store of the same computation is then resumed, and any other is replaced.
+        One that another program has edited is first copied to `<path>.edited-<id>.zarr`.
         Without `overwrite`, a store of the same computation is always resumed, and any other is refused.
     where : bool array (y, x), optional
         Compute and write only the blocks that hold one of these cells, such as the mask that `track` got. The others
@@ -167,14 +165,16 @@ def write(
 def _write_store(target: Storage, request: WriteRequest, runner: Runner, check_lock: Callable[[], None]) -> None:
     """Create or resume a store in a folder or bucket, and compute its missing blocks. The caller holds the lock."""
     # 1. The store and its ledger: those of an earlier run, or new ones.
-    plan, is_new = _prepare_store(target, request)
+    finish_swap(target)
+    ledger, stored = _choose_destination(target, request)
+    is_new = stored is None
+    plan = stored or _create_store(ledger, request)
     grid = request.in_layout_of(plan).grid
-    ledger = Ledger(target)
     rows = []
     if not is_new:
         rows = _drop_stale_rows(ledger, plan, grid.ds)
     # 2. The missing blocks. Their rows name the job that made the store, which no append changes.
-    task = partial(runner.block, path=target.name, job=plan.job)
+    task = partial(runner.block, path=ledger.target.name, job=plan.job)
     try:
         failures = runner.compute(grid, plan, ledger, task, check_lock, rows=rows)
     except (ClusterError, OutOfReachError):
@@ -187,121 +187,63 @@ def _write_store(target: Storage, request: WriteRequest, runner: Runner, check_l
             _remove(ledger, plan)
         raise make_failure_error(target.name, failures, plan.count, request.describe_remainder(nothing_written))
     # 3. The root with the status "complete"; also if an earlier run ended just before this step.
-    if attributes_of(target).get(STATUS) != COMPLETE:
-        check_lock()
-        target.put(ROOT, ledger.root())
-        runner.check_result(ledger)
-    else:
+    if is_finished(ledger.target):
         repeat_warning(ledger)
+        return
+    check_lock()
+    is_draft = ledger.target is not target
+    if is_draft and request.resume:
+        back_up_if_edited(Ledger(target))
+    ledger.target.put(ROOT, ledger.root())
+    # 4. A draft takes the place of the old store.
+    if is_draft:
+        finish_swap(target)
+    runner.check_result(Ledger(target))
 
 
-def _prepare_store(target: Storage, request: WriteRequest) -> tuple[Plan, bool]:
-    """Find a store of this request to resume, or else write the metadata of a new one.
-
-    Returns
-    -------
-    plan : Plan
-    is_new : bool
-        True if the store was created now.
-    """
+def _choose_destination(target: Storage, request: WriteRequest) -> tuple[Ledger, Plan | None]:
+    """Return the ledger of the store itself or of its draft, with the plan if the request has been begun there."""
+    draft = Ledger(locate_draft(target))
+    if is_store(draft.target):
+        # An earlier call was told to overwrite, so its draft is finished even if this one is not.
+        with suppress(StoreError):  # it is that of another computation
+            if (begun := _find_begun(draft, request)) is not None:
+                return draft, begun
     ledger = Ledger(target)
-    can_keep = _restore_ledger(ledger, request)
-    stored = find_resumable_plan(target, request) if can_keep else None
+    stored = _find_begun(ledger, request)
+    remove_draft(target)
+    if stored is None and is_finished(target):
+        return draft, None
+    return ledger, stored
+
+
+def _find_begun(ledger: Ledger, request: WriteRequest) -> Plan | None:
+    """Return the plan of a store that this request resumes; None if a new store may take its place."""
+    if not restore_ledger(ledger, request):
+        return None
+    stored = find_resumable_plan(ledger.target, request)
     if stored is not None:
         adapted = request.in_layout_of(stored)
         if stored.fingerprint == adapted.fingerprint and not read_record(ledger):  # `verify` removes a damaged record
             write_record(ledger, adapted.computation, scenes=request.scenes.record())
-        return stored, False
-    if not is_store(target):
+    return stored
+
+
+def _create_store(ledger: Ledger, request: WriteRequest) -> Plan:
+    """Write the metadata of a new store, in the place of any unfinished one."""
+    if not is_store(ledger.target):
         _assert_ledger_path_free(ledger)
     plan, objects = request.build_plan(request.fingerprint)
     _remove(ledger, plan)
     ledger.put_plan(replace(plan, drafting=True))
+    ledger.renew_write_id()
     write_record(ledger, request.computation, scenes=request.scenes.record())
-    plan = _put_metadata(ledger, plan, objects)
-    return plan, True
-
-
-def _put_metadata(ledger: Ledger, plan: Plan, objects: dict[str, bytes]) -> Plan:
-    """Write the template to the ledger and to the store, and then the plan."""
-    plan = ledger.put_template(plan, objects)
-    # The root comes last, so that a store that can be opened has all its metadata.
-    put_all(ledger.target, {key: data for key, data in objects.items() if key != ROOT})
-    ledger.target.put(ROOT, mark_unfinished(objects[ROOT]))
-    ledger.put_plan(plan)
-    return plan
-
-
-def _restore_ledger(ledger: Ledger, request: WriteRequest) -> bool:
-    """Restore the plan, the template and the root of a store that has lost some of them.
-
-    Returns
-    -------
-    bool
-        False if the path holds remains of a store that must be replaced. True if `find_resumable_plan` is to decide.
-
-    Raises
-    ------
-    LostError
-        Nothing shows that the remaining blocks belong to this computation, and the request does not overwrite them.
-    """
-    target = ledger.target
-    if not target.exists():
-        return True
-    if not (is_store(target) or has_lost_root(target)):
-        return not has_expired(target)
-    if not request.resume:
-        return is_store(target)
-    plan = ledger.plan()
-    if plan is not None and plan.drafting:
-        return True
-    try:
-        restore_plan_and_root(ledger, *ledger.template())
-        return True
-    except ValueError:  # it is damaged, which `verify` repairs
-        return True
-    except FileNotFoundError:
-        pass
-    # The template is lost. The same computation makes it again.
-    if not request.overwrite and (rebuilt := _rebuild_template(ledger, plan, request)):
-        log.warning("%s: has lost a part of its ledger, which is written again", target.name)
-        _put_metadata(ledger, *rebuilt)
-        return True
-    lost = find_lost_metadata(target) if is_store(target) else [ROOT]
-    if not lost:
-        return True
-    if request.overwrite or target.objects() == [ROOT]:
-        log.warning("%s: has lost a part of its ledger and other objects, so everything is computed again", target.name)
-        return False
-    raise LostError(
-        target.name,
-        rule="has lost objects, and what is left of its ledger does not name this computation",
-        value=f"no {lost[0]}",
-        fix=advise("pass {overwrite=True} to recompute everything"),
-    )
-
-
-def _rebuild_template(ledger: Ledger, plan: Plan | None, request: WriteRequest) -> tuple[Plan, dict[str, bytes]] | None:
-    """Build the plan and the template of a store again; return None unless the store is that of this request.
-
-    The fingerprint in the stored `plan` proves that; if the plan is lost too, those in the remaining rows do.
-    """
-    if plan is not None:
-        request = request.in_layout_of(plan)
-    rebuilt, objects = request.build_plan(request.fingerprint)
-    if plan is not None:
-        is_same = (plan.fingerprint, plan.tiles) == (rebuilt.fingerprint, rebuilt.tiles)
-        return (replace(rebuilt, job=plan.job), objects) if is_same else None
-    spans = rebuilt.spans()
-    rows = [row for row in ledger.rows() if row["status"] != "failed"]
-    if rows and all(is_done(row, rebuilt, spans) for row in rows):
-        return rebuilt, objects
-    return None
+    return put_metadata(ledger, plan, objects)
 
 
 def _assert_ledger_path_free(ledger: Ledger) -> None:
     """Refuse to put a ledger into a folder that holds files of another kind."""
-    ledger_suffixes = (".json", ".zip", ".partial", ".lock", COMPUTATION, NEXT.computation, SEARCH_NOTE)
+    ledger_suffixes = (".json", ".zip", ".partial", ".lock", COMPUTATION, NEXT.computation, SEARCH_NOTE, WRITE_ID)
     foreign = [key for key in ledger.storage.objects() if not key.endswith(ledger_suffixes)]
     if foreign:
         raise StoreError(
@@ -320,12 +262,15 @@ def _drop_stale_rows(ledger: Ledger, plan: Plan, ds: xr.Dataset) -> list[dict[st
     if stale:
         # The root first: a store that lacks a block must not look complete for a moment.
         ledger.target.put(ROOT, mark_unfinished(ledger.root()))
+    if stale - lost:
+        ledger.renew_write_id()
     map_keys(ledger.drop_row, stale & {row["block"] for row in rows}, ledger.storage)
     return [row for row in rows if row["block"] not in stale]
 
 
 def remove(target: Storage) -> None:
     """Delete a store that `write` made, with its ledger; it is no error if there is none."""
+    remove_draft(target)
     ledger = Ledger(target)
     plan = ledger.plan()
     if plan is not None:
@@ -335,11 +280,21 @@ def remove(target: Storage) -> None:
         ledger.storage.clear()
 
 
+def remove_if_different(ds: xr.Dataset, target: Storage, where: Any = None) -> None:
+    """Delete a store now if `write` with `overwrite` and `resume` would replace it by this dataset."""
+    with only_writer(target):
+        if is_finished(target):
+            request = WriteRequest(attach_definition(apply_fill_values(ds)), overwrite=True, resume=True, where=where)
+            if _find_begun(Ledger(target), request) is None:
+                remove(target)
+
+
 def _remove(ledger: Ledger, plan: Plan) -> None:
     """Delete a store. The plan is marked first, so that half a store is not mistaken for the user's files."""
     if ledger.storage.exists() or ledger.target.exists():
         with block_lock(ledger.storage, exclusive=True):
             ledger.put_plan(replace(plan, drafting=True))
     ledger.target.delete(ROOT)
+    ledger.storage.delete(WRITE_ID)
     ledger.target.clear()
     ledger.storage.clear()

@@ -20,6 +20,8 @@ from ..core._datasets import standard_input
 from ..core._runtime.words import format_count
 from ..core._storage import open_ledger
 from ..core._storage._ledger import is_done
+from ..core._storage.drafts import DRAFT_SUFFIX
+from ..core._storage.location import find_latest
 from ..errors import ParameterError
 from ..store import open_velocity
 from . import style
@@ -50,7 +52,8 @@ def block_map(store: Any, *, title: str | None = None, path: str | Path | None =
     StoreError
         Not an ogive store.
     """
-    books, plan = open_ledger(store)
+    latest = find_latest(store)
+    books, plan = open_ledger(latest)
     spans = plan.spans()
     rows = books.rows()
     done = {row["block"] for row in rows if is_done(row, plan, spans)}
@@ -58,7 +61,8 @@ def block_map(store: Any, *, title: str | None = None, path: str | Path | None =
     tiles: dict[tuple[int, ...], list[str]] = {}
     for key in spans:
         tiles.setdefault(tuple(int(k) for k in key.split("."))[-2:], []).append(key)
-    geobox = grid.geobox_of(open_velocity(store, partial=True))
+    shown = latest.name if latest.name.endswith(DRAFT_SUFFIX) else store
+    geobox = grid.geobox_of(open_velocity(shown, partial=True))
     left, _, _, top = style.extent(geobox)
     size = abs(geobox.resolution.x)
     figure, ax = style.map_figure(geobox)

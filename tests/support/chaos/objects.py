@@ -9,7 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from ogive.core._storage import ledger
-from ogive.core._storage._ledger import COMPUTATION, PLAN, TEMPLATE
+from ogive.core._storage._ledger import COMPUTATION, PLAN, TEMPLATE, WRITE_ID
 from ogive.core._storage.lock import BLOCKS
 from ogive.store import write
 from ogive.store._verify import verify
@@ -65,7 +65,7 @@ class _Store:
             block = block_of.get(key, "")
             self.files[file] = (block, key.split("/")[0] if block else key)
         for file in sorted(p for p in self._beside.iterdir() if p.name != BLOCKS):
-            own = file.name in (PLAN, TEMPLATE, COMPUTATION)
+            own = file.name in (PLAN, TEMPLATE, COMPUTATION, WRITE_ID)
             self.files[file] = ("", f"ledger/{file.name}") if own else (file.name.removesuffix(".json"), "")
 
     @property
@@ -177,7 +177,7 @@ def _swap(files: list[Path], data: list[bytes], draw: random.Random) -> None:
 
 DAMAGES = {
     # Stores of older releases have no note, so one that is missing is no fault.
-    "missing": Damage(_lose, of=lambda file: file.name != COMPUTATION),
+    "missing": Damage(_lose, of=lambda file: file.name not in (COMPUTATION, WRITE_ID)),
     "torn": Damage(_tear),
     "bit flipped": Damage(_flip),
     "metadata garbled": Damage(_garble, of=lambda file: file.suffix in (".json", ".zip")),

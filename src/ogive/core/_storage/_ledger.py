@@ -5,6 +5,7 @@
     <store>.ledger/<block>.json    one row per block: status, checksum of each object, seconds, memory; or why it failed
     <store>.ledger/computation.txt what the blocks are computed from: checksums of functions and values
     <store>.ledger/next.*          the same three of a store that is being extended, until it is
+    <store>.ledger/write_id.txt    a random name, which changes whenever stored values do; an append keeps it
 
 A row is written after all objects of its block, so "done" means that the whole block is on the disk. The plan and the
 rows carry their own checksums; a row that fails its check is treated as missing.
@@ -22,6 +23,7 @@ from functools import lru_cache
 from itertools import accumulate, product
 from math import prod
 from typing import Any, NamedTuple
+from uuid import uuid4
 
 from ...errors import StoreError
 from .._advice import advise, register_stored
@@ -49,6 +51,7 @@ PRESENT, NEXT = (
 )
 """The files of a store's current state, and of the state to which it is being extended."""
 PLAN, COMPUTATION, TEMPLATE = PRESENT
+WRITE_ID = "write_id.txt"
 _ROW_KEYS = {"done": {"span", "job", "objects"}, "failed": {"span", "job", "error"}, "growing": {"span", "job", "kept"}}
 """The keys that a row must have, by its status."""
 _REQUIRED_ATTRIBUTES = {"schema_version", "kind"}
@@ -235,6 +238,17 @@ class Ledger:
         self.target = target
         self.storage = target.sidecar(".ledger")
 
+    def read_write_id(self) -> str:
+        """Read the id of the write that made the stored values; "" if there is none, as up to version 0.4.0."""
+        try:
+            return digest(self.storage.get(WRITE_ID))[:32]
+        except FileNotFoundError:
+            return ""
+
+    def renew_write_id(self) -> None:
+        """Tell open datasets, and stores that were computed from this one, that its values are about to change."""
+        self.storage.put(WRITE_ID, seal({"id": uuid4().hex}))
+
     def plan(self, files: LedgerFiles = PRESENT) -> Plan | None:
         """Read the plan, or the `NEXT` one; None if there is none.
 
@@ -375,7 +389,7 @@ _unseal_cached = lru_cache(2)(unseal)
 
 def _parse_plan(data: bytes, name: str) -> Plan:
     content = dict(_unseal_cached(data))
-    _check_schema(name, content.pop("schema_version"))
+    check_schema(name, content.pop("schema_version"))
     content |= {"dims": tuple(content["dims"]), "chunks": tuple(map(tuple, content["chunks"]))}
     if "tiles" in content:
         content["tiles"] = tuple(map(tuple, content["tiles"]))
@@ -413,11 +427,12 @@ def attributes_of(target: Storage) -> dict[str, Any]:
             rule="is not an ogive store" if target.exists() else "does not exist",
             fix="choose another path; ogive never touches what it did not write",
         )
-    _check_schema(target.name, attrs["schema_version"])
+    check_schema(target.name, attrs["schema_version"])
     return attrs
 
 
-def _check_schema(name: str, version: Any) -> None:
+def check_schema(name: str, version: Any) -> None:
+    """Raise a StoreError for a schema that this version cannot read."""
     if not isinstance(version, int) or not _OLDEST_SCHEMA <= version <= SCHEMA_VERSION:
         newer = isinstance(version, int) and version > SCHEMA_VERSION
         raise StoreError(
@@ -432,6 +447,12 @@ def _check_schema(name: str, version: Any) -> None:
 def is_store(target: Storage) -> bool:
     """Return whether the storage holds an ogive store of any schema."""
     return _read_attributes(target).keys() >= _REQUIRED_ATTRIBUTES
+
+
+def is_finished(target: Storage) -> bool:
+    """Return whether the storage holds an ogive store that is not being written."""
+    attrs = _read_attributes(target)
+    return attrs.keys() >= _REQUIRED_ATTRIBUTES and attrs.get(STATUS) != WRITING
 
 
 def has_lost_root(target: Storage) -> bool:

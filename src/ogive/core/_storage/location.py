@@ -1,12 +1,14 @@
 """Find a store by its path, URL or repository, and read its progress from the ledger."""
 
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from ...errors import StoreError
 from .._inputs.arguments import accepts_text
 from .._inputs.untrusted import wrap_parse_errors
-from ._ledger import Ledger, Plan, attributes_of, count_blocks
+from ._ledger import Ledger, Plan, attributes_of, count_blocks, is_store
+from .drafts import locate_draft
 from .icechunk import snapshot_of
 from .objects import Bucket, Folder, Storage, folder_or_bucket
 
@@ -34,6 +36,7 @@ def status(path: "str | Path | icechunk.Repository") -> dict[str, int]:
     """Return the progress of a store: the number of its `blocks`, and how many of them are `done` and `failed`.
 
     While a store is being extended, the counts are those of the extended store, and `new` counts the added pairs.
+    While it is being replaced, they are those of its successor.
 
     The key `unreadable`, if present, counts the permanently unreadable scenes, whose pairs are flagged.
 
@@ -45,13 +48,24 @@ def status(path: "str | Path | icechunk.Repository") -> dict[str, int]:
         Not an ogive store.
     """
     with wrap_parse_errors(str(path), StoreError):
-        store_ledger, plan = open_ledger(path)
+        store_ledger, plan = open_ledger(find_latest(path))
         return count_blocks(store_ledger, plan)
 
 
 def ledger(path: "str | Path | icechunk.Repository") -> list[dict[str, Any]]:
     """Return all ledger rows of a store in block order, skipping those that cannot be read."""
-    return Ledger(storage_of(path)).rows()
+    return Ledger(find_latest(path)).rows()
+
+
+def find_latest(path: "str | Path | icechunk.Repository") -> Storage:
+    """Return the draft that is to replace a store; without one, the store itself."""
+    target = storage_of(path)
+    if isinstance(target, Folder | Bucket):
+        draft = locate_draft(target)
+        with suppress(StoreError):  # a server may refuse to say that an object is missing
+            if is_store(draft) and Ledger(draft).plan() is not None:
+                return draft
+    return target
 
 
 def open_ledger(path: "str | Path | Storage | icechunk.Repository") -> tuple[Ledger, Plan]:

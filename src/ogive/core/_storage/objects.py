@@ -11,12 +11,13 @@ import re
 import shutil
 import sys
 import uuid
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import asdict
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
+from urllib.parse import unquote
 
 import obstore
 from obstore.exceptions import AlreadyExistsError, BaseError, PreconditionError
@@ -256,7 +257,20 @@ class Bucket(Storage):
             return self._send(lambda: sorted(entry["path"] for chunk in obstore.list(self.store) for entry in chunk))
 
     def clear(self) -> None:
-        map_keys(self.delete, self.objects(), self)
+        self.delete_all(self.objects())
+
+    def delete_all(self, keys: Collection[str]) -> None:
+        """Delete many objects; S3 takes a thousand in one request."""
+        if self.service != "s3":
+            map_keys(self.delete, keys, self)
+        elif keys:
+            with self._wrap_write_errors(min(keys)):
+                self._send(lambda: obstore.delete(self.store, list(keys)))
+
+    def copy(self, key: str, new_key: str) -> None:
+        """Let the server copy an object."""
+        with self._wrap_write_errors(new_key):
+            self._send(lambda: obstore.copy(self.store, key, new_key))
 
     def zarr(self) -> Any:
         from zarr.storage import ObjectStore
@@ -345,6 +359,16 @@ def put_all(storage: Storage, objects: Mapping[str, bytes]) -> None:
     entries = list(objects.items())
     for first in range(0, len(entries), _MAX_OPEN_FILES):
         storage.put_batch(dict(entries[first : first + _MAX_OPEN_FILES]))
+
+
+def copy_all(source: Storage, target: Storage, keys: Iterable[str]) -> None:
+    """Copy objects to a storage beside their own. S3 does that itself; elsewhere they pass through this process."""
+    if isinstance(source, Bucket) and source.service == "s3":
+        parent = Bucket(source.name.rpartition("/")[0])
+        old, new = (unquote(storage.name.rpartition("/")[2]) for storage in (source, target))
+        map_keys(lambda key: parent.copy(f"{old}/{key}", f"{new}/{key}"), keys, parent)
+    else:
+        map_keys(lambda key: target.put(key, source.get(key)), keys, target)
 
 
 def _read_file(path: Path) -> bytes:

@@ -6,6 +6,7 @@ sees, before it gets a block.
 """
 
 import logging
+import os
 import re
 from collections.abc import Iterable, Iterator
 from pathlib import Path, PurePosixPath
@@ -20,6 +21,7 @@ from ...core._advice import advise
 from ...core._inputs.urls import is_url
 from ...core._runtime.words import format_count
 from ...core._storage._ledger import PLAN, ROOT
+from ...core._storage.drafts import locate_draft
 from ...core._storage.icechunk import Snapshot, Versions
 from ...core._storage.objects import Folder, Storage
 from ...core.blocks import find_jobs
@@ -52,7 +54,11 @@ class SharedStore(LocalStore):
             raise StoreError(
                 str(self.root),
                 rule="is not there, or this worker does not see it",
-                fix=advise(SHARED_FOLDER_FIX, "compute here: {dask.config.set(scheduler='threads')}"),
+                fix=advise(
+                    SHARED_FOLDER_FIX,
+                    "compute here: {dask.config.set(scheduler='threads')}",
+                    "open it again, if it is being replaced",
+                ),
             )
         return data
 
@@ -112,6 +118,16 @@ def find_scene_files(ds: xr.Dataset) -> dict[tuple[str, str], tuple[SceneStack, 
     }
 
 
+def list_deleted_scenes(ds: xr.Dataset) -> set[str]:
+    """Return the ids of the scenes that a dataset reads from local files which are gone."""
+    deleted = set()
+    for (name, _), (stack, scene, asset) in find_scene_files(ds).items():
+        # A reader may know paths that the file system does not, such as those into an archive.
+        if not (is_url(asset.href) or Path(asset.href).exists() or is_readable(stack, scene, asset)):
+            deleted.add(name)
+    return deleted
+
+
 def _is_readable(stack: SceneStack, scene: Scene, asset: Asset) -> bool:
     if not is_url(asset.href):
         return Path(asset.href).exists()
@@ -127,8 +143,9 @@ def _sample_target_file(target: Storage) -> str:
     if isinstance(target, Snapshot):
         folder = _repository_folder(target.versions)
         return "" if folder is None else next(map(str, folder.iterdir()), "")
-    ledger = target.sidecar(".ledger")
-    return str(ledger.path / PLAN) if isinstance(ledger, Folder) else ""
+    if not isinstance(target, Folder):
+        return ""
+    return _first_existing(f"{store.name}.ledger{os.sep}{PLAN}" for store in (target, locate_draft(target)))
 
 
 def _repository_folder(versions: Versions) -> Path | None:

@@ -1,0 +1,64 @@
+"""Whether the map or the series of a run is older than its pairs, as during an update, or after a killed one."""
+
+import logging
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import xarray as xr
+
+from ..core import provenance
+from ..core._inputs.untrusted import parse_error_classes
+from ..core._storage import storage_of
+from ..core._storage._ledger import attributes_of
+from ..core._storage.paths import as_path
+from ..errors import StoreError, command
+
+log = logging.getLogger("ogive")
+
+_RESULTS = ("map.zarr", "series.zarr")
+_FITS = (provenance.MAP_FIT, provenance.MAP_STEP, "invert")
+"""The steps in which a run's pairs, map and series rightly differ."""
+
+
+def find_age_error(path: str | Path, attrs: Mapping[Any, Any]) -> StoreError | None:
+    """Return an error if these are the attributes of a run's map or series, and the pairs beside it are newer."""
+    with suppress(*parse_error_classes(StoreError, OSError)):  # there are no pairs to compare with
+        store = as_path(path)
+        if store.name in _RESULTS and store.with_name("run.json").is_file():
+            pairs = attributes_of(storage_of(store.with_name("velocity.zarr")))
+            if _is_older(provenance.of(attrs), provenance.of(pairs)):
+                fix = f"let the run or update finish; if it was stopped, {command('ogive', 'update', store.parent)}"
+                return StoreError(str(store), rule="is older than the pairs in velocity.zarr beside it", fix=fix)
+    return None
+
+
+def assert_same_age(path: str | Path, result: xr.Dataset | None) -> None:
+    """Raise the error of `find_age_error`, before a result is combined with the pairs."""
+    if result is not None and (error := find_age_error(path, result.attrs)):
+        raise error
+
+
+def warn_if_older(path: object, attrs: Mapping[Any, Any]) -> None:
+    """Log the error of `find_age_error`."""
+    if isinstance(path, str | Path) and (error := find_age_error(path, attrs)):
+        log.warning("%s", error)
+
+
+def _is_older(result: Mapping[str, Any], pairs: Mapping[str, Any]) -> bool:
+    """Compare the provenance of a result with that of pairs."""
+    return _describe_inputs(result) != _describe_inputs(pairs) or _read_version(result) < _read_version(pairs)
+
+
+def _describe_inputs(history: Mapping[str, Any]) -> list[Any]:
+    """Return the scenes, the number of appends and the cleaning in a provenance."""
+    cleaning = [step for step in history.get("steps", []) if step["step"] not in _FITS]
+    return [sorted(history["items"]), len(history.get("appended", ())), cleaning]
+
+
+def _read_version(history: Mapping[str, Any]) -> list[int]:
+    """Return the version of ogive that took the last step."""
+    versions = history["versions"]
+    return [int(part) for part in re.findall(r"\d+", versions.get(provenance.LATER_VERSION, versions["ogive"]))[:3]]
