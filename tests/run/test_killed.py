@@ -28,14 +28,14 @@ def counting(owner, name):
     real = getattr(owner, name)
     def counted(*arguments, **options):
         # The arrays and the rows of a store are written one like the other. Every other step is alone of its kind.
-        alike = re.search(r"(\\w+)\\.(zarr|tmp)(\\.ledger)?/\\w+/", str(arguments))
+        alike = re.search(r"(\\w+)\\.(zarr|tmp)(\\.ogive-next)?(\\.ledger)?/\\w+/", str(arguments))
         steps.append(alike[1] if alike else len(steps))
         if 0 < last[0] <= len(steps):
             os.kill(os.getpid(), signal.SIGKILL)
         return real(*arguments, **options)
     setattr(owner, name, counted)
 
-for owner, name in ((os, "replace"), (objects.Folder, "delete"), (objects.Folder, "clear")):
+for owner, name in ((os, "replace"), *((objects.Folder, name) for name in ("delete", "clear", "rename"))):
     counting(owner, name)
 
 def go(command):
@@ -81,6 +81,8 @@ assert xr.open_zarr(result / run.VELOCITY)["vx_image_offset"].any()
 for number in kills:
     restore()
     assert kill_at(number) == signal.SIGKILL, number
+    for name in (run.VELOCITY, run.MAP, run.SERIES) if is_update else ():
+        og.open_velocity(result / name).load()
     if is_complete(run.VELOCITY):
         found = [xr.open_zarr(result / run.VELOCITY)["vx"]]
         if is_complete("corrections.zarr"):

@@ -20,6 +20,7 @@ from ..core._inputs.untrusted import assert_codecs, wrap_parse_errors
 from ..core._storage import storage_of
 from ..core._storage._ledger import COMPLETE, STATUS, Ledger, attributes_of, is_store, make_loss_error
 from ..core._storage.objects import map_keys
+from ..core._storage.replaced import OpenedVersion
 from ..core._tokenize.graphs import STORE_PREFIX
 from ..errors import StoreError
 from .regional._tasks import has_object
@@ -60,6 +61,7 @@ class Pyramid:
 
     def __init__(self, path: str | Path) -> None:
         self._storage = storage_of(path)
+        self._version = OpenedVersion(Ledger(self._storage))
         self.name, store = self._storage.name, self._storage.zarr()
         with wrap_parse_errors(self.name, StoreError):
             root = zarr.open_group(store, mode="r", zarr_format=3)
@@ -110,7 +112,12 @@ class Pyramid:
             (to_y, from_y), (to_x, from_x) = _overlap(rows, row), _overlap(columns, column)
             values[name][:, to_y, to_x] = self._block(level, name, row, column)[:, from_y, from_x]
 
-        map_keys(copy, blocks, self._storage)
+        n_read = self._block.cache_info().misses
+        try:
+            map_keys(copy, blocks, self._storage)
+        finally:
+            if self._block.cache_info().misses > n_read:
+                self._assert_current()
         geobox = self.grids[level][rows.start : rows.stop, columns.start : columns.stop]
         maps = {
             name: (("time", "y", "x"), values[name], {**attrs, "grid_mapping": "mapping"})
@@ -118,6 +125,19 @@ class Pyramid:
         }
         attrs = {name: value for name, value in self._attrs.items() if name not in (*_PYRAMID, "labels")}
         return xr.Dataset(maps, {**self._dates, **grid.georeference(geobox)}, attrs | {LEVEL: level})
+
+    def is_source_of(self, lazy: xr.DataArray) -> bool:
+        """Test whether a variable was opened from this version of the mosaic, whose write id names its tasks."""
+        return any((self._version.write_id or "") in layer for layer in lazy.data.dask.layers)
+
+    def _assert_current(self) -> None:
+        """Raise if a finished mosaic has been updated since it was opened."""
+        try:
+            if self.is_complete:
+                self._version.assert_current()
+        except StoreError:
+            self._block.cache_clear()  # it may hold blocks of both versions
+            raise
 
     def _read_block(self, level: int, name: str, row: int, column: int) -> NDArray[Any]:
         y, x = (slice(k * BLOCK_CELLS, (k + 1) * BLOCK_CELLS) for k in (row, column))
@@ -199,6 +219,8 @@ def read_reduced(source: Any, max_cells: int) -> xr.Dataset | None:
     if not is_stored or not has_pyramid(source.encoding.get("source")):
         return None
     pyramid = Pyramid(source.encoding["source"])
+    if not all(pyramid.is_source_of(source[name]) for name in names):
+        return None
     geobox = grid.geobox_of(source)
     years = source["year"].values
     full = pyramid.grids[0]

@@ -20,9 +20,11 @@ from ._analyses.steps import write_analyses, write_masks
 from ._defaults.choices import UserKernel
 from ._prepare import check_output, prepare_for_output
 from ._reporting import report_run
+from ._rerun import has_finished_matches, prepare_rerun, search_again
 from ._run import client_of, find_and_save_ground, match_pairs, write_series
 from ._steps.cleaning import correct_and_filter
 from ._steps.mean import write_map
+from ._steps.overwrite import recover_stores
 from ._steps.warmup import compile_in_background
 from ._velocity import write_velocity
 from .config import RunConfig
@@ -88,15 +90,25 @@ def run_area(
     `tabulate_extra` is called when the stores are written, and returns further tables for the report.
     """
     check_output(config)
+    recover_stores(config.output)
     with ExitStack() as stack:
         # Preparing already matches a few pairs, to learn the speed of the ice.
         stack.enter_context(compile_in_background(has_series=config.invert is not None))
         stack.enter_context(keep_searches(config.output, renew=overwrite))
         # The cluster starts with its first work, which is either many previews or the matching.
         get_client = cache(lambda: stack.enter_context(client_of(config, client)))
-        prepared = prepare_for_output(config, items=items, kernel=kernel, overwrite=overwrite, get_client=get_client)
-        write_options = {"client": get_client(), **options}
-        matches = match_pairs(prepared, overwrite=overwrite, **write_options)
-        variables = {"matches": matches, "analyses": prepared.analyses}
-        stores = execute(STEPS_AFTER_MATCHING, prepared.config, variables, write_options)
+        rerun = None
+        if not overwrite and items is None and kernel is None and has_finished_matches(config):
+            items = search_again(config)
+            rerun = prepare_rerun(config, items)
+        if rerun is None:
+            prepared = prepare_for_output(
+                config, items=items, kernel=kernel, overwrite=overwrite, get_client=get_client
+            )
+            matches = match_pairs(prepared, overwrite=overwrite, client=get_client(), **options)
+            config, analyses = prepared.config, prepared.analyses
+        else:
+            config, matches, analyses = rerun
+        variables = {"matches": matches, "analyses": analyses}
+        stores = execute(STEPS_AFTER_MATCHING, config, variables, {"client": get_client(), **options})
         return report_run(as_path(config.output), matches, stores["velocity"], stores["series"], tabulate_extra())

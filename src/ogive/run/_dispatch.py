@@ -12,6 +12,7 @@ from ..core._runtime.progress import show_steps
 from ..core._storage.paths import as_path
 from ..cube import usable_share
 from ..errors import ParameterError, command
+from ..store._ages import assert_same_age
 from ._advice import RUN_FILE
 from ._analyses.steps import prepare_analyses, write_analyses, write_masks
 from ._chain import run_area
@@ -109,6 +110,7 @@ def analyse(config: RunConfig, *, client: "Client | None" = None, progress: bool
         log.warning(text, command("ogive", "update", "run.yaml"))
     has_series = is_finished_store(output / SERIES) and config.invert is not None
     series = store.open_velocity(output / SERIES) if has_series else None
+    assert_same_age(output / SERIES, series)
     write_analyses(config, analyses, series, client=client, progress=progress)
 
 

@@ -61,6 +61,7 @@ from ._steps.ice import (
     read_step,
     restore_ice,
 )
+from ._steps.only_copy import assert_reproducible
 from ._steps.outlines import assume_ice, may_assume_ice, restore_outlines
 from ._steps.previews import GetClient
 from ._steps.scenes import list_matched_scenes, select_items
@@ -145,7 +146,9 @@ def _prepare_to_resume(
         with suppress(ParameterError):  # a damaged run.json is rewritten; `write` still compares the store
             change = find_changed_setting(config, read_saved_config(output), items)
             refuse_change(change, StoreError)
-    return prepare_matching(config, items=items, kernel=kernel, get_client=get_client)
+    prepared = prepare_matching(config, items=items, kernel=kernel, get_client=get_client)
+    assert_reproducible(output, prepared.matches)
+    return prepared
 
 
 def _prepare_anew(
@@ -220,7 +223,7 @@ def prepare_matching(
         matches = flag_other_cells(matches, cells)
 
     # 4. The later steps.
-    _try_later_steps(config, matches)
+    try_later_steps(config, matches)
     analyses = prepare_analyses(config, matches, partial(select_items, scenes.items, cube), read_pixels=check)
     paired_ids = {*pairs["id1"], *pairs["id2"]}
     return PreparedRun(
@@ -359,7 +362,7 @@ def pairs_of(
     return radar.without_melt(cube, pairs, stable.ice, crs=stable.crs, max_change=config.max_backscatter_change)
 
 
-def _try_later_steps(config: RunConfig, matches: xr.Dataset) -> None:
+def try_later_steps(config: RunConfig, matches: xr.Dataset) -> None:
     """Build the later steps on the lazy matches, so that a wrong filter or period fails now and not hours later."""
     has_own_filters = config.filters != RunConfig.model_fields["filters"].default
     filtered = apply_filters(config, matches) if has_own_filters else matches

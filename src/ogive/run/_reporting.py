@@ -13,9 +13,11 @@ from ..core._advice import advise_in
 from ..core._datasets.axes import sort_pairs
 from ..core._inputs.arguments import accepts_text
 from ..core._runtime.progress import begin_step
+from ..core._storage.drafts import DRAFT_SUFFIX
 from ..core._storage.paths import AnyPath, as_path
 from ..core._velocity.corrections import drop_map
 from ..errors import ParameterError, command
+from ..store._ages import assert_same_age
 from ..track._image_faults import REPEATED_IMAGE
 from . import summary
 from ._advice import RUN_FILE
@@ -81,11 +83,12 @@ def report(output: str | Path, *, extra: dict[str, pd.DataFrame] | None = None) 
     Raises
     ------
     StoreError
-        The run is not finished.
+        The run or its last update is not finished.
     ParameterError
         The folder holds no run.
     """
     config, _, series = open_results(output)
+    assert_same_age(as_path(output) / SERIES, series)
     raw = store.open_store(as_path(output) / MATCHES)
     velocity = store.open_store(as_path(output) / VELOCITY)
     return _report_stores(config, raw, velocity, series, extra=extra)
@@ -246,7 +249,8 @@ def open_results(output: str | Path) -> tuple[RunConfig, xr.Dataset, xr.Dataset 
     velocity = store.open_velocity(output / VELOCITY)
     # Ignore a series left by an earlier run if the current settings produce none.
     unchecked = drop_map(velocity)  # so that the plan reads no vector
-    has_series = (output / SERIES).exists() and plan_series(config, unchecked).series is not None
+    is_stored = any((output / name).exists() for name in (SERIES + DRAFT_SUFFIX, SERIES))
+    has_series = is_stored and plan_series(config, unchecked).series is not None
     series = store.open_velocity(output / SERIES) if has_series else None
     return config, velocity, series
 

@@ -20,6 +20,7 @@ from ..core._storage._ledger import is_store
 from ..core._storage.paths import AnyPath, as_path, delete_file, put_file
 from ..errors import StoreError, command
 from ..scenes._remote.kept import keep_searches
+from ..store._write import remove_if_different
 from ._advice import OUTPUT
 from ._analyses.steps import write_store
 from ._defaults.choices import save_choices
@@ -71,6 +72,8 @@ def match_pairs(prepared: PreparedRun, *, overwrite: bool = False, **options: An
         assert_room(client, cost)
         if overwrite:
             clear_results(config)
+            # Old matches must not outlive their choices and masks, so they do not wait for the new ones.
+            remove_if_different(prepared.matches, storage_of(path))
         _save_decisions(prepared, is_resumed=is_resumed)
         with keep_searches(config.output) as searches:
             searches.will_resume = True

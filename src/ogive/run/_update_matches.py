@@ -51,6 +51,7 @@ from ._steps.cells import flag_other_cells, restore_cells
 from ._steps.extension import Matcher, StoredMatches
 from ._steps.ice import Ice, load_mask, rasterize_ice, read_history, read_step, restore_ice
 from ._steps.memory import explain_run
+from ._steps.only_copy import assert_reproducible
 from ._steps.scenes import make_image_grid, select_items
 from ._steps.sharing import compute_here, share_rasters
 from ._steps.stored_pairs import (
@@ -115,6 +116,8 @@ def update_matches(config: RunConfig, write_options: dict[str, Any]) -> UpdatedM
     matcher = _make_matcher(config, kernel, cube, stored, table, row_of_pair, write_options)
     if not stored.is_complete:
         _assert_pairs_found(stored, row_of_pair)
+        with suppress_log():  # the pairs are set up again below
+            assert_reproducible(output, matcher.track(cube, stored.pairs, 0, stored.batch))
         stored.finish(matcher, restore_stored_cube(config, cube))
 
     is_matched = stored.recognise_pairs(cube)

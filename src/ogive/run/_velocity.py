@@ -19,7 +19,7 @@ from ..core import provenance
 from ..core._datasets.axes import sort_pairs
 from ..core._runtime.progress import begin_step
 from ..core._storage import storage_of
-from ..core._storage._ledger import Ledger
+from ..core._storage._ledger import Ledger, attributes_of, is_store
 from ..core._storage.paths import as_path
 from ..core._velocity.corrections import CELL_SUMMARY, CORRECTIONS, IS_STUCK
 from ..invert import apply_mean_map
@@ -74,12 +74,12 @@ def _write_corrected(config: RunConfig, velocity: xr.Dataset, options: dict[str,
     # Left lazy, these layers would make one block of each tile read all pairs.
     corrected = corrected.assign(corrected[list(CELL_SUMMARY)].compute().data_vars.variables)
 
-    # Earlier offsets must never lie beside pairs that are corrected, and earlier pairs never without their offsets.
+    # Old corrections fit no new pairs. But the pairs of version 0.3.0 are wrong without theirs, up to the swap.
     corrections = storage_of(output / CORRECTIONS)
-    if corrections.exists():
-        store.remove(storage_of(output / VELOCITY))
+    if is_store(corrections) and attributes_of(corrections).get("title") == _CORRECTIONS_ATTRIBUTES["title"]:
         store.remove(corrections)
     write_store(config, _chunk_maps(corrected, filtered), VELOCITY, overwrite=True, resume=True, **options)
+    store.remove(corrections)
 
 
 def _write_empty_corrections(config: RunConfig, corrected: xr.Dataset, options: dict[str, Any]) -> None:

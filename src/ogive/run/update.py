@@ -20,17 +20,19 @@ from ..core._runtime.progress import show_steps
 from ..core._storage import storage_of
 from ..core._storage._ledger import attributes_of
 from ..core._storage.paths import as_path
-from ..errors import ParameterError
+from ..errors import PairError, ParameterError, SearchError
 from ..scenes._remote.kept import keep_searches
 from ..track import stack_of
 from ._advice import RUN_FILE, UPDATE
 from ._chain import STEPS_AFTER_MATCHING, Step, execute
 from ._dispatch import run
 from ._reporting import report
+from ._rerun import prepare_update_without_images
 from ._run import client_of, find_and_save_ground
 from ._schema.region import is_region, read_saved_run
+from ._steps.only_copy import list_finished_results
 from ._steps.outlines import restore_outlines
-from ._steps.overwrite import SERIES_NEXT
+from ._steps.overwrite import SERIES_NEXT, recover_stores
 from ._steps.records import is_report_outdated
 from ._steps.sharing import restore_settings_files
 from ._steps.stable import has_settled_ground
@@ -88,7 +90,8 @@ def update(config: RunConfig | str | Path, *, client: "Client | None" = None, pr
     that have changed, and settings that cannot apply to the old pairs: a larger area, and `leave_out`.
 
     Stable ground that the run has found is reused. The corrected pairs, the mean map and the series are computed anew
-    from all matches.
+    from all matches. Each replaces its old store only when it is finished; a dataset that was opened before then asks
+    to be opened again.
     """
     config = _read_config(config)
     if config.region.wanted:
@@ -96,14 +99,21 @@ def update(config: RunConfig | str | Path, *, client: "Client | None" = None, pr
             raise ParameterError(config.output, rule="holds no run of a region", fix="ogive run run.yaml")
         with keep_searches(config.output, renew=True):
             return run(config, client=client, progress=progress)
+    recover_stores(config.output)
     config = restore_outlines(apply_stored_defaults(config))
     output = as_path(config.output)
     _check_updatable(config)
     with show_steps("", progress), client_of(config, client) as client, keep_searches(config.output, renew=True):
         write_options = {"client": client, "progress": progress, "workers": config.workers}
-        updated = update_matches(config, write_options)
+        try:
+            matches, analyses = update_matches(config, write_options)
+        except (SearchError, PairError):
+            rerun = prepare_update_without_images(config)
+            if rerun is None:
+                raise
+            _, matches, analyses = rerun
         store.remove(storage_of(output / SERIES_NEXT))
-        variables = {"matches": updated.matches, "analyses": updated.analyses}
+        variables = {"matches": matches, "analyses": analyses}
         stores = execute(_list_steps(), config, variables, write_options)
         if is_report_outdated(output):
             return report(output)
@@ -131,6 +141,9 @@ def _check_updatable(config: RunConfig) -> None:
     """Raise a ParameterError if the output has no matches, or if they or the settings use stacks."""
     output = as_path(config.output)
     matches = storage_of(output / MATCHES)
+    if not matches.exists() and list_finished_results(output):
+        fix = f"put {MATCHES} and its ledger back, or make a new run in another folder; these results stay valid"
+        raise ParameterError(str(output), rule=f"cannot be updated without its {MATCHES}", fix=fix)
     if not matches.exists():
         raise ParameterError(str(output), rule="holds no run", fix="ogive run run.yaml")
     history = json.loads(attributes_of(matches).get("provenance", "{}"))

@@ -14,6 +14,7 @@ import ogive as og
 from ogive import cli, flags
 from ogive.core._storage import storage_of
 from ogive.errors import ParameterError, StoreError
+from ogive.products._levels import Pyramid, read_reduced
 from ogive.products.regional._block import compute_block
 from ogive.products.regional._table import FAILED
 from ogive.products.regional._vectors import UnitState
@@ -192,6 +193,29 @@ def test_damaged_and_deleted_products_are_made_again(project, clean):
     shutil.rmtree(project.output / "units" / EAST / "matches.zarr")
     og.update(project.output.parent / "run.yaml", progress=False)
     assert_same(project.products(), clean.products())
+
+
+def test_a_mosaic_stays_if_matches_and_scenes_of_a_unit_are_gone(project, scenes, clean):
+    shutil.copytree(clean.output, project.output)
+    shutil.rmtree(project.output / "units" / EAST / "matches.zarr")
+    first = min(item.datetime for item in scenes.items if EAST in item.id)
+    project.offer(leave_out=lambda item: EAST in item.id and item.datetime == first)
+    before = project.products()
+    with pytest.raises(StoreError, match=f"unit {EAST}.*cannot make again.*{first.date()}"):
+        project.run()
+    assert_same(project.products(), before)
+
+
+def test_an_open_mosaic_notices_that_blocks_were_renewed(project, clean):
+    shutil.copytree(clean.output, project.output)
+    path = project.output / "mosaic.zarr"
+    opened, pyramid = og.open_store(path), Pyramid(path)
+    (project.output / "mosaic.zarr.ledger/0.0.1.json").unlink()
+    project.run()
+    assert read_reduced(opened, 100) is None
+    for read in (opened.compute, lambda: pyramid.read(pyramid.fit(pyramid.grids[0].boundingbox, 100))):
+        with pytest.raises(StoreError, match="open it again"):
+            read()
 
 
 @pytest.mark.long

@@ -68,6 +68,7 @@ class MosaicStore:
         if is_new:
             remove(target)
             self._ledger.put_plan(replace(plan, drafting=True))
+            self._ledger.renew_write_id()
         if is_new or stored is None or stored.objects != plan.objects:
             stored = self._ledger.put_template(plan, objects)
             put_all(target, {key: data for key, data in objects.items() if key != ROOT})
@@ -98,6 +99,7 @@ class MosaicStore:
         if todo:
             # The root first: a store that lacks a block must not look complete for a moment.
             ledger.target.put(ROOT, mark_unfinished(self._root))
+            ledger.renew_write_id()
         for key in rows.keys() & todo:
             ledger.drop_row(key)
 

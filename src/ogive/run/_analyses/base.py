@@ -161,6 +161,10 @@ class Analysis(ABC):
         Only the grid and the dates of `velocity` may be used. `config.output` may be a temporary folder.
         """
 
+    def list_scene_days(self) -> dict[str, str]:
+        """Return the day of each scene that the analysis reads, by id."""
+        return {}
+
     def hash_scenes(self) -> str:
         """Hash the scenes that the results come from; "" if no image is read."""
         return ""

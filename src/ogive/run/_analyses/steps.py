@@ -11,7 +11,7 @@ from ... import store
 from ...core._storage import storage_of
 from ...core._storage._ledger import Ledger
 from ...core._storage.paths import as_path
-from ...errors import ParameterError, command
+from ...errors import ParameterError, StoreError, command, join_names
 from ...store._lost import is_intact
 from .._steps import records
 from .._steps.fronts import remove_fronts
@@ -44,9 +44,24 @@ def prepare_analyses(
     analyses = {}
     scenes = Scenes(config, velocity, find_items)
     for name in _list_wanted(config):
-        is_known = _has_same_inputs(config, name, load_record(config.output, name))
+        record = load_record(config.output, name)
+        is_known = _has_same_inputs(config, name, record)
         analyses[name] = _CLASSES[name](config, velocity, scenes, read_pixels=read_pixels and not is_known)
+        if record.scene_days and (days := analyses[name].list_scene_days()):
+            _assert_scenes_remain(config, name, record, set(days.values()))
     return analyses
+
+
+def _assert_scenes_remain(config: RunConfig, name: str, record: Record, days: set[str]) -> None:
+    """Refuse to renew an analysis from the scenes of these days, if that would drop the results of other days."""
+    gone = {scene for scene, day in record.scene_days.items() if day not in days} - set(config.search.leave_out)
+    if gone:
+        raise StoreError(
+            config.output,
+            rule=f"holds results of the section {name} whose images can no longer be found",
+            value=join_names(sorted(gone)),
+            fix="put the images back, or name them in search.leave_out to drop their results",
+        )
 
 
 def check_result_names(config: RunConfig) -> None:
@@ -104,6 +119,7 @@ def write_analyses(
             "inputs": inputs,
             "velocity": _hash_velocity(config),
             "scenes": scenes,
+            "scene_days": analyses[name].list_scene_days(),
         }
         save_record(output, name, results.record.model_copy(update=finished))
 

@@ -85,7 +85,7 @@ def restore_outlines(config: RunConfig) -> RunConfig:
     A run that was begun by an earlier version of ogive has saved no such choice, and assumes no outlines.
     """
     choices = load_choices(config.output) if may_assume_ice(config) else None
-    if choices is None or choices.polygon is None:
+    if choices is None or choices.polygon is None or not (as_path(config.output) / MATCHES).exists():
         return config
     try:
         matches = store.open_velocity(as_path(config.output) / MATCHES, partial=True)

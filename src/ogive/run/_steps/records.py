@@ -48,6 +48,8 @@ class Record(BaseModel):
         Checksums of its settings, of its input files and of the run's velocities; empty until it is finished.
     scenes : str
         Checksum of the scenes, if it reads images.
+    scene_days : dict of str to str
+        The day of each of those scenes, by id.
     problems : list of str
         The results that could not be computed, and why.
     methods : str
@@ -61,6 +63,7 @@ class Record(BaseModel):
     inputs: str = ""
     velocity: str = ""
     scenes: str = ""
+    scene_days: dict[str, str] = {}
     problems: list[str] = []
     methods: str = ""
     facts: dict[str, Any] = {}

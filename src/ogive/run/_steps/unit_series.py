@@ -1,6 +1,6 @@
 """Time series in a region: the pairs of each unit (a tile, or a path and row) are inverted as in an ordinary run."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Sequence
 from importlib.metadata import version
 
 import numpy as np
@@ -27,7 +27,7 @@ from .parallax import correct_parallax
 from .series import plan_series
 
 _RECORD = "series"
-"""Name of the state file that holds, for each unit, the checksum of the inputs with which its series was begun."""
+"""Name of the state file that holds, for each unit, the checksum of the inputs of its finished series."""
 
 
 def wants_series(config: RunConfig) -> bool:
@@ -50,13 +50,14 @@ def renew_series(
     wanted = [unit for unit in units if unit.matches and wants_series(config)]
     settings = dict(config.invert or {})
     inputs = {unit.area.name: hash_values(hash_pairs(unit), settings, version("ogive")) for unit in wanted}
-    remove_outdated_series(output, inputs)
+    finished = remove_other_series(output, inputs)
     for name in inputs:
         path = f"{output.name}/{UNITS}/{name}/{SERIES}"
-        if is_intact(storage_of(path)):
+        if finished[name] == inputs[name] and is_intact(storage_of(path)):
             reasons[name] = ""
             continue
         begin_step(f"computing the time series of {name}")
+        write_state(output, _RECORD, finished | {name: ""})
         pairs, ice, glacier_numbers = open_unit(name)
         pairs = correct_parallax(pairs)
         mask = masks.as_mask(ice, pairs, "ice").assign_coords({OUTLINE: (("y", "x"), glacier_numbers)})
@@ -80,15 +81,20 @@ def renew_series(
                 resume=True,
                 where=ice,
             )
+        else:
+            store.remove(storage_of(path))
         executor.check_lock()
+        finished[name] = inputs[name]
+        write_state(output, _RECORD, finished)
     return reasons
 
 
-def remove_outdated_series(output: Storage, inputs: Mapping[str, str]) -> None:
-    """Delete the series of each unit whose inputs have changed, and save `inputs`, the new checksums by unit."""
-    begun = read_state(output, _RECORD)
-    for name in begun.keys() | inputs.keys():
-        if begun.get(name) != inputs.get(name):
-            store.remove(storage_of(f"{output.name}/{UNITS}/{name}/{SERIES}"))
-    if begun != inputs:
-        write_state(output, _RECORD, dict(inputs))
+def remove_other_series(output: Storage, names: Collection[str]) -> dict[str, str]:
+    """Delete the series of all units but these. Return the recorded checksum of each of these; "" if there is none."""
+    recorded = read_state(output, _RECORD)
+    for name in recorded.keys() - set(names):
+        store.remove(storage_of(f"{output.name}/{UNITS}/{name}/{SERIES}"))
+    kept = {name: recorded.get(name, "") for name in names}
+    if kept != recorded:
+        write_state(output, _RECORD, kept)
+    return kept

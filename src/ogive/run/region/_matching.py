@@ -22,13 +22,19 @@ from ...core._runtime.words import format_count
 from ...core._storage import open_ledger, storage_of
 from ...core._storage._ledger import COMPLETE, STATUS, attributes_of, is_store
 from ...core._storage.objects import Storage, UnwritableError
-from ...errors import ClusterError, PairError, join_names
+from ...errors import ClusterError, PairError, StoreError, join_names
+from ...products.regional._registration.table import ROCK, read_table
 from ...products.regional._tasks import Executor, Failure, describe_error
+from ...products.regional.layout import MOSAIC
+from ...store._lost import is_intact
+from ...store._restore import recover
+from ...store._write import remove_if_different
 from ...track import track
 from ...track._geometries import restore_geometries
 from ...track.blocks import BATCH
 from .._fallbacks import warn_of_fallbacks
 from .._steps.extension import IsMatched, Matcher, StoredMatches
+from .._steps.only_copy import make_only_copy_error
 from .._steps.stored_pairs import PairIds, list_pair_ids
 from ..config import RunConfig
 from ._ice import select_shapes
@@ -97,6 +103,24 @@ def match_units(
     for name, problem in problems.items():
         outcomes[name] = replace(outcomes[name], problem=problem)
     return outcomes
+
+
+def assert_units_reproducible(plan: RegionPlan, output: Storage) -> None:
+    """Refuse to renew a mosaic if both the matches of a unit and some of their scenes are gone."""
+    if not is_store(storage_of(f"{output.name}/{MOSAIC}")):
+        return
+    for name, unit in plan.members.items():
+        # A unit without a table has no part in the mosaic, and one with a damaged store fails by itself.
+        try:
+            if is_intact(storage_of(unit.store_in(output))):
+                continue
+            table = read_table(output, name, ROCK)
+        except (FileNotFoundError, StoreError):
+            continue
+        items = plan.scenes[unit.scenes].unpack() if unit.scenes in plan.scenes else []
+        days = {time.date() for time in (*table["t1"], *table["t2"])}
+        if gone := days - {item.datetime.date() for item in items if item.datetime}:
+            raise make_only_copy_error(f"{output.name}, unit {name}", (f"the scene of {day}" for day in gone))
 
 
 def _survey_units(
@@ -201,6 +225,7 @@ def match_unit(
     cube = unit.open_cube(items, config)
     matcher = Matcher(partial(_track_pairs, unit, config), options)
     scene_ids = set(cube["scene_id"].values)
+    recover(storage_of(path))
     stored = StoredMatches(path) if is_store(storage_of(path)) and not overwrite else None
     # An unfinished store starts anew if the source has lost one of its scenes.
     if stored is not None and (stored.is_complete or scene_ids.issuperset(np.ravel(stored.pairs))):
@@ -211,6 +236,8 @@ def match_unit(
         stored.extend(matcher, cube, choose, keep_begun=scene_ids.issuperset(np.ravel(stored.begun)))
     elif pairs := _choose_pair_ids(unit, cube, config, lambda _: False):
         matches = matcher.track(cube, pairs, 0, BATCH)
+        if overwrite:  # the unit's record is that of the new matches already
+            remove_if_different(matches, storage_of(path), wanted)
         store.write(matches, path, where=wanted, overwrite=True, resume=overwrite, **options)
     elif overwrite:
         store.remove(storage_of(path))

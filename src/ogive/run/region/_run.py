@@ -54,11 +54,11 @@ from .._paper.rock import describe_rock_of_units
 from .._run import client_of
 from .._schema.region import RUN
 from .._selection import SceneSource
-from .._steps.unit_series import remove_outdated_series, renew_series
+from .._steps.unit_series import remove_other_series, renew_series
 from ..config import RunConfig
 from ._ice import number_outlines, rasterize_outlines
 from ._logs import only_new_warnings
-from ._matching import Outcome, Watch, identify_matches, match_units
+from ._matching import Outcome, Watch, assert_units_reproducible, identify_matches, match_units
 from ._notes import describe_step, list_notes
 from ._report import write_report
 from ._settings import SETTINGS, find_changes, list_fixed_settings, open_output, read_cleaning, save_settings
@@ -128,6 +128,7 @@ def _run_plan(plan: RegionPlan, client: "Client | None", watch: Watch | None, *,
         with only_writer(storage_of(f"{output.name}/{STATE}")) as check_lock:
             if overwrite:
                 clear_region(plan, output)
+            assert_units_reproducible(plan, output)
             _record_plan(plan, output)
             shared_files = [] if is_url(output.name) else [f"{output.name}/{RUN}"]
             executor = Executor(client, config.workers, shared_files, check_lock)
@@ -328,7 +329,7 @@ def clear_region(plan: RegionPlan, output: Storage) -> None:
     for name in ("report.html", "map.png", CSV, PARQUET):
         output.delete(name)
     store.remove(storage_of(f"{output.name}/{MOSAIC}"))
-    remove_outdated_series(output, {})
+    remove_other_series(output, ())
     for key in storage_of(f"{output.name}/{STATE}").objects():
         name = key.removesuffix(".json")
         if name not in (UNIT_NAMES, SETTINGS) and read_state(output, name):

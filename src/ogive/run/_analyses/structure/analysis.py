@@ -98,6 +98,14 @@ class Structure(Analysis):
             parts.append("outlines from the scenes of late summer")
         return parts
 
+    def list_scene_days(self) -> dict[str, str]:
+        """Return the day of each scene, by id; nothing if no image is read."""
+        if not self.section.needs_images:
+            return {}
+        cube = self.inputs.scenes.cube
+        days = cube["time"].values.astype("datetime64[D]")
+        return {str(scene): str(day) for scene, day in zip(cube["scene_id"].values, days, strict=True)}
+
     def hash_scenes(self) -> str:
         """Hash the ids and times of the scenes, and the method that finds their fronts; "" if no image is read."""
         if not self.section.needs_images:
