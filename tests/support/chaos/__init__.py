@@ -31,6 +31,8 @@ ROWS = [
     ("writers", "support.chaos.drivers:two_writers"),
     ("replaced", "support.chaos.drivers:replaced_stores"),
     ("again", "support.chaos.drivers:runs_again"),
+    ("run", "support.chaos.runs:disturbed_runs"),
+    ("update", "support.chaos.runs:disturbed_updates"),
     ("reads", "support.chaos.archive:failing_reads"),
     ("signed", "support.chaos.archive:signed_addresses"),
     ("lost", "support.chaos.archive:lost_scenes"),
