@@ -160,6 +160,7 @@ bench-glacier: $(VENV)/.installed  ## time default runs of one glacier, and scor
 	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 $(BIN)/python -m benchmarks.cost.one_glacier
 
 bench-cluster: $(VENV)/.installed  ## time a large glacier and a decade on a local cluster, and count the requests to their bucket; KEEP names a folder
+	OPENBLAS_NUM_THREADS=1 $(BIN)/python -m benchmarks.cost.cluster_gain valley decade update $(if $(KEEP),--keep $(KEEP))
 	OPENBLAS_NUM_THREADS=1 $(BIN)/python -m benchmarks.cost.cluster_gain valley decade update --bucket $(if $(KEEP),--keep $(KEEP))
 
 bench-wait: $(VENV)/.installed  ## time the README's call on a local archive; KEEP names a folder

@@ -7,6 +7,7 @@ and memory are measured; the client's include the scheduler. The time on 50 work
 client's time, and for each spell of work the longest chain of its tasks, or a fiftieth of their sum. Linux only.
 
 With --bucket, the runs write to S3 on 127.0.0.1, and the table counts its requests and the bytes of its responses.
+One worker has all downloads in its cache, and many workers share none; --uncached gives the upper bound for them.
 """
 
 import argparse
@@ -33,6 +34,7 @@ from benchmarks.cost.cluster_gain_bucket import RequestLog, logged_bucket, sum_s
 from ogive.core._runtime import progress
 from ogive.core._storage import storage_of
 from ogive.core._storage.paths import AnyPath, as_path
+from ogive.store import _reading
 
 WORKERS = 50
 RECORDS = {"valley": (1, 1496), "decade": (10, 296), "quick": (0.5, 296)}
@@ -196,6 +198,7 @@ def main() -> None:
     parser.add_argument("runs", nargs="+", choices=[*RECORDS, "update"], help="an update extends the run before it")
     parser.add_argument("--keep", type=Path, help="a folder in which scenes, runs and lists of requests stay")
     parser.add_argument("--bucket", action="store_true", help="write the runs to a bucket")
+    parser.add_argument("--uncached", action="store_true", help="let the worker keep nothing that it downloads")
     parser.add_argument("--json", type=Path, help="write the figures to this file")
     parser.add_argument("--against", type=Path, help="also print ratios to such a file, of another commit")
     arguments = parser.parse_args()
@@ -213,6 +216,8 @@ def main() -> None:
         client = stack.enter_context(og.cluster.connect("local", workers=1))
         client.register_plugin(TaskClock())
         client.register_plugin(Spells())
+        if arguments.uncached:
+            client.run(setattr, _reading, "_CACHE_BYTES", 0)
         output = folder / "quick"
         if "quick" not in arguments.runs:
             run_record(client, None, folder, output)  # loads the code
@@ -227,7 +232,8 @@ def main() -> None:
             if log is not None:
                 (folder / f"requests of {name}.csv").write_text(table.attrs.pop("requests"))
                 stored = sum_sizes(str(output)) / 1e6
-                print(f"{stored:.0f} MB are stored, and {table.loc['all', 'MB down'] / stored:.1f} times that downloaded")
+                ratio = table.loc["all", "MB down"] / stored
+                print(f"{stored:.0f} MB are stored, and {ratio:.1f} times that downloaded")
             if name in other:
                 table.loc["all, relative"] = table.loc["all"] / pd.Series(other[name]["all"])
             print(table.round(2).to_string(), flush=True)
