@@ -138,3 +138,12 @@ def test_a_renewal_keeps_a_copy_of_the_edits(path, edit, caplog) -> None:
     (copy,) = path.parent.glob("*.edited-*")
     assert copy.name in caplog.text
     assert_same(og.open_velocity(copy), edited)
+
+
+def test_a_store_whose_attributes_were_dropped_opens_and_is_never_replaced(path) -> None:
+    edited = write_and_edit(path, lambda ds, path: ds.drop_attrs(deep=False).to_zarr(path, mode="w"))
+    np.testing.assert_array_equal(og.open_velocity(path)["vx"], edited["vx"])
+    with raises_with(StoreError, fix="rename it"):
+        og.write(make_pairs(), path, overwrite=True, resume=True, progress=False)
+    path.rename(path.with_name("mine.zarr"))
+    assert og.verify(og.write(make_pairs(), path, progress=False)).empty

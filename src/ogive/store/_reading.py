@@ -7,7 +7,7 @@ from typing import Any
 from uuid import uuid4
 
 import obstore
-from cachetools import LRUCache
+from cachetools import LRUCache  # comes with odc-geo
 from obstore.exceptions import BaseError, NotSupportedError
 from zarr.abc.store import RangeByteRequest, SuffixByteRequest
 from zarr.storage import ObjectStore

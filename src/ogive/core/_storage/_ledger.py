@@ -422,11 +422,11 @@ def attributes_of(target: Storage) -> dict[str, Any]:
     if not attrs.keys() >= _REQUIRED_ATTRIBUTES:
         if has_lost_root(target):
             raise make_loss_error(target.name, ROOT)
-        raise StoreError(
-            target.name,
-            rule="is not an ogive store" if target.exists() else "does not exist",
-            fix="choose another path; ogive never touches what it did not write",
-        )
+        exists = target.exists()
+        fix = "choose another path; ogive never touches what it did not write"
+        if exists and isinstance(target, Folder | Bucket) and Ledger(target).storage.exists():
+            fix += ". If an edit has dropped its attributes, rename it, and run the same line again"
+        raise StoreError(target.name, rule="is not an ogive store" if exists else "does not exist", fix=fix)
     check_schema(target.name, attrs["schema_version"])
     return attrs
 
