@@ -8,6 +8,7 @@ from typing import Any
 import xarray as xr
 
 from ... import store
+from ...core._advice import advise
 from ...core._storage import storage_of
 from ...core._storage._ledger import Ledger
 from ...core._storage.paths import as_path
@@ -60,7 +61,7 @@ def _assert_scenes_remain(config: RunConfig, name: str, record: Record, days: se
             config.output,
             rule=f"holds results of the section {name} whose images can no longer be found",
             value=join_names(sorted(gone)),
-            fix="put the images back, or name them in search.leave_out to drop their results",
+            fix=advise("put the images back", "name them in {search.leave_out} to drop their results"),
         )
 
 
