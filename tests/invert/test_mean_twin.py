@@ -9,7 +9,7 @@ from ogive.invert._mean_fit.model import Estimate, Gain, Model, Vectors, make_pr
 from ogive.invert._mean_fit.neighbours import Estimates, Ties, pool_neighbours
 from ogive.invert._mean_fit.offsets import build_network
 from ogive.invert._mean_fit.pairs import describe_pairs
-from ogive.invert._mean_fit.weights import solve_weights
+from ogive.invert._mean_fit.weights import measure_path_years, solve_weights
 
 SIZES = Model(
     image_variance=0.8,
@@ -117,6 +117,8 @@ def test_the_mean_of_a_cell(period, seed):
     expected = reference.fit_cell(read_track(cell), cell.precision, pairs.select(cell.pair), SIZES)
     assert abs(flow - expected.flow) < 0.03 * np.sqrt(variance)
     assert variance == pytest.approx(expected.variance, rel=1e-3)
+    path_years = reference.measure_path_years(read_track(cell), cell.precision, pairs.select(cell.pair), SIZES)
+    assert measure_path_years(cell, cell.pair.size) == pytest.approx(path_years, abs=0.01)
 
 
 def test_the_gain_of_a_cell():

@@ -18,17 +18,28 @@ from scipy import stats
 
 import ogive as og
 from ogive.areas._period_map import map_period
+from ogive.invert._mean_fit.passes import Remark
 from ogive.run._answer import list_histories
 from ogive.run._change import describe_change
 from support import LONG
-from support.changing import BOX, START, WEST, Changing, make_changing, season
+from support.changing import BOX, START, WEST, Changing, keep_year, make_changing, season
 
 OUTLINE = gpd.GeoDataFrame({"name": [""], "id": ["1"]}, geometry=[shapely.box(*BOX)], crs=32632)
 HISTORIES = ("steady", "season", "trend", "step", "surge", "still")
 PARTS = ("alike", "steady west", "opposed", "still west")
 RECORDS = ("all year", "summers", "gap")
-ANSWERS = {"map": 0.9, "months": 0.75, "year maps": 0.85, "years": 0.65, "changes": 0.7, "row": 0.65}
-"""The least useful share of each answer, so that gaps and wide errors do not pass. The row is a run's "Change"."""
+ANSWERS = {
+    "map": 0.9,
+    "months": 0.75,
+    "year maps": 0.85,
+    "years": 0.65,
+    "changes": 0.7,
+    "row": 0.65,
+    "one year": 0.8,
+    "its months": 0.6,
+}
+"""The least useful share of each answer, so that gaps and wide errors do not pass. The row is a run's "Change".
+The last two are the map and the series of a run of 2020, which borrows scenes."""
 
 
 class World(NamedTuple):
@@ -151,6 +162,27 @@ def is_row_wrong(row, glacier, start, end):
     return False
 
 
+def judge_months(name, series, glacier, days):
+    """Judge the months in which an image was taken."""
+    bounds = series["time_bnds"].values
+    has_image = np.diff(np.searchsorted(START + days.astype("m8[D]"), bounds))[:, 0] > 0
+    truth = glacier.measure_speed(bounds[has_image])
+    return judge(name, series["v"][has_image], series["v_error"][has_image], truth, truth)
+
+
+def score_year(glacier, days):
+    """Judge a run of 2020. A cell that is marked as seasonal claims only the time of that year's images."""
+    pairs = keep_year(glacier, 2020).pairs
+    mean = og.mean_map(pairs)
+    own_days = days[(days >= 365) & (days < 731)]
+    (of_season,) = glacier.measure_speed([START + own_days[[0, -1]].astype("m8[D]")])
+    truth = np.where(mean["quality"] & Remark.SEASONAL, of_season, glacier.measure_mean(mean))
+    series = og.invert(pairs, mean=mean, every="MS")
+    return judge("one year", mean["v"], mean["v_error"], truth, truth) | judge_months(
+        "its months", series, glacier, days
+    )
+
+
 def score_world(seed):
     """Return what a world is like, and the wrong and the useful share of each of the `ANSWERS`."""
     glacier, days, scores = draw_world(seed)
@@ -159,10 +191,7 @@ def score_world(seed):
     scores |= judge("map", mean["v"], mean["v_error"], truth, truth)
 
     series = og.invert(glacier.pairs, mean=mean, every="MS")
-    bounds = series["time_bnds"].values
-    has_image = np.diff(np.searchsorted(START + days.astype("m8[D]"), bounds))[:, 0] > 0
-    truth = glacier.measure_speed(bounds[has_image])
-    scores |= judge("months", series["v"][has_image], series["v_error"][has_image], truth, truth)
+    scores |= judge_months("months", series, glacier, days)
 
     periods = [np.array(og.areas.period(int(year))) for year in np.unique(series["time"].dt.year)]
     maps = [one for period in periods if (one := map_period(series, period, ())) is not None]
@@ -182,7 +211,8 @@ def score_world(seed):
     row = describe_change(histories)
     is_wrong = bool(row) and is_row_wrong(row, glacier, histories[0].start, histories[0].end)
     changes = scores["history"] not in ("steady", "still")
-    return scores | {"row": float(is_wrong), "useful row": float(bool(row) == changes and not is_wrong), "text": row}
+    scores |= {"row": float(is_wrong), "useful row": float(bool(row) == changes and not is_wrong), "text": row}
+    return scores | score_year(glacier, days)
 
 
 def score_worlds(seeds):

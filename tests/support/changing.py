@@ -9,6 +9,7 @@ from affine import Affine
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
+from ogive.core._velocity.period import record_period
 from ogive.testing.velocity_cubes import velocity_of
 
 START = np.datetime64("2019-01-01", "ns")
@@ -87,6 +88,21 @@ def make_changing(
         values[f"{name}_error"] = (np.hypot(1, registration) / years.ravel()).astype(np.float32)
     dates = START + days.astype("m8[D]")
     return Changing(velocity_of(GRID, dates[first], dates[second], values, {"date_dt": 365 * years.ravel()}), way)
+
+
+def keep_year(glacier: Changing, year: int) -> Changing:
+    """Keep the pairs that a run of one year has: its own, and the annual ones of three late-summer images a side."""
+    start, end = np.array([str(year), str(year + 1)], "M8[D]")
+    t1, t2 = (glacier.pairs[f"acquisition_date_img{k}"].values for k in (1, 2))
+    is_annual = np.abs(glacier.pairs["date_dt"].values - 365) <= 65
+    is_kept = (t1 >= start) & (t2 < end)
+    for borrowed, own, other_year in ((t1, t2, year - 1), (t2, t1, year + 1)):
+        reaches_in = is_annual & (own >= start) & (own < end) & ((borrowed < start) | (borrowed >= end))
+        dates = np.unique(borrowed[reaches_in])
+        nearest = dates[np.argsort(np.abs(dates - np.datetime64(f"{other_year}-08-25")))[:3]]
+        is_kept |= reaches_in & np.isin(borrowed, nearest)
+    pairs = glacier.pairs.assign_coords(image_id1=("mid_date", t1.astype(str)), image_id2=("mid_date", t2.astype(str)))
+    return glacier._replace(pairs=record_period(pairs.isel(mid_date=is_kept), start, end))
 
 
 def season(day: Any, peak: float = 210.0) -> Any:

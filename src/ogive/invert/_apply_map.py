@@ -10,6 +10,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..clean._error_parts import add_error_parts
+from ..clean._scales import scales_of
 from ..core import grid, provenance
 from ..core._advice import advise
 from ..core._datasets import standard_input
@@ -23,8 +24,12 @@ from ..core._velocity.corrections import (
     MEAN_FLOW,
     PACE_LAYERS,
     PACES,
+    PATH_GRADIENT,
+    has_raw_paths,
 )
 from ..core._velocity.error_parts import OFFSETS, STUCK, find_parts, read_parts
+from ..core._velocity.path import measure_gradient
+from ..core._velocity.period import read_period
 from ..core._velocity.rock_check import MAP_CHECK, STILL_GROUND, read_check
 from ..errors import GridError, ParameterError
 from ._carried_map import COPIED_ATTRIBUTES, copy_layers
@@ -63,6 +68,9 @@ _ATTRIBUTES = {
 @standard_input(directions="warn", velocity="pairs")
 def apply_mean_map(velocity: xr.Dataset, mean: xr.Dataset | None = None, *, ice: Any = None) -> xr.Dataset:
     """Correct pairs by their mean map: subtract the offsets of whole images, and remove stuck vectors.
+
+    In ogive's own matches, each vector is also moved from the middle of its path to its cell, where the map shows
+    that the ice stretches or turns.
 
     The pairs of a run are stored with this step. Its corrections are final: a second call gives the pairs a new map,
     but estimates no offset again and restores no vector.
@@ -162,6 +170,10 @@ def _find_corrections(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
         arrays.append(check.added)
     findings["crc"] = _hash_corrections(arrays, pace_attrs.get(PACES, ""))
 
+    paths = _find_paths(velocity, mean)
+    if paths:
+        findings["paths"] = True
+
     is_stuck = _find_stuck(velocity, offsets, flow, short_days, layers, paces)
     if is_coarse_stuck.any():
         is_coarse_vector = velocity.variables["vx"].notnull() & find_coarse_long(velocity)
@@ -175,7 +187,7 @@ def _find_corrections(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
     for name, variable in variables.items():
         variable.attrs = {**_ATTRIBUTES[name], "grid_mapping": "mapping"}
     return xr.Dataset(
-        variables | offsets,
+        variables | offsets | paths,
         attrs={
             corrections.FINDINGS: json.dumps(findings),
             **({IMAGE_OFFSETS: mean.attrs[IMAGE_OFFSETS]} if offsets else {}),
@@ -183,6 +195,20 @@ def _find_corrections(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
             **({} if check is None else {MAP_CHECK: check.to_json()}),
         },
     )
+
+
+def _find_paths(velocity: xr.Dataset, mean: xr.Dataset) -> dict[str, xr.Variable]:
+    """Return the `PATH_GRADIENT` of the pairs' cells; nothing if they have that correction, or their map lacks it."""
+    fit = provenance.find_step(mean, provenance.MAP_FIT) or {}
+    if not fit.get("paths") or not has_raw_paths(velocity):
+        return {}
+    maps = _read_maps(mean, mean)
+    gradient = measure_gradient(
+        maps["vx"] + 1j * maps["vy"].astype(np.float64), _read_flow_layers(maps)["v_mean_noise"]
+    )
+    on_map = xr.DataArray(gradient.value, {"y": mean["y"].values, "x": mean["x"].values})
+    on_pairs = on_map.sel(y=velocity["y"].values, x=velocity["x"].values)
+    return {PATH_GRADIENT: xr.Variable(("y", "x"), on_pairs.values, {"cell": scales_of(mean).cell})}
 
 
 def _hash_corrections(arrays: list[NDArray[Any]], paces_json: str) -> int | None:
@@ -234,12 +260,12 @@ def _read_pace_layers(maps: Layers, paces: tuple[Pace, ...]) -> Layers:
 
 
 def _covers_pairs(mean: xr.Dataset, velocity: xr.Dataset) -> bool:
-    """Test whether no pair reaches beyond the period of a map."""
-    _, t1, t2 = read_pair_fields(velocity)
+    """Test whether the period of a map holds that of the pairs."""
+    first, last = read_period(velocity)
     start = np.datetime64(mean.attrs.get("time_coverage_start", "NaT"), "s")
     end = np.datetime64(mean.attrs.get("time_coverage_end", "NaT"), "s")
     day = np.timedelta64(1, "D")
-    return bool(start - day <= t1.min() and t2.max() <= end + day)
+    return bool(start - day <= first and last <= end + day)
 
 
 def _is_fitted_to(mean: xr.Dataset, velocity: xr.Dataset) -> bool:

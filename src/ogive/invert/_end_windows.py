@@ -92,7 +92,8 @@ def plan_windows(t1: Dates, t2: Dates, request: WindowRequest, options: Any) -> 
     else:
         whole = windows(t1, t2, every=every, length=length, start=start, end=end)
         is_asked_for = np.ones(len(whole), np.bool_)
-    is_whole = is_asked_for & (whole[:, 0] >= images[0]) & (whole[:, 1] <= images[1])
+    is_covered = (whole[:, 0] >= images[0]) & (whole[:, 1] <= images[1])
+    is_whole = is_asked_for & is_covered
     usable = _span_of_method(t1, t2, images, options)
     cut = np.clip(np.clip(whole, *span), *usable)
     days = np.diff(cut)[:, 0] / _DAY
@@ -109,7 +110,7 @@ def plan_windows(t1: Dates, t2: Dates, request: WindowRequest, options: Any) -> 
     if not (is_asked_for | is_partial).any():
         raise no_window_fits(first, last, every, length)
     # 3. The attributes that list the omitted and the partly covered windows.
-    named = {LEFT_OUT: ~is_whole & ~is_partial, PARTIAL: is_partial}
+    named = {LEFT_OUT: ~is_covered & ~is_partial, PARTIAL: is_partial}
     attrs = {name: _describe(whole[rows], days[rows]) for name, rows in named.items() if rows.any()}
     is_kept = is_asked_for | is_partial
     positions = np.flatnonzero((bounds != whole).any(axis=1)[is_kept])

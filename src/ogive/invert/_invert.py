@@ -37,6 +37,7 @@ from ._guide import read_guide
 from ._jumps import JumpEstimator
 from ._observations import Method, Observations, Screening, Variable
 from ._on_rock import check_and_widen_series, inherit_map_error
+from ._own_years import choose_span, drop_borrowed
 from ._pace.curve import Pace, describe_paces
 from ._pairs import flatten_pixels, make_operands, read_pair_fields, to_epoch_days
 from ._screen import drop_decorrelated
@@ -91,7 +92,8 @@ def invert(
     length : str, optional
         Length of the windows where it is not their step: `every="5D", length="30D"`.
     start, end : date, optional
-        First and last edge; default the whole days around the first and the last image.
+        First and last edge; default the whole days around the first and the last image. If a run has borrowed scenes,
+        the default is its own years.
     partial : bool
         Also return a window at either end if the images span at least half of it; its `time_bnds` is cut to the days
         that they span. Method "annual" keeps whole years, and needs `min_months` of each. False: whole windows only.
@@ -164,11 +166,16 @@ def invert(
     velocity = read_in_columns(velocity)
     if mean is not None or is_outdated:
         velocity = apply_mean_map(velocity, mean)
+    is_paced = estimator.paced is not None and estimator.paced(options)
+    if not is_paced:
+        velocity = drop_borrowed(velocity)
     pairs, t1, t2 = read_pair_fields(velocity)
     check_groups(screening, pairs["groups"])
     # 1. The windows.
     if every is None:
         every = estimator.every
+    if isinstance(every, str):
+        start, end = choose_span(velocity, start, end)
     windows = plan_windows(t1, t2, WindowRequest(every, length, start, end, partial), options)
     # 2. The inputs of a block. Some of the optional ones add variables to the estimator's outputs.
     velocity = add_error_parts(velocity)  # raw matches and older stores lack them
@@ -180,7 +187,6 @@ def invert(
         arrays["flag"] = velocity["flag"].transpose(*arrays["vx"].dims)
     if guide is not None:
         arrays |= zip(_GUIDE, read_guide(guide, velocity), strict=True)
-    is_paced = estimator.paced is not None and estimator.paced(options)
     paces, map_layers = read_map_layers(velocity, is_paced=is_paced)
     arrays |= map_layers
     estimator = _add_variables(estimator, list_map_variables(map_layers))

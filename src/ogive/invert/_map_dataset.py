@@ -15,6 +15,7 @@ from ..core import grid
 from ..core._attrs import RATE, map_attributes
 from ..core._velocity.corrections import GAIN_ERROR, GLACIER, IMAGE_OFFSETS
 from ..core._velocity.error_parts import COMMON, STUCK
+from ..core._velocity.period import read_period
 from ..core._velocity.rock_check import STILL_GROUND
 from ..core.ground import LENGTHS
 from ..core.provenance import correction_attributes
@@ -23,7 +24,6 @@ from ._mean_fit.neighbours import RADIUS_CELLS
 from ._mean_fit.passes import Remark
 from ._on_rock import STILL_ATTRIBUTES
 from ._outlines import OUTLINE
-from ._pairs import read_pair_fields
 
 _COMPONENTS = ("vx", "vy")
 _MONTHS = "january february march april may june july august september october november december"
@@ -71,14 +71,14 @@ ALL_VARIABLES = {
 
 def build_map(maps: Mapping[str, NDArray[Any]], velocity: xr.Dataset, findings: Mapping[str, str]) -> xr.Dataset:
     """Return arrays (y, x) as the mean map of these pairs. `findings` are the global attributes from its fit."""
-    _, t1, t2 = read_pair_fields(velocity)
+    start, end = read_period(velocity)
     attrs = {
         "Conventions": "CF-1.11",
         "title": "Glacier surface velocity, mean map",
         "kind": "mosaic",
         "schema_version": grid.SCHEMA_VERSION,
-        "time_coverage_start": pd.Timestamp(t1.min()).isoformat(timespec="seconds"),
-        "time_coverage_end": pd.Timestamp(t2.max()).isoformat(timespec="seconds"),
+        "time_coverage_start": pd.Timestamp(start).isoformat(timespec="seconds"),
+        "time_coverage_end": pd.Timestamp(end).isoformat(timespec="seconds"),
         "year_length_days": grid.YEAR_DAYS,
         **{name: velocity.attrs[name] for name in (LENGTHS, "projection", IMAGE_OFFSETS) if name in velocity.attrs},
         **correction_attributes(velocity),

@@ -22,8 +22,9 @@ from ..core._datasets import standard_input
 from ..core._runtime.cores import use_cores
 from ..core._velocity import not_asked
 from ..core._velocity.baselines import baselines_of
-from ..core._velocity.corrections import GLACIER, OFFSET, PACES, drop_vectors, read_findings
+from ..core._velocity.corrections import GLACIER, OFFSET, PACES, drop_vectors, has_raw_paths, read_findings
 from ..core._velocity.error_parts import REGISTRATION
+from ..core._velocity.period import read_period
 from ..core._velocity.rock_check import MAP_CHECK
 from ..core._velocity.vector_errors import total_error
 from ..errors import enough_memory
@@ -35,12 +36,13 @@ from ._map_tasks import fit_blocks
 from ._mean_fit.blocks import CellFitter, Layers
 from ._mean_fit.model import Fits, Indices, Mask
 from ._mean_fit.pairs import describe_pairs
-from ._mean_fit.passes import REACH_CELLS, Ground, Variables, estimate_map
+from ._mean_fit.passes import REACH_CELLS, Ground, PeriodErrors, Variables, estimate_map
+from ._mean_fit.period import restrict_to_period
 from ._mean_fit.shared import Sample, estimate_shared, renumber
 from ._on_rock import check_and_widen_map
 from ._outlines import OUTLINE, draw_sample, number_outlines
 from ._pace.curve import Pace, describe_paces, read_paces
-from ._pairs import read_pair_fields, split_pair_errors
+from ._pairs import read_pair_fields, split_pair_errors, to_epoch_days
 from ._smoothing import read_smoothing
 
 _COMPONENTS = ("vx", "vy")
@@ -68,6 +70,8 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
     of images that no stable ground has corrected are removed. Cells with noisy pairs draw on their neighbours.
     Where the cells of a glacier clearly speed up and slow down together, each pair is judged by that *pace*.
     If `correct.stable_ground` has corrected the pairs, the errors are widened until 95 % of that ground is inside.
+    In ogive's own matches, each vector is moved from the middle of its path to its cell.
+    The pairs of a run that has borrowed scenes give the mean of its own years.
 
     Parameters
     ----------
@@ -105,7 +109,7 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
 
     Notes
     -----
-    A value depends on the pairs within 8 cells, and on a fixed sample of cells that gives offsets and paces; never on
+    A value depends on the pairs within 10 cells, and on a fixed sample of cells that gives offsets and paces; never on
     chunks. An error also depends on all stable ground. Where only pairs of one season saw the ice, it includes 15 % of
     the speed for other seasons.
 
@@ -135,6 +139,8 @@ def _record_fit(mean: xr.Dataset, velocity: xr.Dataset) -> xr.Dataset:
     """Record the fit in the map's provenance. It includes the findings of a map that has corrected the pairs."""
     has_stuck = any(bool(mean[name].any()) for name in ("stuck_count", COARSE_STUCK) if name in mean)
     findings = summarize_findings(velocity, find_offsets(velocity, mean), read_paces(mean.attrs), has_stuck=has_stuck)
+    if _can_correct_paths(velocity):
+        findings["paths"] = True
     ice_crc = zlib.crc32((mean[GLACIER].values > 0).tobytes()) if GLACIER in mean else None
     if read_findings(mean) is not None:
         mean = provenance.remove_step(mean, provenance.MAP_STEP)
@@ -158,7 +164,16 @@ def summarize_findings(
         "offsets": n_earlier + (_count_shifted(offsets) if offsets else 0),
         "paces": sum(pace.trust > 0 for pace in paces),
         "stuck": has_stuck or bool(earlier.get("stuck")),
+        **({"paths": True} if earlier.get("paths") else {}),
     }
+
+
+def _can_correct_paths(velocity: xr.Dataset) -> bool:
+    """Test whether pairs lack the correction for their paths, and lie on the regular grid that it needs."""
+    if not has_raw_paths(velocity):
+        return False
+    steps = np.concatenate([np.diff(velocity["x"].values), -np.diff(velocity["y"].values)])
+    return bool(steps.size and steps[0] > 0 and np.allclose(steps, steps[0], rtol=1e-3))
 
 
 def _count_shifted(offsets: Mapping[Any, xr.Variable]) -> int:
@@ -201,9 +216,16 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
     vectors = fitter.read_vectors(_read_sample(layers, order, *sampled))
     position = np.asarray(sampled[1] + 1j * sampled[0], np.complex128) * (scales.cell / scales.pixel)
     sample = Sample(vectors, sample_outline, position)
-    offsets, paces = estimate_shared(sample, fitter.pairs, _select_fields(fields, order), is_free, scales.pixel)
+    period = to_epoch_days(read_period(velocity))
+    fields = _select_fields(fields, order)
+    offsets, paces_by_outline = estimate_shared(sample, fitter.pairs, fields, is_free, scales.pixel, period)
     fitter = replace(fitter, pairs=offsets.pairs, offsets=offsets.velocity)
-    outline = renumber(glacier, list(paces))
+    outline = renumber(glacier, list(paces_by_outline))
+    paces = tuple(paces_by_outline.values())
+    period_errors: tuple[PeriodErrors, ...] = ()
+    if period[0] > fields["t1"].min() or period[1] < fields["t2"].max():
+        image_times = np.unique([fields["t1"], fields["t2"]])
+        fitter, paces, period_errors = restrict_to_period(fitter, fields, paces, period, image_times, is_free)
 
     # 2. All cells are fitted.
     ground = Ground(
@@ -212,7 +234,9 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
         scales.pixel,
         choose_correlation(velocity),
         outline=outline,
-        paces=tuple(paces.values()),
+        paces=paces,
+        period_errors=period_errors,
+        has_paths=_can_correct_paths(velocity),
     )
     if in_columns:
         layers = _collect_layers(add_error_parts(columns, warn=False))
@@ -227,7 +251,7 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
 
     # 4. The arrays become a dataset.
     findings = describe_offsets(offsets, pairs, order) if needs_offsets else {}
-    findings |= describe_paces(_add_sizes(paces.values(), maps))
+    findings |= describe_paces(_add_sizes(paces, maps))
     if check is not None:
         findings[MAP_CHECK] = check.to_json()
     if ice is not None:

@@ -12,10 +12,11 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ... import flags
-from .. import provenance
+from .. import grid, provenance
 from .._attrs import RATE, make_variable
 from ..provenance import MAP_STEP
 from .error_parts import OFFSETS, REGISTRATION, STUCK, subtract_parts
+from .path import move_to_start
 from .rock_check import MAP_CHECK, STILL_GROUND
 from .vector_errors import total_error
 
@@ -33,6 +34,8 @@ OFFSET, OFFSET_ERROR, OFFSET_PRIOR = "{}_image_offset", "{}_image_offset_error",
 """On mid_date, for vx and vy: the offset that is subtracted, and its 1 sigma after and before the mean map."""
 IS_STUCK = "stuck"
 """On (mid_date, y, x): 1 where a vector was removed, because it had matched relief that stays in place."""
+PATH_GRADIENT = "path_gradient"
+"""On (y, x), only in corrections: `path.Gradient.value`. Its attribute `cell` is the side of the map's cells [m]."""
 GLACIER = "glacier"
 """The variable that numbers the outlines of the ice from 1 on, the largest first."""
 MEAN_FLOW = ("vx_mean", "vy_mean", "v_mean_noise")
@@ -85,6 +88,15 @@ def read_findings(dataset: xr.Dataset) -> dict[str, Any] | None:
     return provenance.find_step(dataset, MAP_STEP)
 
 
+def has_raw_paths(velocity: xr.Dataset) -> bool:
+    """Test whether pairs are ogive's own matches that no map has corrected.
+
+    Their vectors stand at the start of their paths. Other products do not state where theirs stand.
+    """
+    history = provenance.without_versions(velocity.attrs).get("provenance", {})
+    return "kernel" in history and read_findings(velocity) is None
+
+
 def find_without_offset(velocity: xr.Dataset) -> NDArray[np.bool_]:
     """Find the pairs that a mean map has corrected already, so that no other may estimate their offsets."""
     if OFFSETS.variable in velocity:
@@ -93,7 +105,7 @@ def find_without_offset(velocity: xr.Dataset) -> NDArray[np.bool_]:
 
 
 def apply_corrections(velocity: xr.Dataset, corrections: xr.Dataset) -> xr.Dataset:
-    """Subtract the offsets, remove the stuck vectors, and replace the `LAYERS`; lazy if the inputs are."""
+    """Remove offsets and stuck vectors, correct for the paths, and replace the `LAYERS`; lazy if the inputs are."""
     findings = json.loads(corrections.attrs[FINDINGS])
     found = corrections.variables
     out = drop_map(velocity)
@@ -101,6 +113,8 @@ def apply_corrections(velocity: xr.Dataset, corrections: xr.Dataset) -> xr.Datas
         out = remove_offsets(out, found)
     if findings["stuck"]:
         out = _remove_stuck(out, found[IS_STUCK])
+    if PATH_GRADIENT in found and found[PATH_GRADIENT].values.any():
+        out = _correct_paths(out, found[PATH_GRADIENT])
     out = out.assign({name: make_variable(found[name], found[name].attrs) for name in LAYERS if name in found})
     out = out.assign(summarize_cells(out))
     out.attrs |= {name: value for name, value in corrections.attrs.items() if name in (*_MAP_ATTRIBUTES, IMAGE_OFFSETS)}
@@ -174,6 +188,24 @@ def _remove_stuck(velocity: xr.Dataset, stuck: xr.Variable) -> xr.Dataset:
     was_removed = is_stuck | (velocity.variables[IS_STUCK] == 1) if IS_STUCK in velocity else is_stuck
     marks = make_variable(was_removed.astype(np.uint8), stuck.attrs)
     return drop_vectors(velocity, is_stuck).assign({IS_STUCK: marks})
+
+
+def _correct_paths(velocity: xr.Dataset, gradient: xr.Variable) -> xr.Dataset:
+    """Move the vectors from the middle of their paths to their cells."""
+    old = velocity.variables
+    years = grid.pair_days(velocity).variable / grid.YEAR_DAYS
+    distance = np.hypot(old["vx"], old["vy"]) * years / (2 * gradient.attrs["cell"])
+    vx, vy = xr.apply_ufunc(
+        move_to_start,
+        old["vx"],
+        old["vy"],
+        gradient,
+        distance,
+        output_core_dims=[[], []],
+        dask="parallelized",
+        output_dtypes=[old["vx"].dtype, old["vy"].dtype],
+    )
+    return _replace(velocity, {"vx": vx, "vy": vy} | ({"v": np.hypot(vx, vy)} if "v" in old else {}))
 
 
 def drop_vectors(velocity: xr.Dataset, is_stuck: xr.Variable) -> xr.Dataset:

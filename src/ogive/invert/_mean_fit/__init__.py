@@ -25,7 +25,9 @@ Read `reference` first: it has the equations in plain NumPy, and the tests hold 
     neighbours     v of the cells in a window together, each tied to the adjacent ones
 
     shared         x (`pace`) and b (`offsets`), from a fixed `sample` of cells
+    other_years    the steps of the pace beside the own years, if scenes are borrowed
     paced_offsets  the errors from offsets that may have been motion
+    period         the pairs and paces for the mean of a year, from pairs that reach beyond it
     passes         cells and neighbours twice: short pairs first, because they seldom stick, then all
     blocks         the variables of a velocity, turned into the input of `cells`
 

@@ -41,12 +41,15 @@ class CellFitter:
         The offsets of the images, which are subtracted from the vectors [meter/year].
     pixel : float
         The side of a pixel of the images [m].
+    outside_fractions : (1 + glaciers,) float, optional
+        The prior `outside_fraction` for each row of `Pairs.gained`, if the pairs reach beyond the period.
     """
 
     pairs: Pairs
     stated_common: Float
     offsets: NDArray[np.complex64]
     pixel: float
+    outside_fractions: Float | None = None
 
     def select(self, indices: Indices) -> "CellFitter":
         """Return the fitter of some of the pairs."""
@@ -59,6 +62,9 @@ class CellFitter:
 
     def __call__(self, layers: Layers, priors: Priors) -> Fits:
         """Return the fit of each cell, given its prior; NaN where a cell has no vector."""
+        if self.outside_fractions is not None:
+            priors = priors.copy()
+            priors["outside_fraction"] = self.outside_fractions[priors["pace_row"]]
         fits = make_empty_fits(len(priors))
         n_vectors = np.isfinite(layers["vx"]).sum(0)
         batch_size = max(1, _BATCH_VECTORS // max(len(self.offsets), 1))

@@ -35,7 +35,7 @@ from .model import (
 )
 from .pairs import Pairs
 from .relief import measure_contradiction
-from .weights import solve_weights
+from .weights import measure_path_years, solve_weights
 
 _ITERATIONS = 3
 """The number of rounds in which a cell's pairs are classified and its mean velocity is estimated anew."""
@@ -299,5 +299,6 @@ def _fill_fit(
     fit["gain"] = solution.gain.mean
     fit["gain_variance"] = solution.gain.variance
     fit["pace_excess"] = coverage.pace_excess
+    fit["path_years"] = measure_path_years(cell, n)
     fit["unseen_share"] = coverage.unseen_share
     fit["gap_share"] = coverage.gap_share

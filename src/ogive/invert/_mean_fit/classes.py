@@ -17,6 +17,7 @@ from .model import (
     ACROSS_FRACTION,
     HIDDEN_PX_PER_YEAR,
     MIN_PAIR_SHARE,
+    OUTSIDE_SCATTER,
     OWN_CHANGE_SHARE,
     STUCK_SEPARATION,
     UNSTEADY_FRACTION,
@@ -202,8 +203,9 @@ def _predict_variances(
     of_season = model.season_variance * (pairs.season_cosine[p] ** 2 + pairs.season_sine[p] ** 2)
     of_gain = model.paced_variance * cell.gained[k] ** 2
     of_ice = of_changes + of_season + of_gain
+    of_other_years = model.outside_variance * (OUTSIDE_SCATTER * (pairs.before[p] + pairs.after[p])) ** 2
     return _PairVariances(
-        independent=of_match + OWN_CHANGE_SHARE * of_changes * pairs.unsteady_share[p],
+        independent=of_match + OWN_CHANGE_SHARE * of_changes * pairs.unsteady_share[p] + of_other_years,
         noise=noise,
         along=noise + of_flow + of_ice,
         across=noise + of_flow + ACROSS_FRACTION**2 * of_ice,

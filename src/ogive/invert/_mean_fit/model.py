@@ -33,6 +33,9 @@ MEMORY_YEARS = 0.1
 OWN_CHANGE_SHARE = 0.25
 """The share of the variance from changes of speed that is treated as independent between pairs, so that no single pair
 decides a period. It affects the weights, but is not part of the reported error."""
+OUTSIDE_SCATTER = 0.3
+"""Another year that differs is not steady either. So this fraction of what it adds to a pair is that pair's own error,
+and the differences between such pairs say little about the period."""
 ACROSS_FRACTION = 0.25
 """The ratio of the velocity's 1 sigma across the flow to that along it. It is small because ice keeps its direction."""
 WILD_PX = 2.0
@@ -116,6 +119,8 @@ FIT = np.dtype(
         ("gain_variance", np.float64),
         # The pace less 1, averaged over the pairs with their weights. An error of the gain acts in proportion to it.
         ("pace_excess", np.float64),
+        # The time in which the ice flows from the cell to the place that its pairs have measured [years].
+        ("path_years", np.float64),
         # The share of the period that lies in gaps of over `LONG_GAP_YEARS` between good pairs.
         ("unseen_share", np.float64),
         # The same for gaps of over `LONG_GAP_DAYS`.

@@ -10,13 +10,15 @@ from scipy import ndimage
 from ...core.grid import YEAR_DAYS
 from .._calendar import JULIAN_YEAR, JUNE_SOLSTICE_DAY, MONTH_DAYS, OMEGA, QUARTER_DAYS
 from .._observations import Observations, Screening
-from .._pace.curve import Pace, follow_sun, list_edges
+from .._pace.curve import OtherYear, Pace, follow_sun, list_edges
 from .._priors import MAP_SHORT_YEARS
 from .._series_fit.block import X, fit_block
 from .._series_fit.model import ENOUGH, Windows
 from .._series_fit.timing import LONG_GAP_DAYS, UNIFORM_SIGMA
 from ..adaptive import AdaptiveOptions, settings_of
 from ..screening import rules_of, screen_pixels
+from .model import OUTSIDE_SCATTER
+from .other_years import fit_other_years
 from .passes import MIN_ANNUAL_MONTHS
 
 Float = NDArray[np.float64]
@@ -56,12 +58,20 @@ class Pooled(NamedTuple):
     """The mean speed of the cells, weighted by their influence on the result [meter/year]."""
 
 
-def fit_pace(pooled: Pooled, fields: Mapping[str, Any], *, short_only: bool) -> Pace | None:
+def fit_pace(
+    pooled: Pooled, fields: Mapping[str, Any], period: Float | None = None, *, short_only: bool
+) -> Pace | None:
     """Fit a glacier's pace (its relative speed through time) to its pooled pairs; None if they are too few.
 
     `fields` are those of `Observations` for the pairs. With `short_only`, a pace that is trusted rests on short pairs
-    alone: the long ones have not been judged by it yet.
+    alone: the long ones have not been judged by it yet. Images outside the `period` are borrowed.
     """
+    other_years: tuple[OtherYear, ...] = ()
+    if period is not None:
+        other_years = fit_other_years(pooled.speed * pooled.pace.real, _compute_error(pooled, fields), fields, period)
+    for year in other_years:
+        added = year.change * year.measure_share(fields["t1"], fields["t2"]) / pooled.speed
+        pooled = pooled._replace(pace=pooled.pace - added, error=np.hypot(pooled.error, OUTSIDE_SCATTER * added))
     start = float(fields["t1"].min())
     end = float(fields["t2"].max())
     edges = list_edges(start, end)
@@ -101,6 +111,9 @@ def fit_pace(pooled: Pooled, fields: Mapping[str, Any], *, short_only: bool) -> 
         kappa=_round(series.kappa),
         covers_year=len(set(seen)) >= MIN_ANNUAL_MONTHS,
         has_gaps=bool(gap_errors),
+        other_years=tuple(
+            year._replace(change=_round(year.change / level), error=_round(year.error)) for year in other_years
+        ),
     )
 
 
@@ -223,12 +236,18 @@ def _lay_windows(centres: Float, days: float, start: float, end: float) -> Float
     return np.stack([starts, np.minimum(starts + days, end)], 1)
 
 
+def _compute_error(pooled: Pooled, fields: Mapping[str, Any]) -> Float:
+    """Return the error of the pooled velocities, with what no averaging over cells removes [meter/year]."""
+    years = (fields["t2"] - fields["t1"]) / YEAR_DAYS
+    speed = np.abs(pooled.speed * pooled.pace)
+    floor = np.hypot(_MIN_PAIR_ERROR_PX * fields["pixel"] / years, _MIN_PAIR_FRACTION * speed)
+    return np.asarray(np.hypot(pooled.speed * pooled.error, floor))
+
+
 def _make_cell(pooled: Pooled, fields: Mapping[str, Any]) -> Observations:
     """Return the pooled pairs as a cell that flows along x. An error that all its pairs share cancels in a pace."""
-    years = (fields["t2"] - fields["t1"]) / YEAR_DAYS
     velocity = pooled.speed * pooled.pace[:, None]
-    floor = np.hypot(_MIN_PAIR_ERROR_PX * fields["pixel"] / years, _MIN_PAIR_FRACTION * np.abs(velocity[:, 0]))
-    error = np.hypot(pooled.speed * pooled.error, floor)[:, None]
+    error = _compute_error(pooled, fields)[:, None]
     arrays: dict[str, Any] = {"vx": velocity.real, "vy": velocity.imag, "ex": error, "ey": error}
     return Observations(**{**fields, "common": 0.0}, **arrays)
 

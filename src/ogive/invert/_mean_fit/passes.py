@@ -10,6 +10,8 @@ from ... import flags
 from ...clean._correlation import Correlation
 from ...core._runtime.tasks import compute_calls, cut_evenly
 from ...core._velocity.corrections import GAIN_ERROR
+from ...core._velocity.path import PATH_CELLS, measure_gradient, measure_path_error, move_to_start
+from ...core._velocity.rock_check import widen_errors
 from ...core._velocity.speed import speed
 from ...core.grid import YEAR_DAYS
 from .._pace.curve import Pace
@@ -18,6 +20,7 @@ from .cells import FittedCells
 from .conflicts import allow_for_conflict, measure_conflict
 from .gains import add_unseen_errors, has_paced_seasons, has_paced_years, pool_gains
 from .model import (
+    ACROSS_FRACTION,
     Complex,
     Fits,
     Float,
@@ -38,8 +41,8 @@ from .relief import Hidden, weigh_hidden_flow
 Variables = dict[str, NDArray[Any]]
 """The variables (y, x) of a mean map, by their names in its dataset."""
 
-REACH_CELLS = 2 * RADIUS_CELLS
-"""A value depends on the pairs within this distance: each of the two passes pools one window."""
+REACH_CELLS = 2 * RADIUS_CELLS + PATH_CELLS
+"""A value depends on the pairs within this distance: two passes pool a window each, and the path needs a gradient."""
 MIN_ANNUAL_MONTHS = 10
 """Good pairs that cover fewer months of the year give the mean of a season."""
 RIM = 16
@@ -54,6 +57,7 @@ _POOLED_ERRORS = [
     "smoothing_error_x",
     "smoothing_error_y",
     "contradiction_error",
+    "path_years",
 ]
 """The fields of a fit that are averaged among neighbours with the flow."""
 _MIN_LOCAL_ERROR = 1e-6
@@ -80,6 +84,17 @@ class Remark(IntEnum):
     """The value is far from what the cell's own shortest pairs agree on. Its error covers both."""
 
 
+class PeriodErrors(NamedTuple):
+    """The further errors of a glacier's mean in a period, if its pairs reach beyond that period."""
+
+    offsets: float = 0.0
+    """From offsets that follow the pace, and may have been motion [meter/year]."""
+    leak: float = 0.0
+    """From a change to another year's speed that may have come within the period, as a fraction of the speed."""
+    missed: float = 0.0
+    """From a change that offsets have hidden, as a fraction of the speed."""
+
+
 class Ground(NamedTuple):
     """The spatial setting of a mean map: its ice mask, its resolution, and the speed histories of its glaciers."""
 
@@ -97,6 +112,10 @@ class Ground(NamedTuple):
     """(y, x): each cell's glacier number k, which selects `paces[k - 1]` and row k of `Pairs.gained`; 0 for none."""
     paces: tuple[Pace, ...] = ()
     """The relative speed through time of each glacier for which it was estimated."""
+    period_errors: tuple[PeriodErrors, ...] = ()
+    """One for each pace; empty if the map is the mean of all the time that its pairs span."""
+    has_paths: bool = False
+    """True if each vector stands at the start of its path, and still lacks the correction for that."""
 
 
 class FitMap(Protocol):
@@ -156,7 +175,7 @@ def estimate_map(fit_map: FitMap, ground: Ground) -> Variables:
 
     # 1. Short pairs give the priors, in every cell that they reach through its neighbours.
     short_fits = fit_map(priors, short_only=True)
-    if any(pace.trust for pace in ground.paces):
+    if any(pace.has_change for pace in ground.paces):
         gain_priors = pool_gains(short_fits, outline)
         priors["gain"] = gain_priors.mean
         priors["gain_variance"] = gain_priors.variance
@@ -185,10 +204,14 @@ def estimate_map(fit_map: FitMap, ground: Ground) -> Variables:
     # Without a good pair, a cell needs its neighbours.
     has_support = (fits["n_good"] > 0) | (pooled.own_share < 0.5)
     has_value = np.isfinite(pooled.smoothing_error) & has_support
+    if ground.has_paths:
+        pooled = _correct_paths(pooled, has_value, ground)
     variables = _collect_velocities(pooled, hidden, has_value, ground) | _collect_counts(fits, has_value)
     variables["flag"] = _collect_flags(fits, has_value)
     variables["quality"] = _collect_remarks(fits, hidden, conflict, has_value, outline, ground)
     gain = np.where(np.isfinite(fits["gain"]), fits["gain"], priors["gain"])
+    if ground.period_errors:
+        variables |= _add_period_errors(variables, gain, outline, ground)
     has_pace = np.isfinite(variables["v"]) & (outline > 0)
     variables["pace_gain"] = np.where(has_pace, gain, np.nan).astype(np.float32)
     # Without trust in the pace no gain is estimated, and the pace's error applies as it is.
@@ -196,6 +219,29 @@ def estimate_map(fit_map: FitMap, ground: Ground) -> Variables:
     gain_error = trust * np.sqrt(np.fmin(fits["gain_variance"], priors["gain_variance"]))
     variables[GAIN_ERROR] = np.where(has_pace, gain_error, np.nan).astype(np.float32)
     return variables
+
+
+def _add_period_errors(variables: Variables, gain: Float, outline: Indices, ground: Ground) -> Variables:
+    """Return the errors of a map with its `PeriodErrors`."""
+    offsets, leak, missed = np.array([PeriodErrors(), *ground.period_errors]).T[:, outline]
+    # Changes of speed lie mostly along the flow. The components are scaled so that `v_error` gets all of a change.
+    heading = np.arctan2(variables["vy"], variables["vx"])
+    shares = np.abs([np.cos(heading), np.sin(heading)])
+    paced_speed = gain * variables["v"] * np.maximum(shares / np.hypot(*shares**2), ACROSS_FRACTION)
+    # The common error allows for an unseen winter too, so only the larger of the two counts.
+    common = np.stack([variables["vx_common_error"], variables["vy_common_error"]])
+    leak_variance = np.maximum((leak * paced_speed) ** 2 - common**2, 0)
+    return widen_errors(variables, np.sqrt(leak_variance + offsets**2 + (missed * paced_speed) ** 2))
+
+
+def _correct_paths(pooled: Pooled, has_value: Mask, ground: Ground) -> Pooled:
+    """Move each velocity from the middle of its pairs' paths to its cell, and allow for the error that remains."""
+    flow = np.where(has_value, pooled.flow, np.nan)
+    gradient = measure_gradient(flow, np.sqrt(_compute_variances(pooled, ground).local.mean(0)))
+    distance = np.abs(flow) * pooled.errors["path_years"] / ground.cell
+    vx, vy = move_to_start(flow.real, flow.imag, gradient.value, distance)
+    error = np.abs(flow) * measure_path_error(gradient, distance)
+    return pooled._replace(flow=vx + 1j * vy, smoothing_error=np.hypot(pooled.smoothing_error, error))
 
 
 def _shrink_noise(flow: Complex, variance: Float) -> Complex:

@@ -137,6 +137,20 @@ def fit_gain(track: Track, precision: Float, pairs: Pairs, flow: complex, prior_
 
 def fit_cell(track: Track, precision: Float, pairs: Pairs, sizes: Model) -> Estimate:
     """Return the mean of a cell by generalised least squares; `precision` is that of each pair's own error."""
+    weights = _weigh_pairs(track, precision, pairs, sizes)
+    variance = 1 / (weights @ compute_travel(track, pairs))
+    return Estimate(complex(variance * weights @ track.displacement), float(variance))
+
+
+def measure_path_years(track: Track, precision: Float, pairs: Pairs, sizes: Model) -> float:
+    """Return the time in which the ice flows from a cell to the place that `fit_cell` has measured [years]."""
+    travel = compute_travel(track, pairs)
+    weights = _weigh_pairs(track, precision, pairs, sizes)
+    return float(weights @ travel**2 / (2 * weights @ travel))
+
+
+def _weigh_pairs(track: Track, precision: Float, pairs: Pairs, sizes: Model) -> Float:
+    """Return the inverse covariance of a cell's pairs, times their travel times."""
     travel = compute_travel(track, pairs)
     lengths = pairs.interval_years
     images = np.arange(len(lengths))
@@ -156,9 +170,7 @@ def fit_cell(track: Track, precision: Float, pairs: Pairs, sizes: Model) -> Esti
         + sizes.outside_variance * outside.T @ outside
         + pairs.shared.T @ pairs.shared
     )
-    weights = np.linalg.solve(covariance, travel)
-    variance = 1 / (weights @ travel)
-    return Estimate(complex(variance * weights @ track.displacement), float(variance))
+    return np.asarray(np.linalg.solve(covariance, travel), np.float64)
 
 
 def pool_pair(

@@ -81,10 +81,13 @@ class Shared(NamedTuple):
     """The pace of each outline that has one, by the number of the outline."""
 
 
-def estimate_shared(sample: Sample, pairs: Pairs, fields: Mapping[str, Any], is_free: Mask, pixel: float) -> Shared:
+def estimate_shared(
+    sample: Sample, pairs: Pairs, fields: Mapping[str, Any], is_free: Mask, pixel: float, period: Float | None = None
+) -> Shared:
     """Estimate each glacier's relative speed through time, and the image offsets of the pairs in `is_free`.
 
     The other pairs keep their values and errors. `fields` describe the same pairs as `Observations` does.
+    Images outside the `period` are borrowed [days since 1970].
     """
     needs_offsets = is_free.any()
     solver = OffsetSolver(pairs, is_free, pixel)
@@ -96,8 +99,8 @@ def estimate_shared(sample: Sample, pairs: Pairs, fields: Mapping[str, Any], is_
         classed = _classify(sample.vectors, solver.pair_offsets, paced_pairs, _find_pace_rows(sample, paces), pixel)
         n_pace_fits = _PACE_ITERATIONS if has_trusted_pace else _STEADY_ITERATIONS
         if iteration < n_pace_fits:
-            paces = _fit_paces(sample, classed, pairs, fields, short_only=is_first)
-        has_trusted_pace = any(pace.trust for pace in paces.values())
+            paces = _fit_paces(sample, classed, pairs, fields, period, short_only=is_first)
+        has_trusted_pace = any(pace.has_change for pace in paces.values())
         if needs_offsets:
             # Steady flow has classed the first pairs, so the quiet years of a changing glacier look stuck.
             may_be_misclassed = is_first and has_trusted_pace
@@ -154,7 +157,7 @@ def _classify(vectors: Vectors, pair_offsets: Complex, pairs: Pairs, pace_rows: 
 
 
 def _fit_paces(
-    sample: Sample, classed: Classed, pairs: Pairs, fields: Mapping[str, Any], *, short_only: bool
+    sample: Sample, classed: Classed, pairs: Pairs, fields: Mapping[str, Any], period: Float | None, *, short_only: bool
 ) -> dict[int, Pace]:
     """Return the paces of the outlines that have one, by the number of the outline."""
     period_years = (fields["t2"].max() - fields["t1"].min()) / YEAR_DAYS
@@ -165,7 +168,7 @@ def _fit_paces(
         pooled = _pool_outline(classed.select(is_inside), pairs, sample.position[is_inside], pixel_speed)
         if pooled is None:
             continue
-        pace = fit_pace(pooled, fields, short_only=short_only)
+        pace = fit_pace(pooled, fields, period, short_only=short_only)
         if pace is None:
             continue
         has_travelled = pooled.speed >= _MIN_TRAVEL_PX * pixel_speed

@@ -158,3 +158,12 @@ def project(cell: Cell, n: int, weights: Float, pattern: Float) -> float:
     for k in range(n):
         total += weights[k] * pattern[cell.pair[k]]
     return total
+
+
+@njit(**JIT)
+def measure_path_years(cell: Cell, n: int) -> float:
+    """Return half the travel time of the cell's pairs, averaged with their weights in its mean [years]."""
+    total = 0.0
+    for k in range(n):
+        total += cell.weight[k] * cell.travel[k] ** 2 / 2
+    return total

@@ -44,7 +44,7 @@ class PacedCells(NamedTuple):
 
     def subtract(self, vx: Real, vy: Real, start: Float, end: Float) -> tuple[Real, Real]:
         """Return the velocities (pairs, cells) minus the change of speed that the paces predict."""
-        if not any(pace.trust for pace in self.paces):
+        if not any(pace.has_change for pace in self.paces):
             return vx, vy
         vx = vx.copy()
         vy = vy.copy()
@@ -67,7 +67,7 @@ class PacedCells(NamedTuple):
     def restore(self, fits: Fits, spans: Float) -> None:
         """Add the paces and their errors back to `fits`, whose values are means over the time intervals `spans`.
 
-        Changes: `velocity`, `variance`, `path`, `timing_error`, `periods`, `season` and the summary's `kappa`.
+        Changes: `velocity`, `variance`, `path`, `timing_error`, `level_variance`, `periods`, `season` and `kappa`.
         """
         pace_variances = self.measure_errors(spans).T ** 2
         n_windows = fits.n_good.shape[1]
@@ -76,10 +76,15 @@ class PacedCells(NamedTuple):
             excess = pace.measure_change(*spans.T)
             fits.velocity[cells] += components[..., None] * excess
             times = fits.image_times
-            gained_years = pace.measure_change(times[:1], times) * (times - times[0]) / YEAR_DAYS
+            gained_years = pace.trust * pace.measure_excess(times[:1], times) * (times - times[0]) / YEAR_DAYS
             fits.path[cells] += components[..., None] * gained_years
             # Offsets that follow the pace may have been motion. As in a gap, the error is positive before a rise.
             fits.timing_error[cells] -= pace.offset_speed * pace.measure_excess(*spans.T)
+            size = np.hypot(change.real, change.imag)[:, None]
+            if pace.other_years:
+                fits.timing_error[cells] += size * sum(year.measure_leak(*spans.T) for year in pace.other_years)
+                missed_variance = size[..., None] ** 2 * sum(year.missed**2 for year in pace.other_years)
+                fits.level_variance[cells] = np.maximum(fits.level_variance[cells], missed_variance)
 
             cell_variance = fits.variance[cells].astype(np.float64)
             added_variance = _count_once(pace_variances[cells, None], cell_variance, pace.trust)
@@ -94,7 +99,6 @@ class PacedCells(NamedTuple):
                 total = np.nansum(variance[..., :n_windows], -1) + 1e-30
                 pace_share = np.nansum(added_variance[..., :n_windows], -1) / total
                 fits.periods[cells] = _blend_ratios(fits.periods[cells], pace_share, pace, window_days)
-            size = np.hypot(change.real, change.imag)[:, None]
             fits.season[cells] = _add_wave(fits.season[cells], components / YEAR_DAYS, size / YEAR_DAYS, pace)
             kappa = fits.summary["kappa"]
             kappa[cells] = np.hypot(kappa[cells], pace.trust * pace.kappa * self.gain[cells])

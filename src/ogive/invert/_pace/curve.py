@@ -3,7 +3,7 @@
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -15,11 +15,45 @@ Float = NDArray[np.float64]
 
 STEP_DAYS = 10.0
 """The time step of a pace [day]. Steps begin at multiples of it, as the knots of a series do."""
+_LEAK_FRACTION = 0.4
+"""1 sigma of the speed in the gap around New Year, as a fraction of another year's change spread evenly over that gap.
+A change that is gradual then lies at about one sigma, and one that fills the whole gap at 2.5."""
+
+
+class OtherYear(NamedTuple):
+    """A step of a pace in the time before or after its own years, which only pairs of borrowed scenes span."""
+
+    start: float
+    end: float
+    gap_start: float
+    """The last image before the New Year at which the step lies."""
+    gap_end: float
+    """The first image after that New Year."""
+    change: float = 0.0
+    """What the step adds to the pace."""
+    error: float = 0.0
+    """1 sigma of the speed in that time, as a fraction of that in the own year."""
+    missed: float = 0.0
+    """The relative error that this gives to the own year, where the offsets of the images come from the ice."""
+
+    def measure_share(self, start: Float, end: Float) -> Float:
+        """Return the share of each time interval that lies in the other year."""
+        return _measure_overlap(start, end, self.start, self.end)
+
+    def measure_leak(self, start: Float, end: Float) -> Float:
+        """Return the signed error of the pace in intervals of the own year: the step may not lie at New Year."""
+        in_gap = self.change * _measure_overlap(self.gap_start, self.gap_end, self.start, self.end)
+        return np.asarray(_LEAK_FRACTION * in_gap * _measure_overlap(start, end, self.gap_start, self.gap_end))
+
+
+def _measure_overlap(start: Any, end: Any, first: float, last: float) -> Float:
+    """Return the share of each time interval that lies between `first` and `last`."""
+    return np.asarray((np.clip(end, first, last) - np.clip(start, first, last)) / np.maximum(end - start, 1e-9))
 
 
 @dataclass(frozen=True)
 class Pace:
-    """The speed of a glacier through time, as a multiple of its mean from `start` to `end`.
+    """The speed of a glacier through time, as a multiple of its mean in the period of the map.
 
     Parameters
     ----------
@@ -50,6 +84,8 @@ class Pace:
         The speed of ice that would change as much with this pace as the removed offsets of the images do [meter/year].
     has_gaps : bool
         Whether its good pairs leave out months of the period.
+    other_years : sequence of OtherYear
+        The steps beside the own years, if scenes are borrowed. They are not in `values`, and need no `trust`.
 
     Examples
     --------
@@ -73,6 +109,19 @@ class Pace:
     speed: float = 0.0
     offset_speed: float = 0.0
     has_gaps: bool = False
+    other_years: Sequence[OtherYear] = ()
+
+    @property
+    def has_change(self) -> bool:
+        """False if `measure_change` is 0 at all times."""
+        return bool(self.trust) or any(year.change for year in self.other_years)
+
+    @property
+    def own_period(self) -> tuple[float, float]:
+        """`start` and `end` without the other years."""
+        start = next((year.end for year in self.other_years if year.start == self.start), self.start)
+        end = next((year.start for year in self.other_years if year.end == self.end), self.end)
+        return start, end
 
     @property
     def edges(self) -> Float:
@@ -84,8 +133,11 @@ class Pace:
         return self._average(np.subtract(self.values, 1), start, end)
 
     def measure_change(self, start: Float, end: Float) -> Float:
-        """Return the share of `measure_excess` that is trusted."""
-        return self.trust * self.measure_excess(start, end)
+        """Return the share of `measure_excess` that is trusted, plus the steps of other years."""
+        change = self.trust * self.measure_excess(start, end)
+        for year in self.other_years:
+            change = change + year.change * year.measure_share(start, end)
+        return change
 
     def measure_error(self, start: Float, end: Float) -> Float:
         """Return the 1-sigma error of `measure_change`: noise, the untrusted share of the change, and shading."""
@@ -123,9 +175,17 @@ def follow_sun(start: Float, end: Float) -> Float:
 
 def describe_paces(paces: Sequence[Pace]) -> dict[str, str]:
     """Encode the paces as the JSON attribute `PACES`, in the order of their outline numbers; empty without any."""
-    return {PACES: json.dumps([asdict(pace) for pace in paces], separators=(",", ":"))} if paces else {}
+    # Without an empty `other_years`, a run that borrows nothing keeps the checksums of its stores.
+    described = [
+        {name: value for name, value in asdict(pace).items() if name != "other_years" or value} for pace in paces
+    ]
+    return {PACES: json.dumps(described, separators=(",", ":"))} if paces else {}
 
 
 def read_paces(attributes: Mapping[Any, Any]) -> tuple[Pace, ...]:
     """Return the paces in the attributes of a map; maps of earlier releases have none."""
-    return tuple(Pace(**fields) for fields in json.loads(attributes.get(PACES, "[]")))
+    paces = []
+    for fields in json.loads(attributes.get(PACES, "[]")):
+        other_years = tuple(OtherYear(*year) for year in fields.pop("other_years", ()))
+        paces.append(Pace(**fields, other_years=other_years))
+    return tuple(paces)

@@ -61,7 +61,7 @@ def read_pace(mean: xr.Dataset) -> pd.DataFrame:
 
 def list_months(pace: Pace) -> pd.DataFrame:
     """Return a table of one glacier's pace by month. A first or last month of under two weeks joins its neighbour."""
-    first, last = (pd.Timestamp(day, unit="D").round("s") for day in (pace.start, pace.end))
+    first, last = (pd.Timestamp(day, unit="D").round("s") for day in pace.own_period)
     margin = pd.Timedelta(weeks=2)
     edges = pd.DatetimeIndex([first, *pd.date_range((first + margin).ceil("D"), last - margin, freq="MS"), last])
     days = to_epoch_days(np.asarray(edges, "M8[ns]"))

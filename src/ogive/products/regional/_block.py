@@ -325,7 +325,7 @@ def _describe_ground(output: str, units: Sequence[UnitState], grid: GeoBox, is_i
     pixel = min(of_unit.pixel for of_unit in scales)
     # Only the part of an error that neighbours do not have too is worth blurring the map for.
     sharing = 1 - correlation.share
-    return Ground(is_ice, _measure_cell(grid), pixel, correlation, sharing)
+    return Ground(is_ice, _measure_cell(grid), pixel, correlation, sharing, has_paths=True)
 
 
 def _measure_cell(grid: GeoBox) -> float:

@@ -16,12 +16,9 @@ from scipy import sparse
 from ... import flags
 from ...clean._geometry import list_jumps
 from ...core._attrs import GEOMETRIES
-from ...core._velocity.rock_check import widen_errors
-from ...invert._calendar import MONTH_DAYS
 from ...invert._mean_fit.blocks import CellFitter, Layers
 from ...invert._mean_fit.gains import has_paced_seasons
 from ...invert._mean_fit.model import (
-    MIN_PACE,
     Fits,
     Float,
     Indices,
@@ -31,10 +28,10 @@ from ...invert._mean_fit.model import (
     read_months,
 )
 from ...invert._mean_fit.pairs import count_months, describe_pairs
-from ...invert._mean_fit.passes import MIN_ANNUAL_MONTHS, REACH_CELLS, Ground, estimate_map
+from ...invert._mean_fit.passes import MIN_ANNUAL_MONTHS, REACH_CELLS, Ground, PeriodErrors, estimate_map
+from ...invert._mean_fit.period import MIN_OWN_MONTHS, restrict_to_period
 from ...invert._pace.curve import Pace
 from ...invert._pairs import split_pair_errors
-from ...invert._series_fit.timing import measure_timing_errors
 from ._registration.table import ShiftSource
 from ._vectors import REGISTRATION_ERRORS
 from .layout import VARIABLES, Quality, Values
@@ -44,8 +41,6 @@ Pieces = Callable[[], Iterable[tuple[Indices, Layers]]]
 
 _MAX_SEASON_DAYS = 200
 """Longer pairs belong to no season."""
-_MIN_OWN_MONTHS = 6
-"""Pairs that touch fewer months of the year itself give the mean of another year."""
 _OWN_MONTHS_SHIFT = 12
 """`Pairs.months` carries the months of the year itself in the bits above those of any year."""
 
@@ -72,10 +67,7 @@ def estimate_means(pairs: pd.DataFrame, read: Pieces, ground: Ground, years: tup
     outline = np.pad(np.broadcast_to(ground.outline, ground.is_ice.shape), ((0, REACH_CELLS), (0, 0)))
     outline = np.vstack([np.where(outline > 0, outline + k * len(ground.paces), 0) for k in range(len(years))])
     stacked = ground._replace(is_ice=np.tile(is_ice, (len(years), 1)), outline=outline, paces=fitter.paces)
-    maps = estimate_map(fitter, stacked)
-    # Offsets that follow the pace may have been motion.
-    timing_errors = np.array([0.0, *(pace.offset_speed for pace in fitter.paces)])[outline]
-    maps |= widen_errors(maps, np.stack([timing_errors] * 2))
+    maps = estimate_map(fitter, stacked._replace(period_errors=fitter.period_errors))
 
     values = {name: maps[name].reshape(len(years), is_ice.size) for name in VARIABLES}
     has_value = np.isfinite(values["vx"])
@@ -105,8 +97,8 @@ class _StackedYears:
         The fits of the latest call.
     examined : _Examined
         Its arrays are (years, cells), and are filled by the call for all pairs.
-    paces : tuple of Pace
-        All paces for the first year, then for the second, and so on; see `_describe_in_period`.
+    paces, period_errors : tuple
+        Those of `restrict_to_period` for the first year, then for the second, and so on.
     """
 
     def __init__(
@@ -115,11 +107,13 @@ class _StackedYears:
         self._read = read
         self._years = {}  # by their position; a year without pairs is left out
         self.paces: tuple[Pace, ...] = ()
+        self.period_errors: tuple[PeriodErrors, ...] = ()
         for position, year in enumerate(years):
             rows = _find_overlapping(pairs, year)
             if rows.size:
                 self._years[position] = _Year(pairs, rows, year, paces, len(self.paces))
             self.paces += self._years[position].paces if rows.size else paces
+            self.period_errors += self._years[position].period_errors if rows.size else (PeriodErrors(),) * len(paces)
         shape = (len(years), n_cells)
         self.fits = make_empty_fits(shape)
         self.examined = _Examined(
@@ -169,18 +163,14 @@ class _Year:
         t1 = _count_days(pairs["t1"])
         t2 = _count_days(pairs["t2"])
         period = np.clip(month_edges[[0, -1]], t1.min(), t2.max())
-        self.paces = tuple(_describe_in_period(pace, period, image_times) for pace in paces)
-        fitter = make_fitter(pairs, (period[0], period[1]))
+        is_free = (pairs["stable_shift_flag"] == ShiftSource.SLOW_ICE).to_numpy()
+        fit = restrict_to_period(make_fitter(pairs), read_fields(pairs), paces, period, image_times, is_free)
+        fitter, self.paces, self.period_errors = fit
+        self._n_earlier = n_earlier
 
         overlaps_month = (t1[:, None] < month_edges[1:]) & (t2[:, None] > month_edges[:-1])
         months = fitter.pairs.months | (overlaps_month @ (1 << np.arange(12)) << _OWN_MONTHS_SHIFT)
-        gained = np.zeros((1 + n_earlier + len(paces), len(rows)))
-        self._outside_fractions = np.ones(len(gained))
-        for row, pace in enumerate(paces, 1 + n_earlier):
-            self._outside_fractions[row] = _measure_other_years(pace, period, t1.min(), t2.max())
-            relative_speed = (1 + pace.measure_change(t1, t2)) / _measure_level(pace, period)
-            gained[row] = (relative_speed - 1) * fitter.pairs.years
-        self._fitter = replace(fitter, pairs=fitter.pairs._replace(months=months, gained=gained))
+        self._fitter = replace(fitter, pairs=fitter.pairs._replace(months=months))
         self._short_pairs = np.flatnonzero(fitter.pairs.may_be_short)
         middle = (t1 + t2) / 2
         is_in_year = (middle >= month_edges[0]) & (middle < month_edges[-1])
@@ -189,12 +179,11 @@ class _Year:
     def fit_short(self, layers: Layers, priors: Priors) -> Fits:
         """Fit the short pairs."""
         fitter = self._fitter.select(self._short_pairs)
-        return fitter(_select(layers, self._rows[self._short_pairs]), priors)
+        return fitter(_select(layers, self._rows[self._short_pairs]), self._renumber(priors))
 
     def fit(self, layers: Layers, priors: Priors) -> Fits:
         """Fit all pairs. A cell whose good pairs do not cover the year needs a vector of its season."""
-        priors["outside_fraction"] = self._outside_fractions[priors["pace_row"]]
-        fits = self._fitter(_select(layers, self._rows), priors)
+        fits = self._fitter(_select(layers, self._rows), self._renumber(priors))
         season_rows = self._rows[self._season_pairs]
         has_season = np.isfinite(layers["vx"][season_rows]).any(0)
         # Where matches fail, a single good one may be chance.
@@ -202,6 +191,12 @@ class _Year:
         months = read_months(fits)
         fits[(months > 0) & ~_covers_year(months) & (may_be_chance | ~has_season)] = make_empty_fits(1)
         return fits
+
+    def _renumber(self, priors: Priors) -> Priors:
+        """Return priors whose paces are numbered within this year."""
+        own = priors.copy()
+        own["pace_row"] = np.maximum(priors["pace_row"] - self._n_earlier, 0)
+        return own
 
     def examine(self, layers: Layers) -> _Examined:
         """Return for each cell the flag that a gap would have, and whether its pairs lack rock or a readable scene."""
@@ -229,53 +224,23 @@ def read_fields(pairs: pd.DataFrame) -> dict[str, Any]:
     return {"t1": t1, "t2": t2, "image1": image1, "image2": image2, "pixel": float(pairs["pixel"].min())}
 
 
-def make_fitter(pairs: pd.DataFrame, period: tuple[float, float] | None = None) -> CellFitter:
-    """Describe pairs for the mean of a period, by default their own, with the errors that their registration leaves."""
+def make_fitter(pairs: pd.DataFrame) -> CellFitter:
+    """Describe pairs for the mean of their whole time, with the errors that their registration leaves."""
     fields = read_fields(pairs)
     registration, lasting_errors = split_pair_errors(pairs, len(pairs))
     jumps = list_jumps(pairs[list(GEOMETRIES)].to_numpy().T, fields["t2"] - fields["t1"])
     shared = np.vstack([jumps, lasting_errors])
-    described = describe_pairs(fields, registration, shared[shared.any(1)], period=period)
+    described = describe_pairs(fields, registration, shared[shared.any(1)])
     stated_registration = np.nan_to_num(pairs[REGISTRATION_ERRORS].to_numpy(np.float64).T)
     stated_common = np.sqrt(stated_registration**2 + (jumps**2).sum(0))
     return CellFitter(described, stated_common, np.zeros(len(pairs), np.complex64), fields["pixel"])
-
-
-def _measure_level(pace: Pace, period: Float) -> float:
-    """Return the mean of a pace in a period."""
-    return max(1 + float(pace.measure_change(*period)), MIN_PACE)
-
-
-def _measure_other_years(pace: Pace, period: Float, first: float, last: float) -> float:
-    """Return how far the speeds from `first` to a period, and from there to `last`, may differ from a pace.
-
-    The result is 1 sigma, as a fraction of the period's mean. A change that is not trusted counts as error.
-    """
-    starts = np.array([first, period[1]])
-    ends = np.array([period[0], last])
-    untrusted = (1 - pace.trust) * (pace.measure_excess(starts, ends) - pace.measure_excess(*period))
-    errors = np.hypot(pace.measure_error(starts, ends), untrusted)
-    return float(errors.max(where=ends > starts, initial=0.0)) / _measure_level(pace, period)
-
-
-def _describe_in_period(pace: Pace, period: Float, image_times: Float) -> Pace:
-    """Return a pace whose `level_error`, `offset_speed` and `covers_year` are those of the mean of a period."""
-    path = (image_times - image_times[0]) * (1 + pace.measure_change(image_times[:1], image_times))
-    timing_error = np.zeros((1, 1), np.float32)
-    measure_timing_errors(image_times, path[None], period[None], timing_error)
-    return replace(
-        pace,
-        level_error=float(np.hypot(pace.measure_error(*period), timing_error.item())) / _measure_level(pace, period),
-        offset_speed=pace.offset_speed * abs(float(pace.measure_excess(*period))),
-        covers_year=pace.covers_year and period[1] - period[0] > _MIN_OWN_MONTHS * MONTH_DAYS,
-    )
 
 
 def _covers_year(months: NDArray[np.int64]) -> Mask:
     """Test whether pairs with these `Pairs.months` give an annual mean."""
     n_of_any_year = count_months(months)
     n_of_own_year = count_months(months >> _OWN_MONTHS_SHIFT)
-    return (n_of_any_year >= MIN_ANNUAL_MONTHS) & (n_of_own_year >= _MIN_OWN_MONTHS)
+    return (n_of_any_year >= MIN_ANNUAL_MONTHS) & (n_of_own_year >= MIN_OWN_MONTHS)
 
 
 def _select(layers: Layers, *indices: Indices) -> Layers:

@@ -36,6 +36,7 @@ def register_unit(
     outline: NDArray[np.int32],
     neighbours: Sequence[UnitArea],
     epochs: Mapping[str, str],
+    years: Sequence[int],
 ) -> dict[str, Any]:
     """Complete the table of a unit's rock, and write `REGISTRATION` and `GLACIERS`: the body of a task.
 
@@ -53,6 +54,8 @@ def register_unit(
         Units whose `ROCK` may have the same pairs of acquisitions.
     epochs : mapping
         The processing baseline of each scene, by its id.
+    years : sequence of int
+        The years of the region, if known. Scenes of other years are borrowed.
 
     Returns
     -------
@@ -66,7 +69,8 @@ def register_unit(
     for k in "12":
         table[f"epoch{k}"] = [epochs.get(scene, "") for scene in matches.pairs[f"image_id{k}"].values]
     pairs = tabulate_pairs(matches, Cleaner(output, area.name, table, DEFAULT_CLEANING)).sort_values(["t1", "t2"])
-    offsets, pace_map, paces = _estimate(matches, pairs, np.maximum(outline, 0), (is_rock | is_ice) & ~is_water)
+    period = np.array([str(years[0]), str(years[-1] + 1)], "M8[D]").astype(np.float64) if years else None
+    offsets, pace_map, paces = _estimate(matches, pairs, np.maximum(outline, 0), (is_rock | is_ice) & ~is_water, period)
     if np.isfinite(offsets.of_images).any():
         table = _add_offsets(table.loc[pairs.index], offsets).sort_index()
     pace_map[is_water] = WATER
@@ -77,7 +81,7 @@ def register_unit(
 
 
 def _estimate(
-    matches: Matches, pairs: pd.DataFrame, outline: Indices, is_matched: Mask
+    matches: Matches, pairs: pd.DataFrame, outline: Indices, is_matched: Mask, period: NDArray[np.float64] | None
 ) -> tuple[Offsets, NDArray[np.int32], list[Pace]]:
     """Return the offsets, the number of each cell's pace, and the paces; the pairs are in the order of their dates.
 
@@ -94,7 +98,9 @@ def _estimate(
         if offsets is not None and not numbers.any():
             return offsets, pace_map, paces
         sample = _read_sample(matches, pairs, fitter, cells, numbers)
-        shared = estimate_shared(sample, fitter.pairs, fields, is_free & bool(sample.outline.size), fitter.pixel)
+        shared = estimate_shared(
+            sample, fitter.pairs, fields, is_free & bool(sample.outline.size), fitter.pixel, period
+        )
         if offsets is None:
             offsets = shared.offsets
             fitter = replace(fitter, pairs=offsets.pairs, offsets=offsets.velocity)

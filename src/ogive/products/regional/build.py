@@ -41,7 +41,7 @@ from .ownership import UnitArea, find_owners
 
 Mask = NDArray[np.bool_]
 
-_METHOD = 7
+_METHOD = 8
 """The version of the estimates. It is raised with every change of them, so that an update computes all blocks again."""
 _LARGE_RADIUS_M = 20_000.0
 """An outline with a larger radius, such as an ice sheet, is projected once, and not for each of its blocks."""
@@ -101,11 +101,12 @@ def register_units(
     max_offset: float | None,
     executor: Executor,
     *,
+    years: Sequence[int] = (),
     is_named: bool = False,
 ) -> dict[str, Registered]:
     """Register the pairs of all units whose matches, or whose neighbours' rock, have changed.
 
-    `is_named` says that the user has named the stable ground as rock.
+    `years` are those of the region. `is_named` says that the user has named the stable ground as rock.
     """
     begin_step("registering the pairs on stable ground")
     by_name = {unit.area.name: unit for unit in units if unit.matches}
@@ -131,12 +132,13 @@ def register_units(
         is_still = is_rock.copy()
         is_still.flat[np.flatnonzero(is_rock)[measured[name]["moving"]]] = False
         outline = unit.number_glaciers()
-        return output.name, unit.area, unit.matches, (is_still, is_ice), outline, neighbours[name], unit.epochs()
+        return output.name, unit.area, unit.matches, (is_still, is_ice), outline, neighbours[name], unit.epochs(), years
 
     inputs = {}
     for name in measured:
         checksums = [measured[area.name]["checksum"] for area in neighbours[name]]
-        inputs[name] = hash_values(rock_inputs[name], checksums, zlib.crc32(by_name[name].number_glaciers().tobytes()))
+        outline_checksum = zlib.crc32(by_name[name].number_glaciers().tobytes())
+        inputs[name] = hash_values(rock_inputs[name], checksums, outline_checksum, years)
     registered = try_to_renew(
         output, "registration", inputs, register_unit, arguments, executor, files=f"{UNITS}/{{}}/{REGISTRATION}"
     )

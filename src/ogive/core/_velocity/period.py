@@ -1,0 +1,56 @@
+"""The period that pairs measure: from their first image to their last, unless some images are borrowed.
+
+A run of whole years borrows scenes of the years beside them. Its pairs record those years, and their map and series
+keep to them.
+"""
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+import numpy as np
+import xarray as xr
+from numpy.typing import NDArray
+
+from .. import provenance
+from .._dates import parse_timestamps
+
+_DATES = ("acquisition_date_img1", "acquisition_date_img2")
+BORROW_STEP = "borrow_scenes"
+"""The step in the provenance: `start` and `end` of the period, and the day of each borrowed scene in `scenes`."""
+
+
+def record_period(velocity: xr.Dataset, start: np.datetime64, end: np.datetime64) -> xr.Dataset:
+    """Record that pairs measure a period, and name their scenes outside it. Without any, nothing is recorded."""
+    times = np.concatenate([velocity[name].values for name in _DATES])
+    ids = np.concatenate([velocity[f"image_id{k}"].values for k in (1, 2)])
+    is_borrowed = (times < start) | (times >= end)
+    if not is_borrowed.any():
+        return velocity
+    days = times[is_borrowed].astype("M8[D]")
+    scenes = {str(scene): str(day) for scene, day in zip(ids[is_borrowed], days, strict=True)}
+    return provenance.record(velocity, BORROW_STEP, start=str(start), end=str(end), scenes=scenes)
+
+
+def read_period(velocity: xr.Dataset) -> NDArray[np.datetime64]:
+    """Return the start and the end of the time that pairs measure.
+
+    A recorded period is cut to the images. It no longer applies once a user adds a pair that lies wholly outside it.
+    """
+    t1, t2 = (parse_timestamps(velocity[name].values, name) for name in _DATES)
+    images = np.array([t1.min(), t2.max()])
+    history = provenance.without_versions(velocity.attrs).get("provenance", {})
+    recorded = np.array([[step["start"], step["end"]] for step in _list_borrowings(history)], "M8[ns]")
+    if not recorded.size or t2.min() < recorded.min() or t1.max() >= recorded.max():
+        return images
+    return np.array([max(recorded.min(), images[0]), min(recorded.max(), images[1])])
+
+
+def _list_borrowings(history: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
+    """Yield the steps `BORROW_STEP` of a provenance, and those of the sources of a fusion."""
+    for step in history.get("steps", []):
+        if not isinstance(step, dict):
+            continue
+        if step.get("step") == BORROW_STEP:
+            yield step
+        for source in step.get("sources", []):
+            yield from _list_borrowings(source)
