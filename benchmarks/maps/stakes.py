@@ -50,15 +50,22 @@ ALL_PAIRS, ANNUAL_PAIRS = "autoRIFT, all pairs", "autoRIFT, annual pairs"
 SAME_SITES = "ogive at the same sites"
 
 
-def read_sites(glacier: str, crs: pyproj.CRS) -> pd.DataFrame:
-    """Return a row for each site: `x`, `y` and `height` [m], and `stake_vx`, `stake_vy` along this CRS [m/yr]."""
-    surveys = pd.read_csv(GLAMOS / "stakes.csv", index_col="site")
+def read_sites(glacier: str, crs: pyproj.CRS, year: int | None = None) -> pd.DataFrame:
+    """Return a row for each site: `x`, `y` and `height` [m], and `stake_vx`, `stake_vy` along this CRS [m/yr].
+
+    With a `year`, each survey counts by its days in it.
+    """
+    surveys = pd.read_csv(GLAMOS / "stakes.csv", index_col="site", parse_dates=["date_from", "date_to"])
     surveys = surveys[surveys["glacier"] == GLACIERS[glacier].name.removeprefix("swiss_s2_")]
     # Both ends are projected, since the axes of the map are turned against those of the survey.
     to_map = pyproj.Transformer.from_crs(SURVEY_CRS, crs, always_xy=True)
     x1, y1 = to_map.transform(surveys["east"], surveys["north"])
     x2, y2 = to_map.transform(surveys["east"] + surveys["d_east"], surveys["north"] + surveys["d_north"])
     paths = surveys.assign(x=(x1 + x2) / 2, y=(y1 + y2) / 2, dx=x2 - x1, dy=y2 - y1)
+    if year is not None:
+        within = paths[["date_from", "date_to"]].clip(pd.Timestamp(year, 1, 1), pd.Timestamp(year + 1, 1, 1))
+        share = (within["date_to"] - within["date_from"]).dt.days / paths["days"]
+        paths = paths.assign(**{name: paths[name] * share for name in ("dx", "dy", "days")})[share > 0]
     by_site = paths.groupby("site")
     totals = by_site[["dx", "dy", "days"]].sum()
     years = totals["days"] / og.grid.YEAR_DAYS
@@ -66,12 +73,12 @@ def read_sites(glacier: str, crs: pyproj.CRS) -> pd.DataFrame:
     return places.assign(stake_vx=totals["dx"] / years, stake_vy=totals["dy"] / years)
 
 
-def sample_map(mean: xr.Dataset, glacier: str, crs: pyproj.CRS | None = None) -> pd.DataFrame:
+def sample_map(mean: xr.Dataset, glacier: str, crs: pyproj.CRS | None = None, year: int | None = None) -> pd.DataFrame:
     """Return the sites of a glacier with the map's vector and errors, which are NaN in a gap and off the map.
 
     A map of another tool has no errors, and needs its `crs`.
     """
-    sites = read_sites(glacier, crs or pyproj.CRS(mean["mapping"].attrs["crs_wkt"]))
+    sites = read_sites(glacier, crs or pyproj.CRS(mean["mapping"].attrs["crs_wkt"]), year)
     names = ["vx", "vy", "vx_error", "vy_error"]
     layers = mean[[name for name in names if name in mean]].reset_coords(drop=True).compute()
     cells = layers.interp(x=sites["x"].to_xarray(), y=sites["y"].to_xarray(), method="nearest")
