@@ -104,7 +104,7 @@ def test_the_run_file_of_init_takes_radar_and_its_step_is_no_flow(world, tmp_pat
     monkeypatch.setattr(run._reporting, "_report_stores", lambda *_, **__: None)  # seconds of drawing
     run.run(config, progress=False)
     velocity = og.open_velocity(tmp_path / "velocity" / run.VELOCITY).load()
-    assert velocity["stack_count"].sum() == 3
+    assert sorted(velocity["stack_count"].values) == [1, 2, 3], "one stack for each baseline"
     for error in (velocity["vx"].values - vx, velocity["vy"].values):
         on_ice = error[:, 8:16, 1:-1]
         assert np.isfinite(on_ice).mean() > 0.8

@@ -51,9 +51,3 @@ def test_any_survey_leaves_short_and_long_pairs(px_per_day, slow_ice, longest, s
     ranges = choose_baselines(pd.DataFrame({"date_dt": [10.0, 20.0, 40.0, 80.0, longest]}), px_per_day, slow_ice)
     assert set(SHORT[: 2 if px_per_day and px_per_day >= 1 else 4]) <= set(ranges)
     assert any(chosen[:2] == span[:2] and chosen.partners for chosen in ranges)
-
-
-def test_a_fixed_search_keeps_annual_pairs_for_slow_ice_below_a_high_bound() -> None:
-    candidates = pd.DataFrame({"date_dt": [10.0, 365.0]})
-    assert ANNUAL in choose_baselines(candidates, 0.025, True, 8, is_bound=True)
-    assert ANNUAL not in choose_baselines(candidates, 0.025, True, 8)

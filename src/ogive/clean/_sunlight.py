@@ -90,6 +90,8 @@ class SunShifts(NamedTuple):
 def sunlight(velocity: xr.Dataset, ice: Any = None) -> xr.Dataset:
     """Subtract from every pair the apparent motion of ice that the change in the sun's height causes.
 
+    This is not recommended: the mean map and the series allow for that motion by themselves.
+
     For each sensor two vectors, in metres per degree of the sun's height at noon, are fitted to the cross-flow motion
     of the ice: one in step with the sun and, with at least a year of images, one a quarter of a year behind it, as
     snow is. Only their significant part is subtracted: nothing where all ice flows in one direction, where the pairs

@@ -31,6 +31,7 @@ from ..view._significance import find_significant
 from ._change import SpeedHistory, describe_change, read_histories
 from ._paper.data import name_sensor
 from ._paper.phrases import join
+from ._steps.period import describe_borrowed
 from ._trunk import Trunk
 from .report import format_value
 
@@ -207,6 +208,8 @@ def summarize(
         "Change": describe_change(histories) if _has_motion(speed) else "",
         "Measured": f"{format_percent(speed.cover)} of the {what} ({format_value(speed.area / 1e6, digits=2)} km²)",
     }
+    if borrowed := describe_borrowed(mean):
+        rows["Images"] += f"; {borrowed}"
     is_contradicted = inside & (mean["quality"].values & Remark.CONTRADICTED != 0)
     if is_contradicted.any():
         percent = format_percent(is_contradicted.sum() / inside.sum())

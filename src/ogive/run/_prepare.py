@@ -32,6 +32,7 @@ from ..track.ladder import candidate_pairs
 from ._advice import RUN_FILE
 from ._analyses.base import Analysis
 from ._analyses.steps import check_result_names, prepare_analyses
+from ._borrow import RunScenes, add_borrowed_pairs, borrow_scenes
 from ._defaults.choices import (
     AreaChoice,
     Choices,
@@ -39,11 +40,13 @@ from ._defaults.choices import (
     began_since_0_2,
     choose,
     load_choices,
+    may_thin,
     uses_multipass,
 )
 from ._defaults.left_out import list_left_out
+from ._defaults.speckle import is_surface_brief
 from ._defaults.survey import Survey, map_motion, survey_speed
-from ._defaults.thinning import may_thin, thin_run_pairs
+from ._defaults.thinning import thin_run_pairs
 from ._fallbacks import Fallbacks, get_fallbacks, preview_run
 from ._schema.region import assert_usable_output, is_region
 from ._search import open_run_cube, resolve_config, without_empty
@@ -175,6 +178,7 @@ def prepare_matching(
     """Search for scenes, open the cube, choose pairs, and build the lazy matches; `prepare` has the parameters."""
     # 1. The scenes.
     config, items = resolve_config(config, items, kernel)
+    found = items
     fallbacks = get_fallbacks(items)
     choices = load_choices(config.output)
     reserve_run()
@@ -203,7 +207,8 @@ def prepare_matching(
             choices = choices.keep_previews(scenes.usable_fraction)
         if check and not history and config.cube.resolution is None:
             choices = replace(choices, native_pixels=find_native_pixels(cube, {}))
-    cube = mark_native_pixels(cube, choices.native_pixels)
+    own = RunScenes(scenes.items, mark_native_pixels(cube, choices.native_pixels), choices, alignment)
+    _, cube, choices, alignment = borrow_scenes(config, found, own, may_add=not history)
 
     # 3. The lazy matches. The cells are chosen on the grid of the matches, so these may be built twice.
     cube_to_match = restore_stored_cube(config, cube)
@@ -311,7 +316,12 @@ def _survey_scenes(config: RunConfig, scenes: _Scenes, candidates: pd.DataFrame)
     """Measure the speed of the ice in a few candidate pairs. A run that has read no previews measures nothing."""
     if scenes.usable_fraction is None:
         return Survey()
-    return survey_speed(scenes.items, scenes.cube, candidates, scenes.usable_fraction, config.cube)
+    outlined = rasterize_ice(config, scenes.cube)
+    ice = outlined if isinstance(outlined, np.ndarray) else None
+    survey = survey_speed(scenes.items, scenes.cube, candidates, scenes.usable_fraction, config.cube, ice=ice)
+    if not radar.is_radar(candidates["sensor"]):
+        return survey
+    return replace(survey, is_brief=is_surface_brief(scenes.cube, candidates, ice))
 
 
 def _resume_ice(config: RunConfig, cube: xr.Dataset, kernel: UserKernel | None) -> tuple[Ice, int | None]:
@@ -351,9 +361,11 @@ def pairs_of(
     """
     if choices is None:
         choices = load_choices(config.output) or Choices()
-    pairs = choices.pairs(config, cube)
+    own_scenes = drop_scenes(cube, choices.borrowed or ())
+    pairs = choices.pairs(config, own_scenes)
     if choices.allows_thinning and may_thin(config):
-        pairs = thin_run_pairs(pairs, cube, choices, matched)
+        pairs = thin_run_pairs(pairs, own_scenes, choices, matched)
+    pairs = add_borrowed_pairs(config, pairs, cube, choices)
     if not check or not radar.is_radar(pairs["sensor"]):
         return pairs
     stable = config.stable

@@ -25,10 +25,11 @@ from ..store._lost import is_intact
 from ..store._resume import read_scene_record
 from ._analyses.base import Analysis
 from ._analyses.steps import prepare_analyses
+from ._defaults.choices import Choices, load_choices
 from ._defaults.left_out import load_left_out
 from ._prepare import try_later_steps
 from ._run import save_config
-from ._search import find_for_run
+from ._search import find_beside, find_for_run
 from ._steps.changed_settings import read_saved_config
 from ._steps.glaciers import check_glaciers
 from ._steps.outlines import restore_outlines
@@ -81,7 +82,10 @@ def prepare_rerun(config: RunConfig, items: pystac.ItemCollection) -> Rerun | No
     history = provenance.of(attributes_of(target))
     matched = set(history.get("items", ()))
     recorded = read_scene_record(Ledger(target))
-    found = {item.id for item in items if not _is_deleted(item, recorded.get(item.id, {}).get("files", ()))}
+    listed = list(items)
+    if borrowed := (load_choices(config.output) or Choices()).borrowed:
+        listed += [item for item in find_beside(config, items, matched) if item.id in borrowed]
+    found = {item.id for item in listed if not _is_deleted(item, recorded.get(item.id, {}).get("files", ()))}
     gone = sorted(matched - found - set(config.search.leave_out))
     if not gone:
         return None

@@ -1,24 +1,26 @@
 """The scenes of a run: search for them, and open them as a cube."""
 
 import logging
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator, Set
 
 import pandas as pd
 import pystac
 import xarray as xr
+from odc.geo.geobox import GeoBox
 
 from ..core._advice import advise, advise_in
 from ..core._runtime.progress import begin_step
 from ..core._runtime.quiet import suppress_log
 from ..core._runtime.words import format_count
 from ..cube import open_cube
-from ..errors import ParameterError, SearchError, join_names
+from ..errors import ItemError, ParameterError, SearchError, join_names
 from ..scenes import sensors
+from ..scenes._acquisitions import date_of
 from ..scenes.aoi import resolve_aoi
 from ..scenes.search import NOTHING_FOUND, search
 from ._advice import RUN_FILE
 from ._defaults.choices import UserKernel
-from ._selection import SceneSource, Selection
+from ._selection import FoundScenes, SceneSource, Selection
 from ._steps.alignment import align_run
 from ._steps.outlines import find_glacier
 from ._steps.scenes import list_matched_scenes
@@ -62,11 +64,13 @@ def _search_scenes(
     if source is None:
         config.search.require_area()
         source = config.search.source
+    if isinstance(source, Iterator):  # it may be searched again, for other years
+        source = list(source)
     glacier = find_glacier(config)  # named in the progress, so that a wrong glacier shows before the matching
     begin_step("searching for scenes" if glacier is None else f"searching for scenes of {glacier}")
     matched_ids = set() if overwrite else list_matched_scenes(config.output)
     selection = Selection(config, source, matched_ids, is_resumed)
-    query = {name: value for name, value in config.search if name not in ("source", "leave_out")}
+    query = {name: value for name, value in config.search if name not in ("source", "leave_out", "borrow")}
     try:
         scenes = search(**query, source=selection.narrow())
     except SearchError as error:
@@ -78,6 +82,39 @@ def _search_scenes(
     if not selected:
         raise SearchError("search.leave_out", rule="leaves no scene", value=f"{len(scenes)} found", fix="shorten it")
     return selection.collect(selected)
+
+
+def find_beside(config: RunConfig, found: pystac.ItemCollection, known: Set[str]) -> FoundScenes:
+    """Search the source of some `found` scenes for the year before them and the year after; there may be no result.
+
+    The products with `known` ids are preferred. Items that a user has listed have no source, so nothing is found.
+    """
+    if not isinstance(found, FoundScenes) or found.source is None:
+        return FoundScenes([])
+    begin_step("searching for scenes of the years before and after")
+    selection = Selection(config, found.source, known)
+    query = config.search.model_dump(include={"aoi", "sensor", "max_cloud", "outlines", "files"})
+    years = [date_of(item).year for item in found]
+    # Another level of processing has other pixels, and may have another geometry.
+    levels = {_name_level(item) for item in found}
+    scenes: list[pystac.Item] = []
+    with suppress_log():  # the run's own search has given the same warnings
+        for year in (min(years) - 1, max(years) + 1):
+            try:
+                scenes += search(**query, datetime=str(year), source=selection.narrow())
+            except SearchError as error:
+                if error.rule != NOTHING_FOUND:
+                    raise
+        scenes = [item for item in scenes if _name_level(item) in levels]
+        return selection.collect([item for item in scenes if item.id not in config.search.leave_out])
+
+
+def _name_level(item: pystac.Item) -> str:
+    """Return the processing level of a scene, or its sensor if the level is unknown."""
+    try:
+        return sensors.product_of(item).name
+    except ItemError:
+        return sensors.sensor_of(item).name
 
 
 def resolve_config(
@@ -120,6 +157,11 @@ def open_run_cube(config: RunConfig, items: Iterable[pystac.Item]) -> xr.Dataset
         with suppress_log():
             cube = open_cube(items, aoi=area, **options)
     return cube
+
+
+def open_on_grid(config: RunConfig, items: Iterable[pystac.Item], image_grid: GeoBox) -> xr.Dataset:
+    """Open scenes on the grid that a run has already."""
+    return open_cube(items, grid=image_grid, **config.cube.model_dump(exclude={"resolution", "buffer"}))
 
 
 def without_empty(cube: xr.Dataset, share: pd.Series) -> xr.Dataset:

@@ -40,6 +40,8 @@ class FoundScenes(pystac.ItemCollection):
     """The scenes of a run. `fallbacks` lists, by scene id, the other products of the same acquisition."""
 
     fallbacks: Mapping[str, Sequence[pystac.Item]] = MappingProxyType({})
+    source: SceneSource | None = None
+    """Where the scenes were found, and where those of other years may be borrowed."""
 
 
 @dataclass
@@ -89,6 +91,7 @@ class Selection:
             log.log(logging.INFO if note in unsearched else logging.WARNING, "%s", note)
         collection = FoundScenes(scenes, extra_fields={NOTES: notes} if notes else {}, clone_items=False)
         collection.fallbacks = self.fallbacks
+        collection.source = self.source
         return collection
 
     def describe_unsearched(self) -> list[str]:

@@ -1,7 +1,7 @@
 """The first step of `update`: search again, and append the pairs that the store of matches lacks."""
 
 import logging
-from collections.abc import Container, Iterable
+from collections.abc import Container
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -22,7 +22,6 @@ from ..core._runtime.words import format_count
 from ..core._storage import open_ledger, storage_of
 from ..core._storage._ledger import Ledger
 from ..core._storage.paths import as_path
-from ..cube import open_cube
 from ..cube._pixel_sizes import mark_own_pixels
 from ..cube._repeats import find_native_pixels, mark_native_pixels
 from ..errors import GridError, ParameterError, StoreError
@@ -37,13 +36,14 @@ from ..track.ladder import candidate_pairs
 from ..track.pairs import make_pairs
 from ._analyses.base import Analysis
 from ._analyses.steps import prepare_analyses
+from ._borrow import RunScenes, borrow_scenes
 from ._defaults.choices import Choices, began_since_0_2, chooses_pairs, load_choices, save_choices
 from ._defaults.left_out import list_left_out, save_left_out
 from ._display import format_cost
 from ._fallbacks import get_fallbacks, preview_run
 from ._prepare import pairs_of
 from ._run import save_config
-from ._search import find, open_run_cube, without_empty
+from ._search import find, open_on_grid, open_run_cube, without_empty
 from ._steps import changed_settings
 from ._steps.alignment import Alignment, align_update, load_alignment, recover_alignment, save_alignment
 from ._steps.areas import check_areas
@@ -228,7 +228,8 @@ def _tabulate_pairs(config: RunConfig, cube: xr.Dataset, stored: StoredMatches) 
 
 def _find_current_scenes(config: RunConfig, kernel: Kernel, stored: xr.Dataset, stored_ids: set[str]) -> _CurrentScenes:
     """Search again, check the settings against the store, and open the scenes on the grid of the run."""
-    items = find(config)
+    found = find(config)
+    items = found
     fallbacks = get_fallbacks(items)
     saved = None
     with suppress(ParameterError):  # a damaged run.json is rewritten
@@ -239,7 +240,7 @@ def _find_current_scenes(config: RunConfig, kernel: Kernel, stored: xr.Dataset, 
     old_items = _select_stored(items, stored_ids)
     changed_settings.refuse_change(changed_settings.find_changed_setting(config, saved, items))
     with suppress_log():
-        old_cube = _open_on_grid(config, old_items, image_grid)
+        old_cube = open_on_grid(config, old_items, image_grid)
         changed_settings.refuse_change(changed_settings.compare_with_store(old_cube.attrs, stored))
         open_as_new_run = partial(open_run_cube, config, old_items)
         changed_settings.refuse_change(changed_settings.compare_resolution(config, saved, image_grid, open_as_new_run))
@@ -262,7 +263,7 @@ def _find_current_scenes(config: RunConfig, kernel: Kernel, stored: xr.Dataset, 
             changed_settings.warn_if_area_grew(requested, stored)
 
     # 4. Preview the new scenes.
-    cube = _open_on_grid(config, items, image_grid)
+    cube = open_on_grid(config, items, image_grid)
     copies = list_copies(items, cube, keep=stored_ids)
     choices = load_choices(config.output)
     overcast = () if choices is None else choices.overcast
@@ -270,7 +271,7 @@ def _find_current_scenes(config: RunConfig, kernel: Kernel, stored: xr.Dataset, 
     unwanted = {*copies, *overcast}
     readable_items, usable_fraction = preview_run(config, items, fallbacks, cube, stored_ids | unwanted, previewed)
     if readable_items is not items:
-        cube = _open_on_grid(config, readable_items, image_grid)
+        cube = open_on_grid(config, readable_items, image_grid)
     if config.cube.resolution is None and not find_enforced_pixel(config, cube):
         cube = mark_own_pixels(cube)
     cube = without_empty(drop_scenes(cube, unwanted), usable_fraction)
@@ -282,16 +283,19 @@ def _find_current_scenes(config: RunConfig, kernel: Kernel, stored: xr.Dataset, 
                 choices = replace(choices, native_pixels=find_native_pixels(new_scenes, choices.native_pixels))
             save_choices(choices, as_path(config.output))
         cube = mark_native_pixels(cube, choices.native_pixels)
+
+        # 5. The scenes of other years.
+        scenes = borrow_scenes(config, found, RunScenes(readable_items, cube, choices, alignment), may_add=True)
+        cube = scenes.cube
+        alignment = scenes.alignment or alignment
+        if scenes.choices != choices:
+            save_choices(scenes.choices, as_path(config.output))
     return _CurrentScenes(readable_items, cube, alignment, copies, overcast)
 
 
 def _select_stored(items: pystac.ItemCollection, stored_ids: set[str]) -> list[pystac.Item]:
     """Return the scenes of the stored pairs, or all scenes if none of those is found any more."""
     return [item for item in items if item.id in stored_ids] or list(items)
-
-
-def _open_on_grid(config: RunConfig, items: Iterable[pystac.Item], image_grid: GeoBox) -> xr.Dataset:
-    return open_cube(items, grid=image_grid, **config.cube.model_dump(exclude={"resolution", "buffer"}))
 
 
 def _measure_misfit(
@@ -311,7 +315,7 @@ def _measure_misfit(
         centre = matched_cells[len(matched_cells) // 2]
         window = tuple(slice(max(0, k - _SAMPLE_RADIUS_CELLS), k + _SAMPLE_RADIUS_CELLS) for k in centre)
         with suppress_log():
-            cube = _open_on_grid(config, [item_of_id[scene] for scene in pair], image_grid)
+            cube = open_on_grid(config, [item_of_id[scene] for scene in pair], image_grid)
             pairs = make_pairs(cube, days=(0, stored["date_dt"].values[row] + 2.0), same_orbit=False)
             ice = _restore_ice(config, cube)
             where = restore_cells(config, stored)

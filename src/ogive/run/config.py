@@ -199,8 +199,8 @@ class RunConfig(RunFile):
         Examples
         --------
         >>> config = RunConfig(kernel={"search": 20}).for_sensors(["sentinel-1"])
-        >>> config.kernel, config.pairs, config.filters
-        ({'search': 20, 'name': 'speckle'}, {'days': [5, 12]}, {'local_median': {'noise': 2.0}})
+        >>> config.kernel, config.filters
+        ({'search': 20, 'name': 'speckle'}, {'local_median': {'noise': 2.0}})
         """
         if not radar.is_radar(names):
             return self
@@ -208,8 +208,7 @@ class RunConfig(RunFile):
         if kernel.get("name", "ncc") == "ncc":
             kernel["name"] = "speckle"
         filters = {name: radar.FILTERS.get(name, {}) | parameters for name, parameters in self.filters.items()}
-        pairs = {"days": list(radar.DAYS)} | self.pairs
-        return self.model_copy(update={"kernel": kernel, "pairs": pairs, "filters": filters})
+        return self.model_copy(update={"kernel": kernel, "filters": filters})
 
     def kernel_name(self) -> Any:
         """Return the kernel's name; the default is `multipass`, or `ncc` if a stack or a parameter requires it.
@@ -361,18 +360,24 @@ def apply_stored_defaults(config: RunConfig) -> RunConfig:
     """Return the config with the defaults that its run was started with, as far as they are known without a search.
 
     Usually these are the defaults of its sensor. Matches without a `CHOICES` file were started by a version of ogive
-    with fixed defaults: `ncc`, pairs of 5 to 100 days, and stable ground from outlines only.
+    with fixed defaults: `ncc`, pairs of 5 to 100 days, and stable ground from outlines only. Earlier versions
+    paired radar scenes only at `radar.DAYS`.
     """
     matches = storage_of(as_path(config.output) / MATCHES)
     stored_attrs = attributes_of(matches) if is_store(matches) else None
     is_radar = stored_attrs is not None and stored_attrs.get("source") == radar.SOURCE
     config = config.for_sensors(radars() if is_radar else [config.search.sensor or ""])
-    if stored_attrs is None or (as_path(config.output) / CHOICES).exists():
+    if stored_attrs is None:
+        return config
+    recorded = json.loads(stored_attrs.get("provenance", "{}"))
+    has_rungs = "rungs" in recorded.get("pairs", {})
+    if is_radar and not has_rungs:
+        config = config.model_copy(update={"pairs": {"days": list(radar.DAYS)} | config.pairs})
+    if (as_path(config.output) / CHOICES).exists():
         return config
     # A script of an earlier release also writes stores without `CHOICES`.
     # The version with fixed defaults had neither multipass nor several ranges of baselines ("rungs").
-    recorded = json.loads(stored_attrs.get("provenance", "{}"))
-    if recorded.get("kernel", {}).get("name") == "multipass" or "rungs" in recorded.get("pairs", {}):
+    if recorded.get("kernel", {}).get("name") == "multipass" or has_rungs:
         return config
     stable = config.stable
     legacy_defaults = {

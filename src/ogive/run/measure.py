@@ -73,7 +73,8 @@ def measure(
         attributes, shape or motion say so; the note "Ice" tells what was assumed. Of a glacier's box, only its ice, the
         named places and a sample of rock are matched, unless `all_cells=True`.
     dates : str, datetime or pair of them, optional
-        As in `search`: "2022-06/2022-10". The keywords `start` and `end` do the same.
+        As in `search`: "2022-06/2022-10". The keywords `start` and `end` do the same. On slow ice, whole years such as
+        "2022" also borrow a few scenes of the years beside them, unless `borrow=False`.
     source : str, path or items, optional
         As in `search`: an archive, a catalogue, a folder of images. Default: "earth-search".
     ice : path, GeoDataFrame, geometry, mask or a list of them, optional
@@ -89,7 +90,7 @@ def measure(
         Replace an earlier run in the output, as if the output were empty. Matches that are still right are kept, and
         so are files that no run wrote. Nothing is deleted before the settings are checked and the scenes are found.
     **settings
-        Any section or field of a run file, such as `stable={"water": "sea.gpkg"}`, `correct={"sunlight": True}` or
+        Any section or field of a run file, such as `stable={"water": "sea.gpkg"}`, `all_cells=True` or
         `invert=None`, and any field of its section `search`, such as `sensor` or `max_cloud`. `kernel` also takes a
         kernel or a function, and `pairs` takes `PairRules`.
 

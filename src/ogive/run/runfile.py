@@ -8,12 +8,11 @@ import yaml
 from pydantic import BaseModel
 
 from ..kernels import Multipass
-from ..track import radar
 from ..track.pairs import PairRules
 from ._schema.sections import AnalysisSection
 from .config import RunConfig, Section
 
-_DAYS = f"  # days: [10, 60]  # an example; empty: by the speed of the ice, for radar {list(radar.DAYS)}"
+_DAYS = "  # days: [10, 60]  # an example; empty: by the speed of the ice"
 _SHORT = """\
 # A run of ogive. To see every setting: ogive init --full all.yaml
 title: {defaults.title}

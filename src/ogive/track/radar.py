@@ -1,4 +1,4 @@
-"""Pairs of radar scenes: both need the same viewing geometry, baselines are short, and melt spoils a pair."""
+"""Pairs of radar scenes: both need the same viewing geometry, and melt spoils a pair."""
 
 import logging
 from collections.abc import Iterable
@@ -23,7 +23,7 @@ log = logging.getLogger("ogive")
 SOURCE = "radar offset tracking"
 """The value of the attribute `source` of velocities from radar."""
 DAYS = (5, 12)
-"""Default baselines: one repeat of the orbit, or half of one between two satellites. Speckle seldom lasts longer."""
+"""Default baselines of `make_pairs`: one repeat of the orbit, or half of one. Speckle seldom lasts longer."""
 STACK = "36D"
 """Default time span of a stack of radar pairs: three pairs of 12 days halve a single pair's error (docs/radar.md)."""
 FILTERS = {name: {"noise": 2.0} for name in ("local_median", "vector_median", "outliers")}

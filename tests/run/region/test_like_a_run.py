@@ -53,7 +53,7 @@ def compare_routes(ice, images, year, output, cell_factor=1.5, run=None, **stabl
     """Check that maps, yearly means and errors agree; return the region's row and the results of both routes."""
     options = {"source": images, "workers": 1, "progress": False}
     with answer_only(), blank_pictures():
-        run = run or og.measure(None, stable={"ice": ice, **stable}, output=output / "run", **options)
+        run = run or og.measure(None, str(year), stable={"ice": ice, **stable}, output=output / "run", **options)
         region = og.measure_region(ice, year, stable=stable, output=output / "region", **options)
     series, mosaic = run.open_series(), region.open_mosaic().compute()
     bounds = series["time_bnds"].values
@@ -83,8 +83,9 @@ def test_the_year_after_a_surge_beside_named_water(tmp_path):
     rows, region, run = compare_routes(ice, tmp_path / "images", 2021, tmp_path, water=tmp_path / "sea.gpkg")
     (row,) = rows.itertuples()
     assert row.area_km2 == pytest.approx(0.77, rel=0.01)
-    assert abs(row.v_whole - 15) < 1.96 * row.v_whole_error < 15
-    assert f"{row.v_whole:.0f} ± {row.v_whole_error:.0f} m/yr" in region.summary["Speed"]
+    assert row.v_whole == pytest.approx(15, abs=2)
+    assert 5 < row.v_whole_error < 10, "no pair tells whether the surge lasted into January"
+    assert f"under {row.v_whole + 2 * row.v_whole_error:.0f} m/yr" in region.summary["Speed"]
     assert row.v_p90 < 1.2 * row.v_median, "the margins are no faster than the centre"
     # Users get the same from the file as they downloaded it, with its old survey and its water.
     (of_mosaic,) = og.areas.table(region.open_mosaic(), ice).itertuples()

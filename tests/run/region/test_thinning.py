@@ -50,7 +50,10 @@ def thin(survey):
 def test_a_dense_archive_plans_a_third_of_its_pairs_in_both_orbits(dense):
     plan, arguments = dense
     chosen = choose_pairs(*arguments)
-    assert plan.totals()["pairs"] == len(chosen) < len(list_candidates(*arguments)) / 3
+    unit, cube, config = arguments
+    reaching_in = list_candidates(replace(unit, choices=Choices()), cube, config)  # as a unit of an earlier version
+    assert plan.totals()["pairs"] == len(chosen) < len(reaching_in) / 3
+    assert chosen["is_borrowed"].sum() == 18
     assert (chosen.groupby("orbit1").size() >= thinning.MIN_PAIRS).tolist() == [True, True]
 
 

@@ -61,7 +61,7 @@ max_offset | largest offset | Images that lie farther apart are not corrected; e
 find | find stable ground | Without outlines, look for ground that stands still; false: no correction.
 method | method | One of adaptive, annual and ticoi.
 every | time step | Such as 30D for 30 days, MS for months or YS for years; empty: the default.
-sunlight | sunlight | Remove false motion from seasonal shading. Needs months on both sides of a solstice.
+sunlight | sunlight | Not recommended: map and series allow for seasonal shading anyway.
 polygons | polygons | Areas to average: a vector file, or {tongue: [[x, y], [x, y], [x, y]]}.
 lines | lines | Lines to average the speed along: a vector file, or {centre: [[x, y], [x, y]]}.
 gates | gates | Lines to average the flow across: a vector file, or {front: [[x, y], [x, y]]}.

@@ -12,6 +12,7 @@ from typing import Annotated, Any
 import numpy as np
 import pandas as pd
 import xarray as xr
+from numpy.typing import NDArray
 from pydantic import Field, TypeAdapter
 
 from ...core import grid as grids
@@ -20,7 +21,7 @@ from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._storage import storage_of
 from ...core._storage._ledger import is_store
 from ...core._storage.paths import AnyPath, as_path, put_file, read_file
-from ...errors import ParameterError
+from ...errors import PairError, ParameterError
 from ...kernels import Kernel, Multipass
 from ...track._common_ground import Bounds
 from ...track._scenes import Scenes
@@ -36,20 +37,27 @@ from ...track.ladder import (
 )
 from ...track.pairs import make_pairs, select_pairs
 from ..config import CHOICES, MATCHES, RunConfig, pair_rules
+from .borrowing import read_whole_years
 from .survey import MAX_SHIFT_PX, Survey, bounds_of
 
 _MAX_USEFUL_SHIFT_PX = 64.0
 """Largest displacement at which a pair is still useful [px]. Ice that moves further than a large chip between two
 images has mostly lost its surface pattern."""
+_MIN_FILLED_RANGES = 2
+"""Whatever the speed, this many short ranges must hold pairs, so that some pairs survive clouds."""
 _SCENE_OFFSET_PX = 3.0
 """Part of a fixed search range that is reserved for the offset between two scenes [px]."""
 _SLOW_SHIFT_PX = 3.0
 """Ice counts as slow if it moves less than this over the longest baseline of the `SHORT` ranges [px]."""
 _MIN_DAILY_SHIFT_PX = 8.0
 """Smallest displacement at which pairs of a few days are useful [px]."""
-_FAST_M_PER_YR = 600.0
-"""Speed from which ice may match only in its shortest pairs. It then moves half a chip of Sentinel-2 within the `SHORT`
-ranges. The limit is not in pixels, because crevasses change just as soon in a coarser image."""
+_MAX_FIXED_SEARCH_PX = 32
+"""Largest search that a run gives to a kernel with one range for all pairs, unless its shortest pairs need more. The
+cost of a correlation grows with the square of the range."""
+_UNKNOWN_PX_PER_DAY = 0.05
+"""The motion for which a fixed search is sized if the survey has failed: 180 m/yr in pixels of 10 m."""
+_WIDENED_KERNELS = ("ncc", "speckle", "phase", "orientation", "hs_robust", "flow_net")
+"""The kernels that follow the ice as far as their `search`. The others start from no motion, and would lose it."""
 _SPEED_SAFETY_FACTOR = 1.5
 """Factor by which the search range exceeds the estimated displacement. It allows for faster seasons, and for a fast
 front that the survey's downsampled images do not resolve."""
@@ -107,6 +115,11 @@ class Choices:
         earlier version.
     native_pixels : dict of str to float
         The pixel size on which each file is matched that was enlarged by nearest neighbour, by id [units of the map].
+    search : int, optional
+        Search range of a kernel with a fixed one, if the chosen pairs need more than its default [px].
+    borrowed : tuple of str, optional
+        The ids of the scenes that a run has borrowed from other years; a region's stores list its own. None in runs and
+        regions begun by an earlier version, which keep their scenes.
     """
 
     rungs: tuple[BaselineRange, ...] = DEFAULT_BASELINES
@@ -122,6 +135,8 @@ class Choices:
     overcast: tuple[str, ...] = ()
     keeps_shortest: bool = False
     native_pixels: dict[str, float] = field(default_factory=dict)
+    search: int | None = None
+    borrowed: tuple[str, ...] | None = None
 
     @property
     def allows_shortcuts(self) -> bool:
@@ -148,6 +163,8 @@ class Choices:
 
     def kernel(self, config: RunConfig) -> Kernel:
         """Build the kernel of the run file, with the chosen search range and cell size."""
+        if self.search and _may_widen_search(config):
+            config = config.model_copy(update={"kernel": config.kernel | {"search": self.search}})
         kernel = config.make_kernel()
         if not isinstance(kernel, Multipass):
             return kernel
@@ -184,12 +201,34 @@ def uses_multipass(config: RunConfig, kernel: UserKernel | None) -> bool:
 
 
 def chooses_pairs(config: RunConfig) -> bool:
-    """Return True if the run chooses the baselines. Stacks need many pairs of one baseline, and use them all."""
-    return "days" not in config.pairs and not config.stacks
+    """Return True if the run chooses the baselines. Optical stacks need many pairs of one baseline."""
+    return "days" not in config.pairs and (config.kernel_name() == "speckle" or not config.stacks)
+
+
+def may_thin(config: RunConfig) -> bool:
+    """Return True if thinning is allowed: the run has no given baselines, stacks, reference or `max_per_scene`."""
+    rules = pair_rules(config.pairs)
+    has_stacks = config.stacks or (config.stack is None and config.kernel_name() == "speckle")
+    return chooses_pairs(config) and not has_stacks and rules.reference is None and rules.max_per_scene is None
+
+
+def may_borrow(config: RunConfig) -> bool:
+    """Test whether the settings allow borrowing: they name whole years, and leave scenes and pairs to the run."""
+    is_allowed = config.search.borrow and config.search.limit is None and may_thin(config)
+    return is_allowed and read_whole_years(config) is not None
+
+
+def _may_widen_search(config: RunConfig) -> bool:
+    """Return True if the kernel of the run file has one search range for all pairs, which is left to the run."""
+    return "search" not in config.kernel and config.kernel_name() in _WIDENED_KERNELS
 
 
 def choose(
-    config: RunConfig, cube: xr.Dataset, kernel: UserKernel | None, survey: Callable[[pd.DataFrame], Survey]
+    config: RunConfig,
+    cube: xr.Dataset,
+    kernel: UserKernel | None,
+    survey: Callable[[pd.DataFrame], Survey],
+    is_own: NDArray[np.bool_] | None = None,
 ) -> Choices:
     """Choose the baselines and the search range of a new run. With `Multipass`, margins are matched in strips.
 
@@ -201,15 +240,20 @@ def choose(
         A user-supplied kernel, which is never adjusted.
     survey : callable
         Candidate pairs -> `Survey`; called only if its result can change the choices.
+    is_own : (time,) bool, optional
+        The scenes that are paired with each other; by default all. The others serve only in annual pairs with them.
     """
     strips = uses_multipass(config, kernel)
-    choices = _choose_from_speed(config, cube, kernel, survey)
-    is_fast = not choices.survey.is_bound and (choices.survey.fastest or 0.0) > _FAST_M_PER_YR
-    return replace(choices, strips=strips, area=bounds_of(cube), keeps_shortest=is_fast)
+    choices = _choose_from_speed(config, cube, kernel, survey, is_own)
+    return replace(choices, strips=strips, area=bounds_of(cube), keeps_shortest=choices.survey.is_fast, borrowed=())
 
 
 def _choose_from_speed(
-    config: RunConfig, cube: xr.Dataset, user_kernel: UserKernel | None, survey: Callable[[pd.DataFrame], Survey]
+    config: RunConfig,
+    cube: xr.Dataset,
+    user_kernel: UserKernel | None,
+    survey: Callable[[pd.DataFrame], Survey],
+    is_own: NDArray[np.bool_] | None = None,
 ) -> Choices:
     """Return the baselines and the search range that suit the surveyed speed, or the defaults if none is needed."""
     rules = pair_rules(config.pairs)
@@ -235,19 +279,31 @@ def _choose_from_speed(
         if is_search_wide_enough(given_days.max()):
             return Choices()
     candidates = candidate_pairs(cube, rules)
+    own_candidates = candidates
+    if is_own is not None:
+        n_own = is_own[candidates[["i1", "i2"]].to_numpy()].sum(1)
+        own_candidates = candidates[n_own == 2]
+        candidates = candidates[(n_own == 2) | ((n_own == 1) & ANNUAL.contains(candidates))]
+        if candidates.empty:
+            raise PairError("pairs", rule="none has a scene of these years", fix="add years")
     if len(candidates) == 1 and is_search_wide_enough(candidates["date_dt"].max()):
         return Choices()
 
     # 2. The baselines. The survey avoids pairs of two image geometries ("mixed"): their offset would look like speed.
     surveyed = survey(candidates if candidates["mixed"].all() else candidates[~candidates["mixed"]])
     px_per_day = None if surveyed.fastest is None else surveyed.fastest / grids.YEAR_DAYS / pixel_size
-    search = getattr(kernel, "search", None)
-    ranges = choose_baselines(candidates, px_per_day, surveyed.slow_ice, search, is_bound=surveyed.is_bound)
-    ranges = _span_winter(ranges, surveyed)
-    if adjustable is None or not px_per_day:
-        return Choices(rungs=ranges, survey=surveyed)
+    ranges = choose_baselines(own_candidates, px_per_day, surveyed.slow_ice, is_bound=surveyed.is_bound)
+    ranges = SHORT[:1] if surveyed.is_brief else _span_winter(ranges, surveyed)
 
     # 3. The search range.
+    if user_kernel is None and _may_widen_search(config):
+        longest_days = min(candidates["date_dt"].max(), ranges[-1].longest)
+        if may_borrow(config):
+            longest_days = ANNUAL.longest
+        search = _choose_search(px_per_day, candidates["date_dt"].min(), longest_days)
+        return Choices(rungs=ranges, survey=surveyed, search=search if search > getattr(kernel, "search", 0) else None)
+    if adjustable is None or not px_per_day:
+        return Choices(rungs=ranges, survey=surveyed)
     days = given_days
     if days is None:
         # Only the shorter ranges count; the longer ones are there for slower ice.
@@ -269,13 +325,25 @@ def _choose_max_shift(shifts: pd.Series) -> int:
     return min(MAX_SHIFT_PX, 32 * math.ceil(_SPEED_SAFETY_FACTOR * float(reachable.max()) / 32))
 
 
+def _choose_search(px_per_day: float | None, shortest_days: float, longest_days: float) -> int:
+    """Return one search range for pairs of these baselines, as a multiple of 4 [px].
+
+    The fastest ice may leave it in the long pairs, which are there for slower ice.
+
+    Examples
+    --------
+    >>> [_choose_search(px_per_day, 10.0, 400.0) for px_per_day in (0.01, 0.5, 3.0, None)]
+    [12, 32, 48, 32]
+    """
+    if px_per_day is None:
+        px_per_day = _UNKNOWN_PX_PER_DAY
+    least, most = _SCENE_OFFSET_PX + _SPEED_SAFETY_FACTOR * px_per_day * np.array([shortest_days, longest_days])
+    search = max(min(least, _MAX_USEFUL_SHIFT_PX), min(most, _MAX_FIXED_SEARCH_PX))
+    return 4 * math.ceil(float(search) / 4)
+
+
 def choose_baselines(
-    candidates: pd.DataFrame,
-    px_per_day: float | None,
-    slow_ice: bool | None,
-    search: int | None = None,
-    *,
-    is_bound: bool = False,
+    candidates: pd.DataFrame, px_per_day: float | None, slow_ice: bool | None, *, is_bound: bool = False
 ) -> tuple[BaselineRange, ...]:
     """Choose the ranges of baselines that suit the ice speed: both short and long ones, so that each checks the other.
 
@@ -289,8 +357,6 @@ def choose_baselines(
         Motion of the fastest ice [px/day]; None if unknown.
     slow_ice : bool or None
         True if some ice is so slow that it needs annual pairs; None if unknown.
-    search : int, optional
-        Search range of a kernel with a fixed one [px], which no chosen pair should exceed.
     is_bound : bool
         True if `px_per_day` is only an upper bound, because no ice moved beyond the noise.
 
@@ -302,14 +368,9 @@ def choose_baselines(
     >>> [tuple(span) for span in choose_baselines(candidates, 0.005, True)]
     [(5, 12, 2), (13, 25, 2), (26, 50, 2), (51, 100, 2), (300, 430, 3)]
     """
-    if px_per_day is None and search is not None:
-        return SHORT
     only_slow = px_per_day is not None and (is_bound or px_per_day * SHORT[-1].longest < _SLOW_SHIFT_PX)
     may_have_slow_ice = slow_ice is not False
     px_per_day = px_per_day or 0.0
-    usable_shift = _MAX_USEFUL_SHIFT_PX if search is None else max(1.0, search - _SCENE_OFFSET_PX)
-    # Whatever the speed, this many ranges must hold pairs, so that some pairs survive clouds.
-    min_filled = 2 if search is None else 1
 
     # 1. The short ranges.
     ranges = []
@@ -317,18 +378,15 @@ def choose_baselines(
         ranges.append(DAILY)
     for span in SHORT:
         n_filled = sum(bool(shorter.contains(candidates).any()) for shorter in ranges)
-        if px_per_day * span.longest <= usable_shift or n_filled < min_filled:
+        if px_per_day * span.longest <= _MAX_USEFUL_SHIFT_PX or n_filled < _MIN_FILLED_RANGES:
             ranges.append(span)
-        elif search is None and may_have_slow_ice:
+        elif may_have_slow_ice:
             ranges.append(span._replace(partners=1))
 
     # 2. The long ranges.
     longer = [ANNUAL if only_slow or may_have_slow_ice else ANNUAL._replace(partners=1)]
     if not ANNUAL.contains(candidates).any():
         longer.insert(0, SEASONAL if only_slow else SEASONAL._replace(partners=1))
-    # A fixed search drops long ranges, unless the speed is only an upper bound and slow ice needs these pairs.
-    if search is not None and not (is_bound and slow_ice):
-        longer = [span for span in longer if px_per_day * span.longest <= usable_shift]
     return (*ranges, *longer)
 
 

@@ -69,6 +69,11 @@ _SLOW_SHIFT_RANGE_PX = 1.0, 20.0
 """Range of yearly displacements in which ice counts as slow: measurable in a year, but under a pixel in 16 days."""
 _MIN_SLOW_FRACTION = 0.01
 """Least fraction of the valid cells that must be slow for the area to have slow ice; fewer are margins of fast ice."""
+_FAST_M_PER_YR = 600.0
+"""Speed from which ice may match only in its shortest pairs. It then moves half a chip of Sentinel-2 within the `SHORT`
+ranges. The limit is not in pixels, because crevasses change just as soon in a coarser image."""
+_N_WINDOWS = 6
+"""Number of windows on the ice that a survey matches at full resolution."""
 _MAX_CACHE_BYTES = 500_000_000
 """Size limit of the cache for the survey's downloads. It holds 16 scenes of 30 x 30 km in pixels of 10 m."""
 
@@ -90,6 +95,10 @@ class Survey:
         region with a dense archive measure it; otherwise it is empty.
     is_bound : bool
         True if no ice moved beyond the noise of the short pairs, so that `fastest` is the speed of that noise.
+    is_brief : bool
+        True if the pattern of most ice lasts only for the shortest pairs. This is tested for radar alone.
+    slow_share : float
+        The share of the outlined ice that its pairs show to be slow; 0 without outlines.
     """
 
     pairs: int = 0
@@ -97,6 +106,13 @@ class Survey:
     slow_ice: bool | None = None
     match_rates: tuple[float | None, ...] = ()
     is_bound: bool = False
+    is_brief: bool = False
+    slow_share: float = 0.0
+
+    @property
+    def is_fast(self) -> bool:
+        """True if some ice is so fast that it may match only in its shortest pairs."""
+        return not self.is_bound and (self.fastest or 0.0) > _FAST_M_PER_YR
 
     def estimate_bare_ice(self) -> NDArray[np.float64]:
         """Estimate the share of the ice that is free of snow in each of the twelve months.
@@ -137,6 +153,7 @@ def survey_speed(
     usable_fraction: pd.Series,
     section: CubeSection,
     where: NDArray[np.bool_] | None = None,
+    ice: NDArray[np.bool_] | None = None,
 ) -> Survey:
     """Estimate the speed of the ice from up to six short and two annual pairs, on at most 1024 x 1024 px.
 
@@ -152,6 +169,8 @@ def survey_speed(
     where : (y, x) bool, optional
         A mask of the ground to survey, on any grid that spans the cube. Only that ground is read, in this thread, and
         the limit of 1024 px does not apply.
+    ice : (y, x) bool, optional
+        A mask of the outlined ice, on any grid that spans the cube.
     """
     if (sample := _match_sample(items, cube, candidates, usable_fraction, section, where)) is None:
         return Survey()
@@ -169,9 +188,25 @@ def survey_speed(
     groups = [rows for rows in (is_leading, is_clear_annual) if rows.any()]
     fastest = max(find_fastest(vectors[rows], noise[rows], sample.is_shown[rows]) for rows in groups)
     bound = float(np.sort(noise[is_leading])[:2].max())  # it takes two pairs to show motion
-    if slow_ice is False and fastest <= _SLOW_SHIFT_RANGE_PX[1] * ground.pixel_size(grids.geobox_of(cube)):
+    slow_speed = _SLOW_SHIFT_RANGE_PX[1] * ground.pixel_size(grids.geobox_of(cube))
+    if slow_ice is False and fastest <= slow_speed:
         slow_ice = None  # even the fastest ice is slow
-    return Survey(pairs=len(sample.pairs), fastest=max(fastest, bound), slow_ice=slow_ice, is_bound=fastest < bound)
+    return Survey(
+        pairs=len(sample.pairs),
+        fastest=max(fastest, bound),
+        slow_ice=slow_ice,
+        is_bound=fastest < bound,
+        slow_share=0.0 if ice is None else _measure_slow_share(vectors[is_leading], ice, slow_speed),
+    )
+
+
+def _measure_slow_share(vectors: NDArray[np.complexfloating], ice: NDArray[np.bool_], slow_speed: float) -> float:
+    """Return the share of the vectors (pairs, y, x) that are slow, in the cells that lie wholly on the ice."""
+    _, height, width = vectors.shape
+    stride = max(1, len(ice) // (4 * height))  # a mask of pixels may be large
+    is_inner = ~_reduce_mask(~ice[::stride, ::stride], (height, width))
+    speeds = np.abs(vectors[:, is_inner])
+    return round(float((speeds <= slow_speed).sum() / max(np.isfinite(speeds).sum(), 1)), 2)
 
 
 def _detect_slow_ice(annual_shifts: NDArray[np.complex128], factor: int) -> bool | None:
@@ -269,6 +304,26 @@ def _keep_downloads(cube: xr.Dataset, scene_ids: Collection[str]) -> Iterator[No
     with run_scope(reserved_run(), TileCachePolicy(_MAX_CACHE_BYTES)):
         windows.ahead(scenes, (0, height), (0, width))
         yield
+
+
+def sample_windows(ice: NDArray[np.bool_], side: int) -> list[tuple[slice, slice]]:
+    """Return the row and column slices of a few squares of `side` cells, around evenly sampled cells of the ice.
+
+    A sampled cell that lies in an earlier square is skipped. Squares are moved so that they lie within the grid.
+    """
+    cells = np.argwhere(ice)
+    last_corner = np.array(ice.shape) - side
+    windows = []
+    is_covered = np.zeros_like(ice)
+    stride = len(cells) // _N_WINDOWS + 1
+    for cell in cells[stride // 2 :: stride]:
+        if is_covered[*cell]:
+            continue
+        top, left = np.maximum(np.minimum(cell - side // 2, last_corner), 0).tolist()
+        window = (slice(top, top + side), slice(left, left + side))
+        windows.append(window)
+        is_covered[window] = True
+    return windows
 
 
 def bounds_of(cube: xr.Dataset) -> Bounds:

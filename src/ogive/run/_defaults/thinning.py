@@ -21,8 +21,7 @@ from ...core import ground
 from ...core.grid import YEAR_DAYS, geobox_of
 from ...track.ladder import ANNUAL, SEASONAL, SHORT
 from ...track.pairs import pairing_table
-from ..config import RunConfig, pair_rules
-from .choices import Choices, chooses_pairs
+from .choices import Choices
 from .survey import Survey
 
 log = logging.getLogger("ogive")
@@ -118,12 +117,6 @@ def reaches_into(pairs: pd.DataFrame, year: int) -> Mask:
 def is_dense(pairs: pd.DataFrame, year: int) -> bool:
     """Return True if more than `MIN_PAIRS` of an orbit's pairs reach into a year."""
     return bool(reaches_into(pairs, year).sum() > MIN_PAIRS)
-
-
-def may_thin(config: RunConfig) -> bool:
-    """Return True if thinning is allowed: the run file sets no baselines, stacks, reference or `max_per_scene`."""
-    rules = pair_rules(config.pairs)
-    return chooses_pairs(config) and rules.reference is None and rules.max_per_scene is None
 
 
 def thin_run_pairs(

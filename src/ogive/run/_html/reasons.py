@@ -31,6 +31,7 @@ from .._paper.phrases import format_range
 from .._steps.cells import find_matched_cells
 from .._steps.ice import Ice, find_outlines, hash_ice, load_mask, rasterize_ice
 from .._steps.parallax import describe_parallax
+from .._steps.period import explain_borrowed
 from .._steps.scenes import make_image_grid
 from .._steps.series import plan_series
 from .._steps.stable import load_ground
@@ -69,6 +70,7 @@ def list_reasons(
         SQUARE_CHIPS: narrow_ice.get(SQUARE_CHIPS),
         NARROW: narrow_ice.get(NARROW),
         "Pairs": f"{_describe_pairs(config, raw, choices)} {unpaired}".strip(),
+        "Borrowed scenes": explain_borrowed(velocity),
         "Stable ground": stable_ground(config, velocity),
         "Registration": registration(velocity),
         "Sunlight": describe_sunlight(velocity),
@@ -121,6 +123,8 @@ def _describe_matching(config: RunConfig, raw: xr.Dataset, choices: Choices) -> 
     if is_chosen_range and choices.survey.fastest:
         fastest = _format_speed(choices.survey.fastest)
         text += f" The range was widened to {choices.max_shift} px for ice of {fastest} m/yr."
+    if choices.search and "search" not in config.kernel:
+        text += " The range was widened for the longer pairs (kernel.search)."
     if choices.step not in (None, Multipass.step):
         text += f" Most of the ice is narrow, so cells are {choices.step} px wide, not {Multipass.step} (kernel.step)."
     return text
@@ -146,6 +150,8 @@ def _describe_pairs(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str
         return f"{text}. No scenes lie a usual time apart, so each is paired with the next."
     if provenance.read(raw).get("pairs", {}).get("thinned"):
         text += ". The archive is dense, so a pair was kept only if it helps to cover the seasons or adds precision"
+    if survey.is_brief:
+        return f"{text}. A trial match showed that the pattern of most ice does not last longer."
     if survey.fastest is None:
         return f"{text}. The speed of the ice could not be measured beforehand, so short and long pairs were allowed."
     if survey.is_bound:

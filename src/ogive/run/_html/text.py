@@ -14,6 +14,7 @@ import xarray as xr
 from ... import flags
 from ...core import grid, ground, provenance
 from ...core._runtime.words import format_count
+from .._steps.period import describe_borrowed
 from ..report import Exhibit, format_value
 from ..result import CHECK_TABLE
 
@@ -227,10 +228,12 @@ def findings(
     on_ice = f", and {100 * shares['valid on ice']:.1f} % of those on ice" if "valid on ice" in shares else ""
     cell_m = ground.pixel_size(grid.geobox_of(raw))
     decimals = 0 if cell_m >= 10 else 2
+    borrowed = describe_borrowed(result)
     summary = [
         f"Surface velocity from {format_count(n_pairs, 'pair')} of {len(scenes)} scenes, "
         f"{first:%Y-%m-%d} to {last:%Y-%m-%d}, "
         f"on {raw.sizes['y']} x {raw.sizes['x']} cells of {round(cell_m, decimals):g} m.",
+        *([f"{borrowed}."] if borrowed else []),
         f"Of all vectors (one for each cell and pair), {100 * shares['valid in all cells']:.1f} % are valid{on_ice}.",
         describe_uncorrected(result) if stable is None else _describe_stable_ground(stable, n_pairs),
     ]

@@ -4,12 +4,14 @@ from collections.abc import Mapping
 from typing import Any
 
 import numpy as np
+import pandas as pd
 import xarray as xr
 
 from ...clean._registration import RegistrationSource
 from ...core import provenance
 from ...core._runtime.words import format_count
 from ...core._velocity.corrections import IS_STUCK
+from .phrases import join
 
 MAP_FITTED = (
     "A mean map was fitted to all pairs by robust generalised least squares, in which noisy cells drew on their "
@@ -22,6 +24,7 @@ _SOURCES = {
     RegistrationSource.OTHER_PAIRS: "taken from the offsets of the other pairs",
     RegistrationSource.SENSOR: "assumed from the sensor's accuracy",
 }
+_MAX_NAMED_DATES = 12
 
 
 def describe_mean_map(step: Mapping[str, Any], pairs: xr.Dataset | None) -> str:
@@ -34,6 +37,10 @@ def describe_mean_map(step: Mapping[str, Any], pairs: xr.Dataset | None) -> str:
         )
     if step.get("stuck"):
         sentences.append(f"Long pairs that had matched stationary relief were left out{_count_stuck(pairs)}.")
+    if step.get("paths"):
+        sentences.append(
+            "Where the ice left its cell within a pair, the vector was corrected for the strain on its path."
+        )
     if step.get("paces"):
         glaciers = format_count(step["paces"], "outline")
         sentences.append(f"The fit allowed for a significant change of speed that the cells of {glaciers} shared.")
@@ -82,3 +89,20 @@ def describe_pair_errors(history: Mapping[str, Any], pairs: xr.Dataset | None, s
         if n_pairs:
             sentences.append(f"The co-registration error of {format_count(n_pairs, 'pair')} was {text}.")
     return " ".join(sentences)
+
+
+def describe_borrowing(step: Mapping[str, Any]) -> str:
+    """Name the period of a run, and the scenes that it has borrowed from other years."""
+    first = pd.Timestamp(step["start"])
+    last = pd.Timestamp(step["end"]) - pd.Timedelta(days=1)
+    days = pd.to_datetime(sorted(set(step["scenes"].values())))
+    dates = [f"{day.day} {day:%B %Y}" for day in days]
+    if len(dates) > _MAX_NAMED_DATES:
+        by_year = pd.Series(dates).groupby(days.year.to_numpy())
+        dates = [" to ".join(dict.fromkeys(of_year.iloc[[0, -1]])) for _, of_year in by_year]
+    count = format_count(len(step["scenes"]), "scene was", "scenes were")
+    return (
+        f"Velocities refer to the time between {first.day} {first:%B %Y} and {last.day} {last:%B %Y}. "
+        f"For long pairs, {count} borrowed from outside that period ({join(dates)}); "
+        "the fit allowed for another speed there."
+    )

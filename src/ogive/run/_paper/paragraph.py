@@ -17,6 +17,7 @@ from ...core._advice import advise
 from ...core._runtime.words import format_count
 from ...core._storage.paths import BucketPath, as_path
 from ...core._velocity.error_parts import PACE
+from ...core._velocity.period import BORROW_STEP
 from ...core.provenance import LATER_VERSION, MAP_FIT, MAP_STEP
 from ...errors import ParameterError
 from ...track._ice import AUTO
@@ -25,7 +26,7 @@ from .._steps.records import load_record
 from ..config import ANALYSES, MAP, MATCHES, SERIES, VELOCITY
 from ..result import RunResult
 from . import phrases
-from .corrections import MAP_FITTED, describe_mean_map, describe_pair_errors
+from .corrections import MAP_FITTED, describe_borrowing, describe_mean_map, describe_pair_errors
 from .data import (
     DATES,
     History,
@@ -151,11 +152,16 @@ def describe_run(
 
 
 def describe_region(
-    units: Sequence[xr.Dataset], glaciers: Sequence[str], *, across_orbits: bool, on_rock: str = ""
+    units: Sequence[xr.Dataset],
+    glaciers: Sequence[str],
+    *,
+    across_orbits: bool,
+    on_rock: str = "",
+    borrowing: History | None = None,
 ) -> Methods:
     """Write the methods paragraph of a region's mosaic, from the registered and filtered pairs of its units.
 
-    `on_rock` describes the check of the errors on stable ground.
+    `on_rock` describes the check of the errors on stable ground, and `borrowing` names the scenes of other years.
     """
     histories = [_read_history(unit) for unit in units]
     unknown = provenance.Correction("unknown")
@@ -168,6 +174,8 @@ def describe_region(
         sentences += [_describe_step(step, unknown) for step in history.get("steps", [])]
     if across_orbits:
         sentences.append(phrases.STEPS["correct.parallax"])
+    if borrowing is not None:
+        sentences.append(describe_borrowing(borrowing))
     sentences += [_REGION, on_rock, describe_inventory(glaciers)]
     distinct_sentences = list(dict.fromkeys(sentences))
     return _join_with_software(distinct_sentences, histories)
@@ -272,6 +280,8 @@ def _describe_history(
             yield describe_product(step, pairs)
         if name in (MAP_FIT, MAP_STEP):
             yield describe_mean_map(step, pairs)
+        elif name == BORROW_STEP:
+            yield describe_borrowing(step)
         else:
             yield _describe_step(step, state)
         if name in ("open_velocity", "fuse"):

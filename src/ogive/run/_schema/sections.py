@@ -76,7 +76,7 @@ class CorrectSection(Section):
     """Corrections in addition to that by stable ground."""
 
     sunlight: bool = Field(
-        False, description="remove the seasonal drift of shading on ice; needs pairs well before and after a solstice"
+        False, description="not recommended: subtract a fitted drift of shading, which map and series allow for anyway"
     )
 
 

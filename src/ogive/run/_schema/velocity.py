@@ -35,6 +35,9 @@ class SearchSection(Section):
     )
     files: str | None = Field(None, description="folder of the images that an items.json names; empty: its own")
     leave_out: list[str] = Field(default_factory=list, description="ids of scenes that are not to be used")
+    borrow: bool = Field(
+        True, description="false: whole years take no scenes of the years beside them, which help on slow ice"
+    )
 
     @field_validator("aoi", mode="before")
     @classmethod

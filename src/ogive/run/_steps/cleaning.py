@@ -11,6 +11,7 @@ from ..config import RunConfig
 from .extent import drop_outlined_water, mask_outlined_ice
 from .fronts import flag_velocity
 from .parallax import correct_parallax
+from .period import record_run_period
 from .stable import stable_mask
 from .sunlight import correct_sunlight
 
@@ -21,6 +22,7 @@ def correct_and_filter(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
     Without stable ground the pairs stay uncorrected, and their registration error is estimated after the filters.
     The pairs of each pixel size are cleaned separately. Two kinds of vectors are flagged at the end: those on named
     water inside the outlines, and those beyond the calving fronts that the run has saved.
+    If the run has borrowed scenes, the pairs record its own period.
 
     Raises
     ------
@@ -32,6 +34,7 @@ def correct_and_filter(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
     clean = partial(_clean_pairs, config, stable_mask(config, velocity))
     cleaned = clean_by_pixel(clean, velocity)
     cleaned = drop_outlined_water(config, cleaned)
+    cleaned = record_run_period(config, cleaned)
     return flag_velocity(config, cleaned)
 
 

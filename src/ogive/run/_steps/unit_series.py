@@ -48,7 +48,7 @@ def renew_series(
     output = storage_of(config.output)
     reasons = {}
     wanted = [unit for unit in units if unit.matches and wants_series(config)]
-    settings = dict(config.invert or {})
+    settings = dict(config.invert or {}) | {"years": config.region.years}
     inputs = {unit.area.name: hash_values(hash_pairs(unit), settings, version("ogive")) for unit in wanted}
     finished = remove_other_series(output, inputs)
     for name in inputs:

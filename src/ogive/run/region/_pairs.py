@@ -12,12 +12,14 @@ import pandas as pd
 import pystac
 import shapely
 import xarray as xr
+from numpy.typing import NDArray
 
 from ...core import ground
 from ...errors import PairError
 from ...track.ladder import cross_orbit_pairs
-from .._defaults.choices import Choices
-from .._defaults.thinning import is_dense, may_thin, reaches_into, thin_pairs
+from .._defaults.borrowing import choose_scenes, gains_by_borrowing, list_annual_pairs
+from .._defaults.choices import Choices, may_borrow, may_thin
+from .._defaults.thinning import is_dense, reaches_into, thin_pairs
 from .._steps.stored_pairs import PairIds
 from ..config import RunConfig, pair_rules
 from ._units import Unit, project_footprints
@@ -54,7 +56,7 @@ def choose_pairs(
     PairError
         There is none.
     """
-    pairs = list_candidates(unit, cube, config)
+    pairs = list_candidates(unit, cube, config, is_matched)
     years = config.region.list_years()
     if not needs_thinning(pairs, config):
         return pairs
@@ -62,7 +64,7 @@ def choose_pairs(
     choices = unit.choices or Choices()
     pixel_size = ground.pixel_size(unit.grid)
     orbits = _split_orbits(pairs)
-    selected = np.zeros(len(pairs), np.bool_)
+    selected = pairs["is_borrowed"].to_numpy(bool, copy=True)
     for within in orbits.values():
         selected[within.index] = thin_pairs(within, years, choices, pixel_size)
     # Pairs across orbits are short, and their parallax is fitted jointly: keep all, except between two dense orbits.
@@ -82,15 +84,19 @@ def needs_thinning(candidates: pd.DataFrame, config: RunConfig) -> bool:
 
 
 def _split_orbits(pairs: pd.DataFrame) -> dict[str, pd.DataFrame]:
-    """Return the pairs within each orbit, by its name; pairs across orbits are left out."""
-    return {str(orbit): within for orbit, within in pairs[pairs["same_orbit"]].groupby("orbit1")}
+    """Return the pairs within each orbit, by its name; pairs across orbits and of borrowed scenes are left out."""
+    own = pairs[pairs["same_orbit"] & ~pairs["is_borrowed"]]
+    return {str(orbit): within for orbit, within in own.groupby("orbit1")}
 
 
-def list_candidates(unit: Unit, cube: xr.Dataset, config: RunConfig) -> pd.DataFrame:
+def list_candidates(
+    unit: Unit, cube: xr.Dataset, config: RunConfig, is_matched: Callable[[tuple[str, str]], bool] = lambda _: False
+) -> pd.DataFrame:
     """Return a unit's candidate pairs that overlap the region's years, by date; `same_orbit` is False across orbits.
 
     Where a scene is previewed, the cloud over the ice replaces its stated cloud cover when partners are chosen. The
     columns `clear1` and `clear2` are the shares of the ice that the images show, `orbit1` and `orbit2` their orbits.
+    `is_borrowed` marks the annual pairs of borrowed scenes; `is_matched` is that of `choose_pairs`.
 
     Raises
     ------
@@ -105,11 +111,24 @@ def list_candidates(unit: Unit, cube: xr.Dataset, config: RunConfig) -> pd.DataF
     # Pairs across orbits are chosen apart, because they must be correctable; `same_orbit: true` does not forbid them.
     same_orbit = _has_orbits(cube) or rules.same_orbit
     within_orbits = config.model_copy(update={"pairs": config.pairs | {"same_orbit": same_orbit}})
-    parts = [choices.pairs(within_orbits, scenes).assign(same_orbit=True)]
-    ranges = [(*days, 1) for days in rules.ranges()] if "days" in config.pairs else choices.rungs
-    across = cross_orbit_pairs(scenes, ranges, replace(rules, reference=None))
-    if not across.empty and rules.reference is None:
-        parts.append(across.assign(same_orbit=False))
+    is_own = find_own_scenes(unit, scenes, config)
+    parts = []
+    if not is_own.all() and may_borrow(config) and gains_by_borrowing(choices.survey):
+        annual = list_annual_pairs(within_orbits, scenes, is_own, unit.usable)
+        if not annual.empty:
+            kept = annual["borrowed"][[is_matched(pair) for pair in zip(annual["id1"], annual["id2"], strict=True)]]
+            annual = annual[annual["borrowed"].isin(choose_scenes(annual, scenes, set(kept)))]
+            parts.append(
+                annual.drop(columns=["borrowed", "is_earlier", "cost"]).assign(same_orbit=True, is_borrowed=True)
+            )
+    positions = np.flatnonzero(is_own)
+    try:
+        own = _list_own_pairs(scenes.isel(time=positions), choices, within_orbits)
+    except PairError:
+        if not parts:
+            raise
+    else:
+        parts.append(own.assign(i1=positions[own["i1"]], i2=positions[own["i2"]], is_borrowed=False))
     pairs: pd.DataFrame = pd.concat(parts, ignore_index=True)
     for k in "12":
         pairs[f"clear{k}"] = 1 - np.nan_to_num(scenes["cloud_cover"].values[pairs[f"i{k}"]]) / 100
@@ -119,6 +138,28 @@ def list_candidates(unit: Unit, cube: xr.Dataset, config: RunConfig) -> pd.DataF
     if pairs.empty:
         raise PairError("pairs", rule=f"none reaches into {config.region.years}", fix="add years")
     return pairs.sort_values(["t1", "t2", "id1", "id2"], ignore_index=True)
+
+
+def find_own_scenes(unit: Unit, cube: xr.Dataset, config: RunConfig) -> NDArray[np.bool_]:
+    """Find the scenes that a unit pairs freely: those of the region's years.
+
+    Scenes of other years count too if the run file specifies the pairs, or an earlier version has begun the unit.
+    """
+    is_older = unit.choices is not None and unit.choices.borrowed is None
+    if config.search.borrow and (is_older or not may_borrow(config)):
+        return np.ones(cube.sizes["time"], np.bool_)
+    return np.isin(cube["time"].dt.year.values, config.region.list_years())
+
+
+def _list_own_pairs(scenes: xr.Dataset, choices: Choices, config: RunConfig) -> pd.DataFrame:
+    """Return the pairs of these scenes within orbits, and those across orbits whose parallax can be corrected."""
+    rules = pair_rules(config.pairs)
+    within = choices.pairs(config, scenes).assign(same_orbit=True)
+    ranges = [(*days, 1) for days in rules.ranges()] if "days" in config.pairs else choices.rungs
+    across = cross_orbit_pairs(scenes, ranges, replace(rules, reference=None))
+    if across.empty or rules.reference is not None:
+        return within
+    return pd.concat([within, across.assign(same_orbit=False)], ignore_index=True)
 
 
 def _has_orbits(cube: xr.Dataset) -> bool:

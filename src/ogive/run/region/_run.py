@@ -17,12 +17,15 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ... import store
+from ...core import provenance
 from ...core._advice import advise, advise_in
 from ...core._inputs.urls import is_url
 from ...core._runtime.progress import begin_step
+from ...core._runtime.words import format_count
 from ...core._storage import open_ledger, storage_of
 from ...core._storage.lock import only_writer
 from ...core._storage.objects import Folder, Storage
+from ...core._velocity.period import BORROW_STEP, record_period
 from ...errors import StoreError, command
 from ...products.regional._block import ON_ROCK
 from ...products.regional._cogs import renew_cogs
@@ -54,6 +57,7 @@ from .._paper.rock import describe_rock_of_units
 from .._run import client_of
 from .._schema.region import RUN
 from .._selection import SceneSource
+from .._steps.period import BORROWING_NOTE
 from .._steps.unit_series import remove_other_series, renew_series
 from ..config import RunConfig
 from ._ice import number_outlines, rasterize_outlines
@@ -136,7 +140,9 @@ def _run_plan(plan: RegionPlan, client: "Client | None", watch: Watch | None, *,
             _record_problems(output, {name: outcome.problem for name, outcome in outcomes.items()})
             matched = [_collect_matches(outcome, plan, output) for outcome in outcomes.values()]
             is_named = config.stable.rock is not None
-            registered = register_units(output, matched, config.stable.max_offset, executor, is_named=is_named)
+            registered = register_units(
+                output, matched, config.stable.max_offset, executor, years=config.region.list_years(), is_named=is_named
+            )
             _record_problems(output, {name: outcome.problem for name, outcome in registered.items()})
             _assert_any_matches(output, registered)
             result = _write_products(plan, plan.grid, output, outcomes, registered, executor)
@@ -173,6 +179,10 @@ def _write_products(
         notes["Filters"] = f"{', '.join(filters)}." if filters else "None."
     if mixed := describe_mixed_pairs(output.name, states):
         notes["Geometry"] = f"{mixed}."
+    borrowing = _collect_borrowed(plan, output, states)
+    if borrowing is not None:
+        count = format_count(len(borrowing["scenes"]), "scene of other years is", "scenes of other years are")
+        notes["Borrowed scenes"] = f"{count} used; methods.txt has the dates. {BORROWING_NOTE}"
     result = RegionResult(output.name, units, glaciers, notes, cleaning)
     if series_note := _write_series(plan, result, states, executor):
         result.notes["Series"] = series_note
@@ -180,8 +190,29 @@ def _write_products(
     begin_step("writing COGs, catalog and report")
     cogs = renew_cogs(output, mosaic, executor)
     write_catalog(output, mosaic, cogs, units, config.title)
-    _renew_report(output, mosaic, result, config.title)
+    _renew_report(output, mosaic, result, config.title, borrowing)
     return result
+
+
+def _record_years(pairs: xr.Dataset, config: RunConfig) -> xr.Dataset:
+    """Record in the pairs of a unit that they measure the years of the region."""
+    years = config.region.list_years()
+    return record_period(pairs, *np.array([str(years[0]), str(years[-1] + 1)], "M8[D]"))
+
+
+def _collect_borrowed(plan: RegionPlan, output: Storage, states: Sequence[UnitState]) -> dict[str, Any] | None:
+    """Return one `BORROW_STEP` with the scenes that any unit has from other years; None if there are none."""
+    steps = []
+    for state in states:
+        if not state.matches:
+            continue
+        with only_new_warnings():
+            pairs = store.open_store(plan.members[state.area.name].store_in(output))
+        if step := provenance.find_step(_record_years(pairs, plan.config), BORROW_STEP):
+            steps.append(step)
+    if not steps:
+        return None
+    return steps[0] | {"scenes": {scene: day for step in steps for scene, day in step["scenes"].items()}}
 
 
 def _fit_sunlight(plan: RegionPlan, output: Storage, states: Sequence[UnitState], executor: Executor) -> str:
@@ -201,14 +232,16 @@ def _write_series(plan: RegionPlan, result: RegionResult, states: Sequence[UnitS
     def open_unit(name: str) -> tuple[xr.Dataset, NDArray[np.bool_], NDArray[np.int32]]:
         unit = plan.members[name]
         outline = np.maximum(number_outlines(unit, plan.outlines, plan.config), 0)
-        return result.open_unit(name), unit.unpack_ice_cells(), outline
+        return _record_years(result.open_unit(name), plan.config), unit.unpack_ice_cells(), outline
 
     with only_new_warnings():
         reasons = renew_series(plan.config, states, open_unit, executor)
     return describe_step("Written as series.zarr", reasons) if reasons else ""
 
 
-def _renew_report(output: Storage, mosaic: MosaicStore, result: RegionResult, title: str) -> None:
+def _renew_report(
+    output: Storage, mosaic: MosaicStore, result: RegionResult, title: str, borrowing: Mapping[str, Any] | None
+) -> None:
     """Draw maps and report, unless they would show the same as those in the output."""
     units = result.units
     glaciers = result.glaciers
@@ -221,7 +254,9 @@ def _renew_report(output: Storage, mosaic: MosaicStore, result: RegionResult, ti
     matched = units[units["on_rock"].notna()]
     pairs = [result.open_unit(name) for name in matched["unit"]]
     across_orbits = bool(matched["cross_orbit_pairs"].any())
-    methods = describe_region(pairs, glaciers["id"].tolist(), across_orbits=across_orbits, on_rock=notes["Errors"])
+    methods = describe_region(
+        pairs, glaciers["id"].tolist(), across_orbits=across_orbits, on_rock=notes["Errors"], borrowing=borrowing
+    )
     write_report(output, mosaic, glaciers, units, title, notes, methods)
     write_state(output, _REPORT, state)
 

@@ -225,6 +225,8 @@ def _list_periods(config: RunConfig, outlines: Outlines, max_months: int) -> lis
     if "days" in config.pairs and rules.reference is None:
         longest_baseline = max(longest for _, longest in rules.ranges())
         reach_days = min(366, 1 + longest_baseline)
+    if not config.search.borrow:
+        reach_days = 0
     earliest = pd.Timestamp(years[0], 1, 1) - pd.Timedelta(days=reach_days)
     latest = pd.Timestamp(years[-1] + 1, 1, 1) + pd.Timedelta(days=reach_days)
     # A unit's summer is that of its centre, which may lie across the equator from its ice.

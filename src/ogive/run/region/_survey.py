@@ -27,13 +27,13 @@ from ...cube._window_reader import is_remote
 from ...errors import PairError, ReadError
 from ...track import track
 from .._defaults.choices import Choices, choose
-from .._defaults.survey import Survey, survey_speed
+from .._defaults.survey import Survey, sample_windows, survey_speed
 from .._fallbacks import preview_with_fallbacks
 from .._steps.stored_pairs import list_pair_ids
 from ..config import RunConfig
 from ._ice import add_ice_pixels
 from ._logs import only_new_warnings
-from ._pairs import list_candidates, needs_thinning, select_scenes_on_ice, tabulate_pairs
+from ._pairs import find_own_scenes, list_candidates, needs_thinning, select_scenes_on_ice, tabulate_pairs
 from ._scenes import UnitScenes
 from ._units import Unit
 
@@ -41,8 +41,6 @@ _PREVIEW_CELLS = 2
 """Side of a preview's pixel [cells]: 160 m for Sentinel-2, whose files hold an overview of that resolution."""
 _MAX_FILES_CHECKED = 16
 """Largest number of local files that workers are asked about; each file costs a query of every worker."""
-_N_WINDOWS = 6
-"""Number of windows on the ice in which match rates are measured."""
 _WINDOW_PX = 256
 """Side of a window for match rates [px], at full resolution: a coarser chip would match the rock beside the snow."""
 _PAIRS_PER_MONTH = 2
@@ -122,10 +120,11 @@ def _complete_choices(unit: Unit, items: list[pystac.Item], config: RunConfig) -
         bare_ice = pd.Series(bare_ice_by_month[cube["time"].dt.month.values - 1], cube["scene_id"].values)
         usable = pd.Series(unit.usable) * bare_ice
         wanted = unit.unpack_wanted_cells()
-        speed = survey_speed(pystac.ItemCollection(items), cube, candidates, usable, config.cube, wanted)
+        ice = unit.unpack_ice_cells()
+        speed = survey_speed(pystac.ItemCollection(items), cube, candidates, usable, config.cube, wanted, ice)
         return replace(speed, match_rates=rates)
 
-    choices = choose(config, cube, None, survey)
+    choices = choose(config, cube, None, survey, find_own_scenes(unit, cube, config))
     return replace(choices, strips=unit.strips, begun_since_0_2=unit.begun_since_0_2)
 
 
@@ -154,7 +153,7 @@ def _measure_match_rates(
 
     n_matched = np.zeros(12)
     n_shown = np.zeros(12)
-    for rows, columns in _sample_windows(ice, math.ceil(_WINDOW_PX / step)):
+    for rows, columns in sample_windows(ice, math.ceil(_WINDOW_PX / step)):
         y = slice(rows.start * step, rows.stop * step)
         x = slice(columns.start * step, columns.stop * step)
         cells = ice[rows, columns]
@@ -182,26 +181,6 @@ def _select_monthly_pairs(pairs: pd.DataFrame, months: list[int]) -> pd.DataFram
     pairs = pairs[pairs["month"].isin(months) & pairs["same_orbit"] & (pairs["date_dt"] <= _MAX_RATE_DAYS)]
     best_first = pairs.sort_values(["masked", "baseline_misfit"])
     return best_first.groupby("month").head(_PAIRS_PER_MONTH).sort_index()
-
-
-def _sample_windows(ice: NDArray[np.bool_], side: int) -> list[tuple[slice, slice]]:
-    """Return the row and column slices of a few squares of `side` cells, around evenly sampled cells of the ice.
-
-    A sampled cell that lies in an earlier square is skipped. Squares are moved so that they lie within the grid.
-    """
-    cells = np.argwhere(ice)
-    last_corner = np.array(ice.shape) - side
-    windows = []
-    is_covered = np.zeros_like(ice)
-    stride = len(cells) // _N_WINDOWS + 1
-    for cell in cells[stride // 2 :: stride]:
-        if is_covered[*cell]:
-            continue
-        top, left = np.maximum(np.minimum(cell - side // 2, last_corner), 0).tolist()
-        window = (slice(top, top + side), slice(left, left + side))
-        windows.append(window)
-        is_covered[window] = True
-    return windows
 
 
 def _preview(unit: Unit, items: list[pystac.Item], config: RunConfig) -> tuple[dict[str, float], dict[str, ReadError]]:

@@ -24,6 +24,7 @@ from dask.typing import Key
 from numpy.typing import NDArray
 
 from ...core import grid as grids
+from ...core import provenance
 from ...core._advice import Advice, advise
 from ...core._runtime.words import format_count
 from ...core.blocks import BlockIndex, Execute, JobContext
@@ -172,6 +173,8 @@ class RangeCheck:
                     row, column = suspect.seeds[0]
                     pixels = suspect.used * self.searched.pixels[suspect.pair]
                     overruns.append(Overrun(suspect.pair, pixels, (row, column)))
+        has_ladder = "rungs" in provenance.read(self.context.dataset).get("pairs", {})
+        if has_ladder or isinstance(self.kernel, HasAdaptiveRange):
             overruns = [overrun for overrun in overruns if not self._has_shorter_pairs(overrun)]
         return self._describe(sorted(overruns)) if overruns else None
 
