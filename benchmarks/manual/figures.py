@@ -48,6 +48,7 @@ PARTS = {
     "pairs": Part(parts.measure_pairs, ("pairs", "readme-pairs"), _PAIRS, needs_autorift=True),
     "stakes": Part(parts.measure_stakes, ("stakes", "readme-stakes"), _STAKES, needs_autorift=True),
     "alps": Part(parts.measure_alps, ("alps",), _ALPS, needs_autorift=True),
+    "years": Part(parts.measure_years, ("years", "readme-years"), (*_STAKES, *_ALPS)),
     "outlets": Part(parts.measure_outlets, ("outlets",), _OUTLETS, needs_autorift=True),
     "winter": Part(parts.measure_winter, ("winter",), tuple(SETS.values())),
     "kinds": Part(parts.measure_kinds, ("readme-kinds",), (*_STAKES, *_OUTLETS, *SETS.values()), needs_autorift=True),

@@ -13,7 +13,7 @@ import pandas as pd
 
 from benchmarks.intervals import errors
 from benchmarks.manual.figures_pages import format_table
-from benchmarks.maps import mean_maps, outlets, stakes, winter
+from benchmarks.maps import mean_maps, outlets, stakes, winter, years
 from benchmarks.matching import narrow, real_pairs
 from benchmarks.matching.real_pairs_methods import AutoRift, default_chain
 from benchmarks.matching.real_pairs_scenes import write_sites
@@ -150,6 +150,30 @@ def measure_stakes(folder: Path) -> Texts:
         f"{annual['with a value']} sites."
     )
     return {"stakes": table, "readme-stakes": sentence}
+
+
+def measure_years(folder: Path) -> Texts:
+    """Score the maps of single years beside those of all years."""
+    rows = years.tabulate(folder)
+    columns = {
+        "Glacier": "{glacier}",
+        "Year": "{year}",
+        "Pairs": "{pairs}",
+        "Valid [%]": "{valid:.0f}",
+        "Bias": "{bias:+.1f}",
+        "Median": "{median:.1f}",
+        "RMSE": "{RMSE:.1f}",
+        "Stated 1σ": "{median 1σ:.1f}",
+        "Inside [%]": "{inside:.0f}",
+        "Pairs alone": "{own pairs:.0f}",
+        "Median alone": "{own median:.1f}",
+        "RMSE alone": "{own RMSE:.1f}",
+    }
+    of_rhone = rows.loc[(rows["glacier"] == "Rhone") & (rows["year"] != "all"), "median"]
+    sentence = (
+        f"A run of a single year misses Rhone's stakes by {of_rhone.min():.1f} to {of_rhone.max():.1f} m/yr (median)."
+    )
+    return {"years": format_table(rows, columns, n_labels=2), "readme-years": sentence}
 
 
 def measure_outlets(folder: Path) -> Texts:
