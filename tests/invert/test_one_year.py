@@ -67,7 +67,7 @@ def test_all_results_keep_to_the_year():
     pairs = og.apply_mean_map(make_year((20, 200, 20)).pairs)
     edited = pairs.isel(mid_date=slice(1, None))
     for mean in map(og.mean_map, (pairs, edited, og.fuse([pairs]))):
-        assert [mean.attrs[f"time_coverage_{end}"][:10] for end in ("start", "end")] == ["2020-01-01", "2021-01-01"]
+        assert [mean.attrs[f"time_coverage_{end}"][:10] for end in ("start", "end")] == ["2020-01-01", "2020-12-31"]
         assert mean["v"].median() == pytest.approx(200, rel=0.1)
     months = pd.date_range("2020", periods=12, freq="MS").tolist()
     assert og.read_pace(og.mean_map(pairs))["start"].tolist() == months

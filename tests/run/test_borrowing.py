@@ -97,7 +97,7 @@ def test_a_year_between_faster_ones_in_a_run_and_a_region(tmp_path):
     assert list_borrowed(region.open_unit(unit)) == list_borrowed(run.open_velocity())
     for series in (run.open_series(), og.open_velocity(tmp_path / f"one/units/{unit}/series.zarr")):
         assert set(series["time"].dt.year.values) == {2020}
-    assert run.summary["Period"].startswith("2020-01-01 to 2021-01-01")
+    assert run.summary["Period"].startswith("2020-01-01 to 2020-12-31")
     assert "Change" not in run.summary
     assert "6 scenes are borrowed for annual pairs (2019-07-26, 2019-08-25," in run.summary["Images"]
     for result, name in ((run, "run"), (region, "one")):
@@ -118,7 +118,7 @@ def test_the_current_year_and_its_updates(tmp_path):
 
         updated = update(arguments["output"], progress=False)
         assert len(list_borrowed(updated.open_velocity())) == 6
-        assert updated.summary["Period"].startswith("2020-01-01 to 2021-01-01")
+        assert updated.summary["Period"].startswith("2020-01-01 to 2020-12-31")
         assert "Update" in update(arguments["output"], progress=False).summary
 
         config = read_saved_config(arguments["output"])

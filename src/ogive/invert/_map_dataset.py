@@ -24,6 +24,7 @@ from ._mean_fit.neighbours import RADIUS_CELLS
 from ._mean_fit.passes import Remark
 from ._on_rock import STILL_ATTRIBUTES
 from ._outlines import OUTLINE
+from ._pairs import read_pair_fields
 
 _COMPONENTS = ("vx", "vy")
 _MONTHS = "january february march april may june july august september october november december"
@@ -72,6 +73,9 @@ ALL_VARIABLES = {
 def build_map(maps: Mapping[str, NDArray[Any]], velocity: xr.Dataset, findings: Mapping[str, str]) -> xr.Dataset:
     """Return arrays (y, x) as the mean map of these pairs. `findings` are the global attributes from its fit."""
     start, end = read_period(velocity)
+    _, _, t2 = read_pair_fields(velocity)
+    if end < t2.max():
+        end -= np.timedelta64(1, "s")  # a year ends on 31 December
     attrs = {
         "Conventions": "CF-1.11",
         "title": "Glacier surface velocity, mean map",
