@@ -158,6 +158,11 @@ def test_every_kernel_gets_the_same_pairs_and_a_search_for_them(tmp_path, kernel
     assert json.loads(pairs.attrs["provenance"])["kernel"]["search"] == search
 
 
+def test_the_search_also_follows_a_single_pair(tmp_path):
+    write_images(tmp_path, list_summers(2020)[1:3], speeds=(1500, 1500, 1500))
+    assert json.loads(plan_pairs(tmp_path, None, kernel="hs_robust").attrs["provenance"])["kernel"]["search"] == 24
+
+
 @pytest.mark.real("imagery/swiss_s2_rhone", "truth/glamos_stakes")
 def test_rhone_in_2017(data, tmp_path):
     ice = data / "imagery/swiss_s2_rhone/outline.geojson"

@@ -62,7 +62,9 @@ def read_whole_years(config: RunConfig) -> Years | None:
 
 
 def gains_by_borrowing(survey: Survey) -> bool:
-    """Test whether some ice may be so slow that its own year measures it poorly."""
+    """Test whether some ice may be so slow that its own year measures it poorly, and its surface may last a year."""
+    if survey.is_brief:
+        return False
     return not survey.is_fast or bool(survey.slow_ice) or survey.slow_share >= _MIN_SLOW_SHARE
 
 

@@ -37,7 +37,7 @@ from ...track.ladder import (
 )
 from ...track.pairs import make_pairs, select_pairs
 from ..config import CHOICES, MATCHES, RunConfig, pair_rules
-from .borrowing import read_whole_years
+from .borrowing import gains_by_borrowing, read_whole_years
 from .survey import MAX_SHIFT_PX, Survey, bounds_of
 
 _MAX_USEFUL_SHIFT_PX = 64.0
@@ -286,7 +286,8 @@ def _choose_from_speed(
         candidates = candidates[(n_own == 2) | ((n_own == 1) & ANNUAL.contains(candidates))]
         if candidates.empty:
             raise PairError("pairs", rule="none has a scene of these years", fix="add years")
-    if len(candidates) == 1 and is_search_wide_enough(candidates["date_dt"].max()):
+    widens_search = user_kernel is None and _may_widen_search(config)
+    if len(candidates) == 1 and not widens_search and is_search_wide_enough(candidates["date_dt"].max()):
         return Choices()
 
     # 2. The baselines. The survey avoids pairs of two image geometries ("mixed"): their offset would look like speed.
@@ -296,9 +297,9 @@ def _choose_from_speed(
     ranges = SHORT[:1] if surveyed.is_brief else _span_winter(ranges, surveyed)
 
     # 3. The search range.
-    if user_kernel is None and _may_widen_search(config):
+    if widens_search:
         longest_days = min(candidates["date_dt"].max(), ranges[-1].longest)
-        if may_borrow(config):
+        if may_borrow(config) and gains_by_borrowing(surveyed):
             longest_days = ANNUAL.longest
         search = _choose_search(px_per_day, candidates["date_dt"].min(), longest_days)
         return Choices(rungs=ranges, survey=surveyed, search=search if search > getattr(kernel, "search", 0) else None)
