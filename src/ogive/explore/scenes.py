@@ -77,7 +77,7 @@ class Scenes:
         self.outlines = outlines
         self.frame = pd.DataFrame()
         query = {} if session.config is None else session.config.search.model_dump()
-        self.form = Form(SearchSection, query, ("aoi", "outlines", "leave_out", "files", "limit"))
+        self.form = Form(SearchSection, query, ("aoi", "outlines", "leave_out", "files", "limit", "borrow"))
         self.form.controls["datetime"].placeholder = "e.g. 2021-06/2022-10"
         self.form.controls["max_cloud"].placeholder = "no limit"
         sensors = [("all", None), *((name, name) for name in catalog.sensors())]

@@ -96,7 +96,7 @@ _WORDS = {name: (label, text) for name, label, text in (row.split(" | ") for row
 _UNITS = {"meter/year": "m/yr", "percent": "%"}
 _SECTIONS = {"search": 2, "pairs": 3, "kernel": 4, "cube": 4, "stable": 4, "correct": 4, "invert": 4, "areas": 4}
 """The step that has the controls of each section of a run file."""
-_WITHOUT_CONTROL = {f"search.{name}" for name in ("aoi", "outlines", "leave_out", "files", "limit")}
+_WITHOUT_CONTROL = {f"search.{name}" for name in ("aoi", "outlines", "leave_out", "files", "limit", "borrow")}
 _WITHOUT_CONTROL |= {"kernel.prior", "kernel.name"}
 CONTROLS = {
     key: (_WORDS.get(name, (name.replace("_", " "),))[0], _SECTIONS[section])
