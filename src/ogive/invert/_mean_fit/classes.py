@@ -203,7 +203,9 @@ def _predict_variances(
     of_season = model.season_variance * (pairs.season_cosine[p] ** 2 + pairs.season_sine[p] ** 2)
     of_gain = model.paced_variance * cell.gained[k] ** 2
     of_ice = of_changes + of_season + of_gain
-    of_other_years = model.outside_variance * (OUTSIDE_SCATTER * (pairs.before[p] + pairs.after[p])) ** 2
+    # Without a pace, the differences between pairs that reach into another year are all that tells its speed.
+    outside_years = pairs.before[p] + pairs.after[p] if cell.gained[k] != 0 else 0.0
+    of_other_years = model.outside_variance * (OUTSIDE_SCATTER * outside_years) ** 2
     return _PairVariances(
         independent=of_match + OWN_CHANGE_SHARE * of_changes * pairs.unsteady_share[p] + of_other_years,
         noise=noise,
