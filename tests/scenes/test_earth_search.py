@@ -85,7 +85,7 @@ def test_the_first_example_runs_to_its_map_without_a_sensor(archive, sample, cap
     with empty_home(tmp_path), mirror(tmp_path / "mirror", {ALPS_6: alps}):
         _, result = (eval(call, {"og": og}) for call in calls.groups())
     assert result.summary["Place"].startswith("Grosser Aletschgletscher")
-    assert archive.statuses("/search") == [429, 429, 200]
+    assert archive.statuses("/search") == 3 * [429, 429, 200], "the year itself, the one before and the one after"
     assert "landsat" not in caplog.text
     assert result.report.with_name("map.png").is_file()
     assert not result.report.with_name(kept.SEARCHES).exists()
