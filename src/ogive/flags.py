@@ -59,7 +59,10 @@ mean that the cell has neither texture of its own nor neighbours that move like 
 NOT_ASKED = OUTSIDE | NOT_COMPUTED
 """The run did not match this cell: it lies outside its glacier, its places and its sample of rock. These two bits never
 occur together otherwise; read separately, they mean that the cell lies outside and was not computed."""
-_COMBINED = (UNREADABLE, RANDOM_MATCHES, BEYOND_FRONT, TOO_NARROW, NOT_ASKED)
+REJECTED = OUTLIER | SCREENED
+"""`apply_mean_map` has removed the vector as a chance match or a clear outlier. These two bits never occur together
+otherwise; read separately, they mean an outlier that was screened out."""
+_COMBINED = (UNREADABLE, RANDOM_MATCHES, BEYOND_FRONT, TOO_NARROW, NOT_ASKED, REJECTED)
 
 MEANINGS: dict[int, str] = {
     OUTSIDE: "outside_image",
@@ -83,6 +86,7 @@ MEANINGS: dict[int, str] = {
     BEYOND_FRONT: "beyond_calving_front",
     TOO_NARROW: "ice_too_narrow",
     NOT_ASKED: "not_asked_for",
+    REJECTED: "rejected_by_mean_map",
 }
 WARNINGS = NOT_REFINED | FEW_NEIGHBOURS | INTERPOLATED | PRIOR_MISSING
 

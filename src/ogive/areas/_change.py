@@ -17,8 +17,9 @@ from ..errors import ParameterError, enough_memory
 from ._average import Columns, Place, extend_to_place, find_seen_cells
 from ._by_cell import reduce_cells
 from ._footprint import Footprint
-from ._means import MIN_COVER, attributes_of, check_cover, describe_marks, over_places, read_areas, rows_of, within
+from ._means import MIN_COVER, attributes_of, check_cover, describe_marks, over_places, read_areas, rows_of
 from ._periods import Period, change_errors, match_months, mean_errors, period, period_text
+from ._selection import within
 from ._source import AreaInput, Times, source_of, with_time
 from ._speed import widening, without_noise
 

@@ -15,7 +15,7 @@ from shapely.geometry.base import BaseGeometry
 from .. import flags
 from ..core import ground, provenance
 from ..core._affine import apply_affine
-from ..core._attrs import IMAGE_DATES, TIME
+from ..core._attrs import IMAGE_DATES
 from ..core._datasets import standard_input
 from ..core._velocity import not_asked
 from ..core._velocity.correction_column import label_rows
@@ -26,13 +26,13 @@ from ..cube.masks import as_shapes
 from ..cube.places import OUTSIDE, read_places
 from ..errors import MaskError, ParameterError, enough_memory, join_names
 from ..invert._mean_fit.passes import Remark
-from ..invert._pairs import to_epoch_days
 from ..scenes._places.labels import ID_COLUMNS, NAME_COLUMNS, find_columns
 from ._average import AT_ONCE, Columns, Place, extend_to_place, find_seen_cells
 from ._footprint import Footprint, footprint
 from ._gather import gather
 from ._ice import select_ice
-from ._periods import MOST_OUTSIDE, Period, members_of, period_text, periods_of
+from ._periods import Period
+from ._selection import choose_periods, require_bounds, time_coordinates, within
 from ._source import AreaInput, Times, bounds_of, source_of, with_time
 
 log = logging.getLogger("ogive")
@@ -56,7 +56,6 @@ _MIN_STUCK_SHARE = 0.05
 """Smallest share of stuck cells that gets a note. Fewer lower the mean by under a tenth, even on ice twice as fast."""
 _MIN_WATER_SHARE = 0.05
 """Smallest share of water that gets a note. Less may be the shore of an outline that has no water."""
-_PAIR_LABELS = ("mid_date", "acquisition_date_img1", "acquisition_date_img2", "pair_id")
 
 
 @enough_memory("areas.mean")
@@ -208,7 +207,7 @@ def _mean(
     edges = None
     remark = ""
     if every is not None:
-        edges, remark = _choose_periods(every, require_bounds(dataset, "every"), min_cover)
+        edges, remark = choose_periods(every, require_bounds(dataset, "every"), min(min_cover, MIN_COVER))
         dataset = within(dataset, edges, "every")
     source = source_of(dataset)
     frame = read_areas(places, dataset, names, crs)
@@ -216,6 +215,7 @@ def _mean(
     periods = []
     if edges is not None:
         periods = [Period(edge, source.times.spans, time == "mid_date") for edge in edges]
+        times = np.unique(np.concatenate([period.members for period in periods]))
 
     def average(cells: Footprint, block: NDArray[Any]) -> Columns | None:
         seen = find_seen_cells(source, block, times)
@@ -274,69 +274,10 @@ def describe_stuck(share: float) -> str:
     return f"{100 * share:.0f} % of the measured ice {MAYBE_STUCK_NOTE}"
 
 
-def _choose_periods(every: Any, bounds: NDArray[np.datetime64], min_cover: float) -> tuple[NDArray[Any], str]:
-    """Return the periods (K, 2) of `every` for pairs or windows with these bounds, and a note for the places.
-
-    If the data are too short for any period, as one summer is for years, the periods are cut to the data, and the note
-    says so. Otherwise the note is "".
-    """
-    edges = periods_of(every, bounds)
-    cut = np.clip(edges, bounds.min(), bounds.max())
-    if not isinstance(every, str):  # the user has chosen the dates
-        return edges, ""
-    best_cover = (np.diff(cut) / np.diff(edges)).max()
-    if best_cover >= min(min_cover, MIN_COVER):
-        return edges, ""
-    span = period_text((bounds.min(), bounds.max()))
-    log.warning("areas: the data span only %s, so the means are of that season, not of whole periods (%s)", span, every)
-    return cut[cut[:, 1] > cut[:, 0]], "period cut to the data"
-
-
-def time_coordinates(dataset: xr.Dataset, edges: NDArray[np.datetime64] | None) -> tuple[str | None, dict[str, Any]]:
-    """Return the time dimension and the time coordinates of means: those of the periods `edges`, else the dataset's."""
-    time = time_dimension(dataset)
-    if edges is None and time != "time":
-        labels = [name for name in _PAIR_LABELS if time and name in dataset.variables]
-        return time, {name: dataset[name].variable.compute() for name in labels}
-    if edges is None:
-        edges = require_bounds(dataset, "dataset")
-    attrs = {**TIME, "long_name": "centre of the window", "bounds": "time_bnds"}
-    centres = ("time", edges[:, 0] + (edges[:, 1] - edges[:, 0]) // 2, attrs)
-    return "time", {"time": centres, "time_bnds": (("time", "bnds"), edges)}
-
-
 def check_cover(min_cover: object) -> None:
     """Refuse a `min_cover` that is not a number from 0 to 1."""
     if not (isinstance(min_cover, int | float | np.number) and 0 <= min_cover <= 1):
         raise ParameterError("min_cover", rule="must be a share from 0 to 1", value=repr(min_cover), fix="use 0.5")
-
-
-def require_bounds(dataset: xr.Dataset, name: str) -> NDArray[np.datetime64]:
-    """Return the start and the end (T, 2) of each pair or window; for a single map, raise an error about `name`."""
-    bounds = bounds_of(dataset)
-    if bounds is None:
-        raise ParameterError(name, rule="needs pairs or a series, not a single map", fix="pass those instead")
-    return bounds
-
-
-def within(dataset: xr.Dataset, periods: Iterable[Any], name: str) -> xr.Dataset:
-    """Select the pairs or windows that belong to any of these periods; if none does, raise an error about `name`."""
-    bounds = require_bounds(dataset, name)
-    members = np.unique(np.concatenate([members_of(to_epoch_days(bounds), period) for period in periods]))
-    if not len(members):
-        days = np.diff(to_epoch_days(bounds))
-        span = period_text((bounds.min(), bounds.max()))
-        raise ParameterError(
-            name,
-            rule=f"must hold a pair or window, of which at most {MOST_OUTSIDE:.0%} of the period's length is outside",
-            value=f"data of {span}, {days.min():.0f} to {days.max():.0f} days long",
-            fix="choose longer periods within the data, or invert with these periods as windows",
-        )
-    time = str(time_dimension(dataset))
-    is_contiguous = members[-1] - members[0] + 1 == len(members)
-    if is_contiguous:
-        return dataset.isel({time: slice(members[0], members[-1] + 1)})
-    return dataset.isel({time: members})
 
 
 def attributes_of(dataset: xr.Dataset, source: AreaInput, kind: str) -> dict[str, Any]:

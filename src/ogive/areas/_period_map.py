@@ -27,8 +27,8 @@ from ..invert._pace.curve import Pace, read_paces
 from ..invert._pairs import to_epoch_days
 from ..invert._series import COMMON
 from ._by_cell import reduce_cells
-from ._means import require_bounds, time_coordinates
 from ._periods import Period, mean_errors, period_text
+from ._selection import require_bounds, time_coordinates
 from ._source import Times, source_of
 
 log = logging.getLogger("ogive")

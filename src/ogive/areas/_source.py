@@ -194,9 +194,7 @@ class Times:
     def drop_outlasted(self, block: NDArray[Any]) -> None:
         """Blank the vectors in `block` (layers, T, n) whose baseline the surface does not outlast, as `mosaic` does."""
         if self.baselines is not None:
-            # A filled vector confirms no other, and its match has still failed.
-            block[0][self.is_filled(block)] = np.nan
-            flag = block[self.layers.index("flag")].T.astype(np.uint16) & ~np.uint16(flags.INTERPOLATED)
+            flag = block[self.layers.index("flag")].T.astype(np.uint16)
             errors = [layer.T for layer in block[2:4]] if "vx_error" in self.layers else []
             block[0][find_decorrelated(block[0].T, block[1].T, flag, self.baselines, errors).T] = np.nan
 

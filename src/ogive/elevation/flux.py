@@ -17,8 +17,9 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..areas._gather import gather
-from ..areas._means import MIN_COVER, attributes_of, check_cover, require_bounds, time_coordinates, within
+from ..areas._means import MIN_COVER, attributes_of, check_cover
 from ..areas._periods import Period, periods_of
+from ..areas._selection import require_bounds, time_coordinates, within
 from ..areas._source import bounds_of, source_of
 from ..core import grid, provenance
 from ..core._advice import advise

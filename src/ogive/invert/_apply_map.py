@@ -1,4 +1,4 @@
-"""`apply_mean_map`: correct pairs for the image offsets and the stuck matches that their mean map has found."""
+"""`apply_mean_map`: correct pairs for the image offsets and the false matches that their mean map has found."""
 
 import json
 import zlib
@@ -13,9 +13,13 @@ from ..clean._error_parts import add_error_parts
 from ..clean._scales import scales_of
 from ..core import grid, provenance
 from ..core._advice import advise
+from ..core._columns import read_in_columns
 from ..core._datasets import standard_input
 from ..core._datasets.variables import DATES
+from ..core._packed_mask import persist_mask
+from ..core._runtime.quiet import suppress_log
 from ..core._velocity import corrections
+from ..core._velocity.baselines import SCREENED, is_screened
 from ..core._velocity.corrections import (
     GAIN_ERROR,
     GLACIER,
@@ -40,9 +44,10 @@ from ._map_dataset import ALL_VARIABLES
 from ._mean_map import mean_map, summarize_findings
 from ._outlines import OUTLINE
 from ._pace import outputs as pace_outputs
-from ._pace.curve import Pace, read_paces
+from ._pace.curve import Pace, read_paces, tabulate_changes
 from ._pairs import read_pair_fields
 from ._priors import MAP_SHORT_YEARS
+from ._rejection import find_rejected
 
 Layers = dict[str, NDArray[Any]]
 """Maps (y, x) by the names of their variables."""
@@ -67,7 +72,7 @@ _ATTRIBUTES = {
 
 @standard_input(directions="warn", velocity="pairs")
 def apply_mean_map(velocity: xr.Dataset, mean: xr.Dataset | None = None, *, ice: Any = None) -> xr.Dataset:
-    """Correct pairs by their mean map: subtract the offsets of whole images, and remove stuck vectors.
+    """Correct pairs by their mean map: subtract the offsets of whole images, and remove false vectors.
 
     In ogive's own matches, each vector is also moved from the middle of its path to its cell, where the map shows
     that the ice stretches or turns.
@@ -89,6 +94,8 @@ def apply_mean_map(velocity: xr.Dataset, mean: xr.Dataset | None = None, *, ice:
     xr.Dataset
         The pairs; lazy if they were. Long pairs that lie nearer to zero than to the flow of their time are NaN with
         the flag AMBIGUOUS, in the cells where the map found such; the variable `stuck` marks them.
+        Chance matches of baselines that mostly fail, and clear outliers, are NaN with the flag REJECTED. To find them,
+        lazy pairs are read once during this call.
         `vx_image_offset` and `vy_image_offset` were subtracted, and the errors hold what that leaves. The pairs also
         carry the map, from which `invert` takes the level, errors, marks and paces. Figures, exports and flow lines
         that need one map of such pairs take their `mean_map`.
@@ -110,6 +117,27 @@ def apply_mean_map(velocity: xr.Dataset, mean: xr.Dataset | None = None, *, ice:
         raise ParameterError("ice", rule="only serves to estimate the map, and one is given", fix=fix)
     if mean is None:
         mean = mean_map(velocity, ice=ice)
+    chunks = velocity["vx"].chunks
+    if is_screened(velocity) or chunks is None or len(chunks[0]) == 1:
+        return apply_lazily(velocity, mean)
+    # Left lazy, the screening would make each block of a few pairs read all the others.
+    corrected = _correct(velocity, mean)
+    columns = read_in_columns(velocity)
+    with suppress_log():  # the same warnings again
+        is_rejected = find_rejected(corrected if columns is velocity else _correct(columns, mean))
+    return corrections.screen_out(corrected, persist_mask(is_rejected, chunks))
+
+
+def apply_lazily(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
+    """Do what `apply_mean_map` does without reading a vector, for a caller whose blocks hold all pairs."""
+    corrected = _correct(velocity, mean)
+    if is_screened(corrected):
+        return corrected
+    return corrections.screen_out(corrected, find_rejected(corrected))
+
+
+def _correct(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
+    """Apply the corrections that treat each pair by itself, and give the pairs their map."""
     read_pair_fields(velocity)  # refuses pairs without dates or errors
     velocity = add_error_parts(velocity)  # raw matches and older stores lack them
     new_corrections = _find_corrections(velocity, mean)
@@ -161,7 +189,7 @@ def _find_corrections(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
 
     pace_attrs = {PACES: mean.attrs[PACES]} if paces else {}
     findings = summarize_findings(velocity, offsets, paces, has_stuck=bool(flow.any() or is_coarse_stuck.any()))
-    arrays = [*layers.values(), *(offset.values for offset in offsets.values())]
+    arrays = [*layers.values(), *(np.sort(offset.values) for offset in offsets.values())]  # pairs have any order
     arrays += [cells for cells in (flow, is_coarse_stuck) if cells.any()]
     if (short_days[flow != 0] < _MAX_SHORT_DAYS).any():
         arrays.append(short_days)
@@ -173,6 +201,8 @@ def _find_corrections(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
     paths = _find_paths(velocity, mean)
     if paths:
         findings["paths"] = True
+    if is_screened(velocity):
+        findings[SCREENED] = True
 
     is_stuck = _find_stuck(velocity, offsets, flow, short_days, layers, paces)
     if is_coarse_stuck.any():
@@ -308,9 +338,8 @@ def _find_stuck(
     fields = read_pair_fields(velocity)[0]
     t1 = fields["t1"]
     t2 = fields["t2"]
-    changes = np.array([np.zeros(len(t1)), *(pace.measure_change(t1, t2) for pace in paces)], np.float32)
     is_stuck: xr.Variable = xr.apply_ufunc(
-        partial(_judge_vectors, changes=changes),
+        partial(_judge_vectors, changes=tabulate_changes(paces, t1, t2)),
         pairs.variables["vx"],
         pairs.variables["vy"],
         xr.Variable(("y", "x"), flow),

@@ -17,12 +17,12 @@ from ..core._chunks import split_spatial_chunks
 from ..core._columns import read_in_columns
 from ..core._datasets import standard_input
 from ..core._runtime.cores import PART_VECTORS, map_cells, use_cores
-from ..core._velocity.baselines import Baselines, baselines_of
+from ..core._velocity.baselines import Baselines, baselines_of, has_vector_flags
 from ..core.blocks import BlockCost, BlockJob, JobContext, get_output
 from ..core.provenance import without_versions
 from ..errors import ParameterError, enough_memory
 from . import _smoothing
-from ._apply_map import apply_mean_map
+from ._apply_map import apply_lazily
 from ._carried_map import is_map_outdated
 from ._end_windows import WindowRequest, drop_extrapolated, is_quiet, log_end_windows, plan_windows
 from ._from_mean import (
@@ -35,6 +35,7 @@ from ._from_mean import (
 )
 from ._guide import read_guide
 from ._jumps import JumpEstimator
+from ._mean_map import mean_map
 from ._observations import Method, Observations, Screening, Variable
 from ._on_rock import check_and_widen_series, inherit_map_error
 from ._own_years import choose_span, drop_borrowed
@@ -162,10 +163,11 @@ def invert(
     ({'time': 23, 'y': 1, 'x': 1, 'bnds': 2}, 'meter/year')
     """
     estimator, options, screening = _choose_method(method, options, screening, partial, is_guided=guide is not None)
-    is_outdated = mean is None and is_map_outdated(velocity)
+    if mean is None and is_map_outdated(velocity):
+        mean = mean_map(velocity)
     velocity = read_in_columns(velocity)
-    if mean is not None or is_outdated:
-        velocity = apply_mean_map(velocity, mean)
+    if mean is not None:
+        velocity = apply_lazily(velocity, mean)
     is_paced = estimator.paced is not None and estimator.paced(options)
     if not is_paced:
         velocity = drop_borrowed(velocity)
@@ -245,7 +247,7 @@ def _needs_flags(velocity: xr.Dataset, options: object) -> bool:
     history = without_versions(velocity.attrs).get("provenance", {})
     if counts_filled and "ice" not in history:
         return False
-    return baselines_of(velocity) is not None  # None without a flag for every vector
+    return has_vector_flags(velocity)
 
 
 def _add_variables(estimator: Method, variables: Mapping[str, Variable]) -> Method:
@@ -423,8 +425,10 @@ def _invert_cells(
     for name, part in zip(("ex", "ey"), smoothing, strict=False):
         velocities[name] = _smoothing.without_smoothing(velocities[name], part)
     dropped = np.zeros(0, np.bool_)
+    if has_flags:
+        dropped = flags.has(inputs["flag"], flags.REJECTED).reshape(velocities["vx"].shape)
     if baselines is not None:
-        dropped = drop_decorrelated(velocities, inputs["flag"], baselines)
+        dropped |= drop_decorrelated(velocities, inputs["flag"], baselines)
     observations = Observations(**velocities, **setup.pairs, **guide)
     smoothing_errors = _smoothing.measure_smoothing(observations, smoothing, edges)
     shared = read_mapped_cells(setup.paces, inputs, smoothing_errors[:, -1].T)
@@ -437,8 +441,8 @@ def _invert_cells(
     if smoothing:
         out = _smoothing.with_smoothing(out, smoothing_errors, edges)
     out = add_map_outputs(out, shared, inputs, edges)
-    if baselines is not None and dropped.any():
-        out |= _count_as_screened(out, dropped, np.isfinite(velocities["vx"]), baselines.days)
+    if dropped.any():
+        out |= _count_as_screened(out, dropped, np.isfinite(velocities["vx"]), observations.t2 - observations.t1)
     if has_flags:
         for reason in (flags.TOO_NARROW, flags.NOT_ASKED):
             applies = flags.has(inputs["flag"], reason).any(0).ravel() & (out["n_pairs"] == 0)

@@ -21,7 +21,7 @@ from ..core._columns import is_in_columns, read_in_columns
 from ..core._datasets import standard_input
 from ..core._runtime.cores import use_cores
 from ..core._velocity import not_asked
-from ..core._velocity.baselines import baselines_of
+from ..core._velocity.baselines import has_vector_flags, is_screened
 from ..core._velocity.corrections import GLACIER, OFFSET, PACES, drop_vectors, has_raw_paths, read_findings
 from ..core._velocity.error_parts import REGISTRATION
 from ..core._velocity.period import read_period
@@ -276,7 +276,7 @@ def _collect_layers(velocity: xr.Dataset) -> xr.Dataset:
     layers |= {f"{name}_error": total_error(velocity, name) for name in _COMPONENTS}
     smoothing_names = ("vx_smoothing_error", "vy_smoothing_error", "vx_smoothing_estimate", "vy_smoothing_estimate")
     layers |= dict(zip(smoothing_names, read_smoothing(velocity), strict=False))  # all or none
-    if baselines_of(velocity) is not None:
+    if has_vector_flags(velocity):
         layers["flag"] = velocity["flag"]
     dims = ("mid_date", "y", "x")
     return xr.Dataset({name: layer.variable.transpose(*dims, missing_dims="ignore") for name, layer in layers.items()})
@@ -307,7 +307,8 @@ def _make_fitter(velocity: xr.Dataset, order: Indices, pixel: float) -> CellFitt
     # The jumps between geometries are shared by groups of pairs, so they leave the error of the single pair.
     registration = np.sqrt(np.maximum(image_error**2 - (jumps**2).sum(0), 0))
     pairs = describe_pairs(fields, registration, np.vstack([jumps, lasting_errors]), is_radar=~is_sunlit(velocity))
-    return CellFitter(pairs, common_error, np.zeros(len(order), np.complex64), pixel).select(order)
+    offsets = np.zeros(len(order), np.complex64)
+    return CellFitter(pairs, common_error, offsets, pixel, is_screened=is_screened(velocity)).select(order)
 
 
 def _read_sample(layers: xr.Dataset, order: Indices, rows: Indices, columns: Indices) -> Layers:

@@ -63,6 +63,7 @@ _REASON_COLOURS = {
     flags.BEYOND_FRONT: "#004488",
     flags.TOO_NARROW: "#ffaabb",
     flags.NOT_ASKED: "#ffffff",
+    flags.REJECTED: "#663300",
     flags.NOT_COMPUTED: "#000000",
     flags.UNREADABLE: "#ddcc77",
 }

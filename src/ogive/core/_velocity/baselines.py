@@ -6,6 +6,7 @@ Unmasked cloud and snow lower the success rate too, so a suspect vector is retai
 Shorter pairs contradict it only by more than their own errors.
 
 A cell depends only on its own pairs: the result is the same for a map, any chunks of it, and a single cell.
+`apply_mean_map` stores the result in the flags. Other steps test only pairs that it has not screened.
 """
 
 from collections.abc import Sequence
@@ -20,6 +21,8 @@ from .. import grid, provenance
 from .._chunks import merge_time_chunks
 from .vector_errors import total_error
 
+SCREENED = "screened"
+"""The finding in the provenance of `apply_mean_map` that says that it has removed chance matches and outliers."""
 MIN_RELATIVE_SUCCESS = 0.5
 """A baseline is suspect below this fraction of the success rate of shorter ones. Chance gives 0.2 before any filter."""
 AGREEMENT_FRACTION = 0.2
@@ -85,12 +88,12 @@ def find_decorrelated(
             sigma = np.zeros(vectors.shape, np.float32)
             for error in errors:
                 np.fmax(sigma, error[cells], out=sigma)
-            dropped[cells] = _find_unconfirmed(vectors, sigma, failed[cells - start], classes, precision)
+            dropped[cells] = _find_unconfirmed(vectors, sigma, flag[cells], classes, precision)
     return dropped.reshape(shape)
 
 
 def _find_unconfirmed(
-    vectors: NDArray[Any], sigma: NDArray[Any], failed: Mask, classes: NDArray[np.int64], precision: NDArray[Any]
+    vectors: NDArray[Any], sigma: NDArray[Any], flag: NDArray[Any], classes: NDArray[np.int64], precision: NDArray[Any]
 ) -> Mask:
     """Apply `find_decorrelated` to some cells.
 
@@ -98,7 +101,8 @@ def _find_unconfirmed(
     """
     # A filled vector can be dropped, but confirms no other.
     present = np.isfinite(vectors)
-    valid = present & ~failed
+    failed = flags.failed(flag)
+    valid = present & ~failed & ~flags.has(flag, flags.INTERPOLATED)
     labels, class_index = np.unique(classes, return_inverse=True)
     successes, failures = (np.stack([a[:, classes == label].sum(1) for label in labels], 1) for a in (valid, failed))
 
@@ -188,13 +192,25 @@ def _compute_masked_median(values: NDArray[Any], selected: Mask) -> NDArray[Any]
     return np.asarray((low + high) / 2)
 
 
-def baselines_of(velocity: xr.Dataset) -> Baselines | None:
-    """Return the baselines of a velocity; None if it lacks the dates of its pairs, or a flag for every vector."""
+def has_vector_flags(velocity: xr.Dataset) -> bool:
+    """Test whether a velocity has the dates of its pairs, and a flag for every vector."""
     flag = velocity.get("flag")
     dates = [velocity.get(f"acquisition_date_img{k}") for k in (1, 2)]
     if flag is None or not {"vx", "vy"} <= set(velocity.variables) or set(flag.dims) != set(velocity["vx"].dims):
-        return None
-    if flag.dtype.kind not in "iu" or any(date is None or date.dtype.kind != "M" or date.ndim != 1 for date in dates):
+        return False
+    has_dates = all(date is not None and date.dtype.kind == "M" and date.ndim == 1 for date in dates)
+    return has_dates and flag.dtype.kind in "iu"
+
+
+def is_screened(velocity: xr.Dataset) -> bool:
+    """Test whether `apply_mean_map` has screened these pairs, and no others have joined them since."""
+    findings = provenance.find_step(velocity, provenance.MAP_STEP) or {}
+    return bool(findings.get(SCREENED)) and velocity.sizes.get("mid_date", 1) <= findings["pairs"]
+
+
+def baselines_of(velocity: xr.Dataset) -> Baselines | None:
+    """Return the baselines that are to be tested; None if the pairs are screened, or lack dates or flags."""
+    if not has_vector_flags(velocity) or is_screened(velocity):
         return None
     return Baselines(grid.pair_days(velocity).values, provenance.pixel_size(velocity) or 10.0)
 

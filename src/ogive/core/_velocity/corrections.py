@@ -15,6 +15,7 @@ from ... import flags
 from .. import grid, provenance
 from .._attrs import RATE, make_variable
 from ..provenance import MAP_STEP
+from .baselines import SCREENED
 from .error_parts import OFFSETS, REGISTRATION, STUCK, subtract_parts
 from .path import move_to_start
 from .rock_check import MAP_CHECK, STILL_GROUND
@@ -123,6 +124,14 @@ def apply_corrections(velocity: xr.Dataset, corrections: xr.Dataset) -> xr.Datas
     return provenance.record(out, MAP_STEP, **findings)
 
 
+def screen_out(velocity: xr.Dataset, is_rejected: xr.Variable) -> xr.Dataset:
+    """Remove vectors from corrected pairs with the flag REJECTED, and record that no later step needs to test them."""
+    findings = {name: value for name, value in (read_findings(velocity) or {}).items() if name != "step"}
+    out = drop_vectors(velocity, is_rejected, flags.REJECTED)
+    out = out.assign(summarize_cells(out))
+    return provenance.record(provenance.remove_step(out, MAP_STEP), MAP_STEP, **findings | {SCREENED: True})
+
+
 def drop_map(velocity: xr.Dataset) -> xr.Dataset:
     """Return pairs without what they carry of a mean map. Their vectors stay corrected."""
     out = velocity.drop_vars(LAYERS, errors="ignore")
@@ -208,12 +217,14 @@ def _correct_paths(velocity: xr.Dataset, gradient: xr.Variable) -> xr.Dataset:
     return _replace(velocity, {"vx": vx, "vy": vy} | ({"v": np.hypot(vx, vy)} if "v" in old else {}))
 
 
-def drop_vectors(velocity: xr.Dataset, is_stuck: xr.Variable) -> xr.Dataset:
-    """Remove vectors that matched standing relief, and give them the flag AMBIGUOUS."""
+def drop_vectors(velocity: xr.Dataset, is_dropped: xr.Variable, reason: int = flags.AMBIGUOUS) -> xr.Dataset:
+    """Remove vectors, and give them a flag. The default is that of matches on standing relief."""
     old = velocity.variables
-    new = {name: old[name].where(~is_stuck) for name in (*_COMPONENTS, "v") if name in old}  # type: ignore[no-untyped-call]
+    new = {name: old[name].where(~is_dropped) for name in (*_COMPONENTS, "v") if name in old}  # type: ignore[no-untyped-call]
     if "flag" in old and old["flag"].dtype.kind == "u":
-        new["flag"] = old["flag"] | is_stuck * old["flag"].dtype.type(flags.AMBIGUOUS)
+        # A vector that is marked as filled would count as valid.
+        flagged = (old["flag"] & ~np.uint16(flags.INTERPOLATED)) | np.uint16(reason)
+        new["flag"] = old["flag"].where(~is_dropped, flagged)  # type: ignore[no-untyped-call]
     return _replace(velocity, new)
 
 

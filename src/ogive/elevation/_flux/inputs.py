@@ -8,8 +8,8 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ...areas._by_cell import reduce_cells
-from ...areas._means import within
 from ...areas._periods import Period, mean_errors, members_of, period_text
+from ...areas._selection import within
 from ...areas._source import AreaInput, Times, bounds_of, source_of, with_time
 from ...core import ground
 from ...core._advice import advise
@@ -135,7 +135,8 @@ def _at_least_a_year(span: Span) -> Span:
 def _average_cells(block: NDArray[np.float32], times: Times, period: Period | None) -> NDArray[Any]:
     """Return the rows of `_FLOW` for the n cells of a `block` (layers, T, n)."""
     times.drop_outlasted(block)
-    vectors = times.vectors(block)
+    members = slice(None) if period is None else period.members
+    vectors = times.vectors(block[:, members], members)
     if period is None:
         errors = np.sqrt(vectors.noise**2 + vectors.image**2 + vectors.neighbours**2 + vectors.all_pairs**2)
         values = np.concatenate([vectors.values[:, 0], errors[:, 0]])

@@ -43,6 +43,8 @@ class CellFitter:
         The side of a pixel of the images [m].
     outside_fractions : (1 + glaciers,) float, optional
         The prior `outside_fraction` for each row of `Pairs.gained`, if the pairs reach beyond the period.
+    is_screened : bool
+        Whether an earlier map has removed the chance matches.
     """
 
     pairs: Pairs
@@ -50,6 +52,7 @@ class CellFitter:
     offsets: NDArray[np.complex64]
     pixel: float
     outside_fractions: Float | None = None
+    is_screened: bool = False
 
     def select(self, indices: Indices) -> "CellFitter":
         """Return the fitter of some of the pairs."""
@@ -94,8 +97,9 @@ class CellFitter:
         if "flag" in layers:
             flag = np.ascontiguousarray(layers["flag"].T, np.uint16)
             flow[(flag & _UNMEASURED) != 0] = np.nan
-            baselines = Baselines(self.pairs.years * YEAR_DAYS, self.pixel)
-            flow[find_decorrelated(flow.real, flow.imag, flag, baselines, total_errors)] = np.nan
+            if not self.is_screened:
+                baselines = Baselines(self.pairs.years * YEAR_DAYS, self.pixel)
+                flow[find_decorrelated(flow.real, flow.imag, flag, baselines, total_errors)] = np.nan
         return Vectors(flow, variances)
 
     def _fit_batch(self, layers: Layers, priors: Priors) -> Fits:

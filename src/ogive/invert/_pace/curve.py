@@ -173,6 +173,11 @@ def follow_sun(start: Float, end: Float) -> Float:
     return np.asarray(height / np.maximum(end - start, 1e-9))
 
 
+def tabulate_changes(paces: Sequence[Pace], start: Float, end: Float) -> NDArray[np.float32]:
+    """Return each glacier's relative change of speed in each interval. Row 0 is for the cells without a pace."""
+    return np.array([np.zeros(len(start)), *(pace.measure_change(start, end) for pace in paces)], np.float32)
+
+
 def describe_paces(paces: Sequence[Pace]) -> dict[str, str]:
     """Encode the paces as the JSON attribute `PACES`, in the order of their outline numbers; empty without any."""
     # Without an empty `other_years`, a run that borrows nothing keeps the checksums of its stores.

@@ -123,6 +123,7 @@ _FLAGS = {
     flags.FEW_NEIGHBOURS: "Warning only: the outlier test could not be made.",
     flags.INTERPOLATED: "Warning only: filled in from neighbours, not measured.",
     flags.PRIOR_MISSING: "Warning only: no first guess, so the whole window was searched.",
+    flags.REJECTED: "The other pairs of the cell show that this was a chance match or an outlier.",
     flags.NOT_COMPUTED: "This part of the run is unfinished.",
     flags.NOT_ASKED: "The cell lies outside the glacier, the named places and the sample of rock, and was not matched.",
     flags.UNREADABLE: "An image of the pair could not be read.",

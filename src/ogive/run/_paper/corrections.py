@@ -37,6 +37,8 @@ def describe_mean_map(step: Mapping[str, Any], pairs: xr.Dataset | None) -> str:
         )
     if step.get("stuck"):
         sentences.append(f"Long pairs that had matched stationary relief were left out{_count_stuck(pairs)}.")
+    if step.get("screened"):
+        sentences.append("Chance matches and clear outliers were removed by comparison with the other pairs of a cell.")
     if step.get("paths"):
         sentences.append(
             "Where the ice left its cell within a pair, the vector was corrected for the strain on its path."

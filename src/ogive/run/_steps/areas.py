@@ -17,8 +17,8 @@ import xarray as xr
 from odc.geo.geobox import GeoBox
 
 from ... import areas
-from ...areas._means import require_bounds, within
 from ...areas._periods import period_text, periods_of
+from ...areas._selection import require_bounds, within
 from ...core import grid
 from ...core._advice import advise, advise_in
 from ...core._runtime.progress import begin_step

@@ -1,0 +1,134 @@
+"""The vectors that `apply_mean_map` screens out once and for all: chance matches and clear outliers.
+
+Both tests need all pairs of a cell. Later steps read the verdict from the flag REJECTED, so a selection of pairs
+cannot change it.
+
+A map allows only for the changes of speed that a whole glacier shares. So a vector that differs from it is an outlier
+only if the pairs of its own time side with the map. In a surge or on open water they do not.
+"""
+
+from typing import Any, NamedTuple
+
+import numpy as np
+import xarray as xr
+from numpy.typing import NDArray
+
+from .. import flags
+from ..core._chunks import merge_time_chunks
+from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated
+from ..core._velocity.corrections import MEAN
+from ._from_mean import read_own_error
+from ._mean_fit.model import ACROSS_FRACTION
+from ._outlines import OUTLINE
+from ._pace.curve import read_paces, tabulate_changes
+from ._pairs import read_pair_fields
+
+Mask = NDArray[np.bool_]
+Float = NDArray[np.float64]
+
+_OUTLIER_SIGMAS = 5.0
+"""An outlier differs from the map by more than this many sigmas."""
+_OUTLIER_FRACTION = 0.5
+"""An outlier also differs from the map by more than this fraction of the speed."""
+_CLEAR_SIGMAS = 3.0
+"""A smaller difference may be noise."""
+_MAX_PEER_RATIO = 3.5
+"""A pair is judged by peers up to this many times as long. Longer ones hardly show what happened in its time."""
+_MIN_PEERS = 2
+"""The fewest peers that can overrule a vector."""
+_BATCH_VECTORS = 2**19
+"""The number of vectors that are tested at once; each takes some 80 bytes."""
+_LAYERS = ("vx_mean", "vy_mean", "pace_gain", OUTLINE, MEAN.format("count"))
+
+
+class _Pairs(NamedTuple):
+    """What all cells share."""
+
+    t1: Float
+    t2: Float
+    changes: NDArray[np.float32]
+    """(1 + paces, pairs), from `tabulate_changes`."""
+    baselines: Baselines | None
+
+
+def find_rejected(velocity: xr.Dataset) -> xr.Variable:
+    """Find the chance matches and clear outliers of pairs that carry their map; lazy, in blocks with all pairs."""
+    fields = read_pair_fields(velocity)[0]
+    changes = tabulate_changes(read_paces(velocity.attrs), fields["t1"], fields["t2"])
+    pairs = _Pairs(fields["t1"], fields["t2"], changes, baselines_of(velocity))
+    no_flags = xr.Variable("mid_date", np.zeros(len(pairs.t1), np.uint16))
+    cubes = [
+        velocity.variables["vx"],
+        velocity.variables["vy"],
+        read_own_error(velocity, "vx_error").variable,
+        read_own_error(velocity, "vy_error").variable,
+        no_flags if pairs.baselines is None else velocity.variables["flag"],
+    ]
+    is_rejected: xr.Variable = xr.apply_ufunc(
+        _find_in_block,
+        *(merge_time_chunks(cube, "mid_date") for cube in cubes),
+        *(velocity.variables.get(name, xr.Variable((), 0)) for name in _LAYERS),
+        kwargs={"pairs": pairs},
+        input_core_dims=[["mid_date"]] * len(cubes) + [[]] * len(_LAYERS),
+        output_core_dims=[["mid_date"]],
+        dask="parallelized",
+        dask_gufunc_kwargs={"allow_rechunk": True},
+        output_dtypes=[np.bool_],
+        keep_attrs=False,
+    )
+    return is_rejected.transpose(*velocity["vx"].dims)
+
+
+def _find_in_block(*arrays: NDArray[Any], pairs: _Pairs) -> Mask:
+    """Test a block in batches of cells. The arrays are those of `find_rejected`: (y, x, pairs), then (y, x)."""
+    shape = arrays[0].shape
+    cubes = [np.broadcast_to(cube, shape) for cube in arrays[: -len(_LAYERS)]]
+    layers = [np.broadcast_to(layer, shape[:2]) for layer in arrays[-len(_LAYERS) :]]
+    is_rejected = np.zeros(shape, np.bool_)
+    rows, columns = np.nonzero(np.isfinite(cubes[0]).any(-1))
+    batch_size = max(1, _BATCH_VECTORS // shape[-1])
+    for start in range(0, len(rows), batch_size):
+        cells = rows[start : start + batch_size], columns[start : start + batch_size]
+        is_rejected[cells] = _find_in_cells([cube[cells] for cube in cubes], [layer[cells] for layer in layers], pairs)
+    return is_rejected
+
+
+def _find_in_cells(cubes: list[NDArray[Any]], layers: list[NDArray[Any]], pairs: _Pairs) -> Mask:
+    """Test vectors (cells, pairs), given the `_LAYERS` of their cells."""
+    vx, vy, vx_error, vy_error, flag = cubes
+    vx_mean, vy_mean, gain, outline, count = layers
+    is_chance = np.zeros(vx.shape, np.bool_)
+    if pairs.baselines is not None:
+        is_chance = find_decorrelated(vx, vy, flag, pairs.baselines, (vx_error, vy_error))
+    # An empty cell would pass for one that a user has masked, and lose the value that the map has measured.
+    is_emptied = (is_chance | np.isnan(vx)).all(1)
+    is_chance[is_emptied & (count > 0)] = False
+
+    flow = (vx_mean + 1j * vy_mean)[:, None]
+    expected = flow * np.maximum(1 + gain[:, None] * pairs.changes[outline], 0)
+    is_tested = ~is_chance & ~flags.has(flag, flags.INTERPOLATED) & (flow != 0)
+    is_tested &= np.isfinite(vx) & np.isfinite(vy) & (vx_error > 0) & (vy_error > 0)
+    residual = np.where(is_tested, vx, np.nan) + 1j * np.where(is_tested, vy, np.nan) - expected
+    return is_chance | _find_outliers(residual, expected, np.maximum(vx_error, vy_error), pairs)
+
+
+def _find_outliers(residual: NDArray[Any], expected: NDArray[Any], sigma: NDArray[Any], pairs: _Pairs) -> Mask:
+    """Find the vectors (cells, pairs) that are far from the map while most of their peers are near it."""
+    is_far = abs(residual) > np.maximum(_OUTLIER_SIGMAS * sigma, _OUTLIER_FRACTION * abs(expected))
+    # A speed-up of a few days may show in one pair only. It keeps the direction of the flow, which chance seldom does.
+    turned = residual * np.exp(-1j * np.angle(expected))
+    is_in_line = abs(turned.imag) < _CLEAR_SIGMAS * sigma + ACROSS_FRACTION * turned.real
+    is_outlier: Mask = is_far & ~(is_in_line & (turned.real > 0))
+
+    days = pairs.t2 - pairs.t1
+    for pair in np.flatnonzero(is_outlier.any(0)):
+        is_peer = (pairs.t1 <= pairs.t2[pair]) & (pairs.t2 >= pairs.t1[pair]) & (days <= _MAX_PEER_RATIO * days[pair])
+        is_peer[pair] = False
+        cells = np.flatnonzero(is_outlier[:, pair])
+        peers = np.ix_(cells, np.flatnonzero(is_peer))
+        from_map = abs(residual[peers])
+        from_vector = abs(residual[peers] - residual[cells, pair, None])
+        sides_with_map = ~is_far[peers] & (from_vector > np.maximum(2 * from_map, _CLEAR_SIGMAS * sigma[peers]))
+        votes = sides_with_map.sum(1)
+        is_outlier[cells, pair] = (votes >= _MIN_PEERS) & (2 * votes > np.isfinite(from_map).sum(1))
+    return is_outlier
