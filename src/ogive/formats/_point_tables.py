@@ -213,6 +213,7 @@ def _open_itslive(table: Table, name: str, given: Given) -> xr.Dataset:
             values = xr.Variable("mid_date", table.numbers(column).astype(np.float32), unit)
             rates[column] = reading_of(column, values, name, given, default="m/yr").of(values.values)
     pairs |= {column: rates[column] for column in ERRORS}
+    pairs["stable_shift_flag"] = np.ones(middle.size, np.uint8)  # ITS_LIVE registers its pairs
     pairs |= {f"{c}_img{k}": code for c, code in codes.items() for k in (1, 2)}
     axes = ("mid_date", "y", "x")
     maps = {column: xr.DataArray(rates[column][:, None, None], dims=axes).chunk() for column in MAPS if column in rates}

@@ -40,7 +40,7 @@ from ._mean_fit.passes import REACH_CELLS, Ground, PeriodErrors, Variables, esti
 from ._mean_fit.period import restrict_to_period
 from ._mean_fit.shared import Sample, estimate_shared, renumber
 from ._on_rock import check_and_widen_map
-from ._outlines import OUTLINE, draw_sample, number_outlines
+from ._outlines import MIN_CELLS, OUTLINE, draw_sample, number_outlines
 from ._pace.curve import Pace, describe_paces, read_paces
 from ._pairs import read_pair_fields, split_pair_errors, to_epoch_days
 from ._smoothing import read_smoothing
@@ -67,7 +67,8 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
     """Estimate the mean velocity from the first image to the last, from all pairs at once.
 
     Long pairs that have matched relief which stays in place are recognised by the short ones, and left out. The offsets
-    of images that no stable ground has corrected are removed. Cells with noisy pairs draw on their neighbours.
+    of images that no stable ground has corrected are removed, if at least 25 cells have vectors.
+    Cells with noisy pairs draw on their neighbours.
     Where the cells of a glacier clearly speed up and slow down together, each pair is judged by that *pace*.
     If `correct.stable_ground` has corrected the pairs, the errors are widened until 95 % of that ground is inside.
     In ogive's own matches, each vector is moved from the middle of its path to its cell.
@@ -210,7 +211,8 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
     fitter = _make_fitter(pairs, order, scales.pixel)
 
     # 1. A sample of cells gives the offsets and the paces.
-    is_free = find_uncorrected(pairs)[order] & survey.n_vectors.any()
+    # A few cells cannot tell an offset from a change of speed.
+    is_free = find_uncorrected(pairs)[order] & (np.count_nonzero(survey.n_vectors) >= MIN_CELLS)
     needs_offsets = bool(is_free.any())
     sampled, sample_outline = draw_sample(glacier, survey.n_vectors > 0, len(order), for_offsets=needs_offsets)
     vectors = fitter.read_vectors(_read_sample(layers, order, *sampled))

@@ -23,7 +23,7 @@ _MAX_OUTLINE_VECTORS = 2**21
 """The most vectors in the samples of all outlines together. Outlines get a pace, largest first, up to this limit."""
 MIN_CELLS = 25
 """The fewest clearly moving cells from which a glacier's pace is estimated. Fewer may all be one false match that
-neighbouring chips share."""
+neighbouring chips share. The offsets of images need as many cells, or a change of speed would pass for them."""
 
 
 def number_outlines(ice: Any, velocity: xr.Dataset) -> NDArray[np.intp]:

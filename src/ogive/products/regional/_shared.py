@@ -13,7 +13,7 @@ from ...invert._mean_fit.blocks import CellFitter
 from ...invert._mean_fit.offsets import Offsets
 from ...invert._mean_fit.paced_offsets import fit_offset_speed
 from ...invert._mean_fit.shared import Sample, estimate_shared, renumber
-from ...invert._outlines import draw_sample
+from ...invert._outlines import MIN_CELLS, draw_sample
 from ...invert._pace.curve import Pace
 from ._glaciers import WATER, Glaciers, write_glaciers
 from ._matches import Matches, open_matches
@@ -99,7 +99,7 @@ def _estimate(
             return offsets, pace_map, paces
         sample = _read_sample(matches, pairs, fitter, cells, numbers)
         shared = estimate_shared(
-            sample, fitter.pairs, fields, is_free & bool(sample.outline.size), fitter.pixel, period
+            sample, fitter.pairs, fields, is_free & (sample.outline.size >= MIN_CELLS), fitter.pixel, period
         )
         if offsets is None:
             offsets = shared.offsets
