@@ -43,7 +43,7 @@ _SHARES = {
 
 
 @enough_memory("areas.change")
-@standard_input()
+@standard_input(of_run="series")
 def change(dataset: xr.Dataset, before: Any, after: Any, *, min_cover: float = MIN_COVER) -> xr.Dataset:
     """Map the change of velocity between two periods, with its error and significance; lazy if the dataset is.
 
@@ -96,7 +96,7 @@ def change(dataset: xr.Dataset, before: Any, after: Any, *, min_cover: float = M
 
 
 @enough_memory("areas.change_table")
-@standard_input()
+@standard_input(of_run="series")
 def change_table(
     dataset: xr.Dataset,
     outlines: Any,

@@ -59,7 +59,7 @@ _MIN_WATER_SHARE = 0.05
 
 
 @enough_memory("areas.mean")
-@standard_input()
+@standard_input(of_run="series")
 def mean(
     dataset: xr.Dataset,
     places: Any,
@@ -143,7 +143,7 @@ def mean(
 
 
 @enough_memory("areas.table")
-@standard_input()
+@standard_input(of_run="series")
 def table(
     dataset: xr.Dataset,
     outlines: Any,

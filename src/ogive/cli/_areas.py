@@ -12,7 +12,6 @@ from ._shell import Json, aside, console, show_table
 
 if TYPE_CHECKING:
     import geopandas as gpd
-    import xarray as xr
 
 _PLACES = (
     "A vector file, or 'FILE|layername=NAME'; a CSV of vertices; west,south,east,north; "
@@ -49,10 +48,11 @@ def areas(
     from ..core import grid
     from ..run._html.areas import have_values
     from ..scenes._places.features import parse_places
+    from ..store._runs import open_source
 
     _check_target("--output", output, TABLE_SUFFIXES, overwrite, places)
     _check_target("--figure", figure, _FIGURES, overwrite, places)
-    dataset = _open(source)
+    dataset = open_source(source, "series")
     shapes = parse_places(places)
     rows = table(dataset, shapes, every=every, names=names, crs=crs, min_cover=min_cover)
     if figure is not None:
@@ -89,6 +89,7 @@ def change(
     from ..run._html.areas import describe_change
     from ..run._steps.areas import CHANGE_BANDS
     from ..scenes._places.features import parse_places
+    from ..store._runs import open_source
 
     if places is None and (output is not None or as_json):
         fix = "add --places FILE; --map writes the change of every cell"
@@ -96,7 +97,7 @@ def change(
     _check_target("--output", output, means.TABLE_SUFFIXES, overwrite, places)
     _check_target("--map", geotiff, (".tif", ".tiff"), overwrite, places)
     _check_target("--figure", figure, _FIGURES, overwrite, places)
-    dataset = _open(source)
+    dataset = open_source(source, "series")
     rows = None
     if places is not None:
         rows = means.change_table(
@@ -113,19 +114,6 @@ def change(
             aside(f"{geotiff}: written")
     if rows is not None:
         _deliver("Change", rows, output, as_json)
-
-
-def _open(source: str) -> "xr.Dataset":
-    """Open a store, or what the run in a folder would take: its series, or else its corrected pairs."""
-    from ..core._storage.paths import as_path
-    from ..run import open_results
-    from ..run._steps.areas import choose_dataset
-    from ..store import open_velocity
-
-    if not (as_path(source) / "run.json").is_file():
-        return open_velocity(source)
-    _, velocity, series = open_results(source)
-    return choose_dataset(velocity, series)
 
 
 def _check_target(option: str, path: Path | None, suffixes: Sequence[str], overwrite: bool, places: str | None) -> None:

@@ -35,7 +35,6 @@ def export(
     background: Annotated[Path | None, typer.Option(help="Image under the map of a figure.")] = None,
 ) -> None:
     """Write a store as GeoTIFF, GeoPackage, netCDF, point table, ITS_LIVE Zarr or figure, by the suffix."""
-    from .. import store
     from ..products import export as out
 
     suffix = output.suffix.lower()
@@ -48,7 +47,7 @@ def export(
     for name in options.keys() - set(_OPTIONS[suffix]):
         fix = f"leave it out, or write {', '.join(kind for kind in _OPTIONS if name in _OPTIONS[kind])}"
         raise ParameterError(f"--{name.replace('_', '-')}", rule=f"does not apply to {suffix}", fix=fix)
-    velocity = store.open_velocity(path)
+    velocity: Any = path  # each function opens the store of a run that it needs
     match suffix:
         case ".tif" | ".tiff":
             out.to_geotiff(velocity, output, variable=variable, overwrite=overwrite, **options)

@@ -8,8 +8,12 @@ from pkgutil import resolve_name
 from typing import Any
 
 ENTRIES = {
-    # For a dataset that is given as a path, and for a cube that is any array of images.
-    "readers": {"velocity": "ogive.store:open_velocity", "cube": "ogive.cube._any_array:as_cube"},
+    # For a dataset that is given as a path or as a run, and for a cube that is any array of images.
+    "readers": {
+        "velocity": "ogive.store:open_velocity",
+        "run": "ogive.store._runs:open_run",
+        "cube": "ogive.cube._any_array:as_cube",
+    },
     # For the argument `when`.
     "maps": {"period": "ogive.areas._period_map:map_period"},
     # By the prefix in the provenance: the step "filters.fill" has the defaults of that module's `fill`.

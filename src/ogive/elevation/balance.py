@@ -51,7 +51,7 @@ _UNSEEN_YEARS = 0.1
 """Relative error of the flux for the years without velocities, if they are all of the period."""
 
 
-@standard_input(north_up=True)
+@standard_input(north_up=True, of_run="series")
 def mass_balance(
     velocity: xr.Dataset,
     thickness: Any,

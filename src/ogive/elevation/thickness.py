@@ -218,7 +218,7 @@ def thickness_from_bed(
     return provenance.record(result, "elevation.thickness_from_bed", **inputs, sea_level=sea_level)
 
 
-@standard_input(north_up=True)
+@standard_input(north_up=True, of_run="series")
 def thickness_from_velocity(
     velocity: xr.Dataset,
     surface: Any,

@@ -271,7 +271,7 @@ def sample_bilinear(values: NDArray[Any], row: NDArray[Any], column: NDArray[Any
     return np.where(inside, total, np.nan)
 
 
-@standard_input()
+@standard_input(of_run="series")
 def along(
     velocity: xr.Dataset,
     line: Any,

@@ -17,6 +17,7 @@ import zarr
 from ..core import limits
 from ..core._advice import advise
 from ..core._datasets.values import decode_values
+from ..core._files import expand_home
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.untrusted import assert_codecs, wrap_parse_errors
 from ..core._inputs.urls import is_http
@@ -392,15 +393,28 @@ def _read_existing(target: Storage, keys: Iterable[str]) -> dict[str, bytes]:
     return objects
 
 
-def _find_velocity_of_run(path: object) -> AnyPath | None:
-    """Return the store of the corrected pairs if `path` is the folder of a run. Web addresses are not examined."""
+def find_run_folder(source: Any) -> AnyPath | None:
+    """Return the folder of a run or a region, given that folder or its result. Web addresses are not examined."""
+    if hasattr(source, "open_map"):
+        return as_path(source.velocity).parent
+    path = source.output if hasattr(source, "open_mosaic") else source
     if not isinstance(path, str | Path):
         return None
     if is_http(str(path)) or str(path).rstrip("/").endswith((".zarr", ".icechunk")):
         return None
     with contextlib.suppress(OSError, ValueError):  # opening it says what is wrong
-        folder = as_path(path)
-        names = ("velocity.zarr" + DRAFT_SUFFIX, "velocity.zarr")
-        if (folder / "run.json").is_file() and any((folder / name).is_dir() for name in names):
-            return folder / "velocity.zarr"
+        folder = as_path(expand_home(path))
+        if (folder / "run.json").is_file():
+            return folder
     return None
+
+
+def _find_velocity_of_run(source: Any) -> AnyPath | None:
+    """Return the store of the corrected pairs if `source` is the folder or the result of a run."""
+    folder = find_run_folder(source)
+    return folder / "velocity.zarr" if folder is not None and has_store(folder, "velocity") else None
+
+
+def has_store(folder: AnyPath, name: str) -> bool:
+    """Test whether a store exists, or its successor, while the two are being swapped."""
+    return any((folder / f"{name}.zarr{suffix}").is_dir() for suffix in (DRAFT_SUFFIX, ""))

@@ -1,6 +1,5 @@
 """The optional velocity of rifts and fronts."""
 
-from os import PathLike, fspath
 from typing import Any
 
 import xarray as xr
@@ -13,7 +12,6 @@ from ..core._datasets.values import decode_values
 from ..core._velocity import not_asked
 from ..cube.places import read_line
 from ..errors import GridError, ParameterError
-from ..store import open_velocity
 
 
 def warn_of_line(function: str, velocity: xr.Dataset, line: Any) -> None:
@@ -26,7 +24,6 @@ def warn_of_line(function: str, velocity: xr.Dataset, line: Any) -> None:
 
 def read_velocity(velocity: Any) -> xr.Dataset:
     """Return a velocity in m/yr on the ground."""
-    velocity = open_velocity(fspath(velocity)) if isinstance(velocity, str | PathLike) else velocity
     fix = advise("pass what {ogive.open_velocity} gives", "leave {velocity=} out")
     if not isinstance(velocity, xr.Dataset):
         raise ParameterError("velocity", rule="must be an xarray.Dataset", value=type(velocity).__name__, fix=fix)

@@ -70,7 +70,7 @@ class _CellStates(NamedTuple):
     """Valid pairs that the screening left out."""
 
 
-@standard_input(directions="unused", data="cells", velocity="pairs")
+@standard_input(directions="unused", data="cells", velocity="pairs", of_run="map")
 def why(
     data: xr.Dataset, x: Any, y: float | None = None, *, time: Any = None, velocity: xr.Dataset | None = None
 ) -> str:

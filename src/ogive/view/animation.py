@@ -24,7 +24,7 @@ from ._setting import Setting, read_setting
 from ._significance import UNCERTAIN, find_uncertain, read_errors
 
 
-@standard_input(directions="unused")
+@standard_input(directions="unused", of_run="series")
 def speed_animation(
     velocity: xr.Dataset,
     path: str | Path,

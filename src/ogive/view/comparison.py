@@ -27,14 +27,12 @@ from . import maps as single
 from . import style
 from ._background import read_background
 from ._draw import draw_invalid
-from ._paths import opens_paths
 from ._titles import period_text
 
 _BOX = {"boxstyle": "round,pad=0.35", "fc": "white", "ec": "0.8", "alpha": 0.9}
 _MOST = 4
 
 
-@opens_paths("maps")
 @standard_input(directions="unused")
 def comparison_map(
     maps: Mapping[str, xr.Dataset],

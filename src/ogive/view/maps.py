@@ -38,7 +38,6 @@ from ._draw import value_figure as value_figure
 from ._draw import visible as visible
 from ._mosaic import describe_cells, draw_seasonal, find_remarks, fit_to_page
 from ._page import is_for_print
-from ._paths import opens_paths
 from ._quantities import find_quantity
 from ._quantity_map import draw_quantity
 from ._setting import read_setting
@@ -187,7 +186,7 @@ def speed_map(
     return style.save(figure, path, width_mm)
 
 
-@standard_input(directions="unused", averages=False)
+@standard_input(directions="unused", averages=False, of_run="map")
 def flag_map(
     dataset: xr.Dataset,
     *,
@@ -247,7 +246,6 @@ def flag_map(
     return style.save(figure, path, width_mm)
 
 
-@opens_paths("second")
 @standard_input(directions="unused")
 def difference_map(
     first: xr.Dataset,

@@ -31,7 +31,6 @@ from ..errors import ParameterError
 from . import style
 from ._areas import MOST_PLACES, is_area_mean, places_of
 from ._band import draw_band
-from ._paths import opens_paths
 from ._profile import speed_profile as speed_profile
 
 _TRUTH, _STAKE = "#D55E00", "black"
@@ -41,7 +40,6 @@ _NEAR_DAYS = 30.0
 """A series resolves about a month. Further from an image, its shape comes from the model and not from the pairs."""
 
 
-@opens_paths("series", "pairs", "truth")
 @standard_input(directions="unused", series="times", pairs="dates")
 def plot_series(
     series: xr.Dataset | Mapping[str, xr.Dataset],
@@ -369,7 +367,6 @@ def _draw_stakes(ax: Axes, stakes: pd.DataFrame) -> float:
     return float(np.nanmax(v + (error if error is not None else 0)))
 
 
-@opens_paths("pairs")
 @standard_input(directions="unused", pairs="dates")
 def pair_network(
     pairs: pd.DataFrame | xr.Dataset,

@@ -23,7 +23,7 @@ from ._titles import period_text
 from .style import edges_of
 
 
-@standard_input(directions="unused")
+@standard_input(directions="unused", of_run="series")
 def hovmoller(
     velocity: xr.Dataset,
     line: Any,

@@ -1,17 +1,14 @@
 """The decorator that puts the xarray arguments of a function into standard form."""
 
 import inspect
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from functools import partial, wraps
-from os import PathLike
 from typing import Any, Literal, ParamSpec, TypeVar
 
 import numpy as np
 import xarray as xr
 
-from ...errors import ParameterError
 from .. import registry
-from .._advice import advise
 from .._inputs.arguments import accepts_text
 from .axes import (
     Positions,
@@ -27,6 +24,7 @@ from .axes import (
 from .directions import check_directions
 from .georeference import label_like, read_georeference
 from .needs import Need, provide
+from .sources import Product, list_variables, open_argument, takes_dataset
 from .values import decode_values
 from .variables import restore_variables
 from .when import read_period, read_position, select_time
@@ -34,7 +32,6 @@ from .when import read_period, read_position, select_time
 P = ParamSpec("P")
 R = TypeVar("R")
 Directions = Literal["refuse", "warn", "unused"]
-Product = Literal["map", "series", "pairs"]
 Images = xr.Dataset | xr.DataArray
 """The annotation of an argument that is any array of dated, georeferenced images."""
 
@@ -73,8 +70,8 @@ def standard_input(
         Apply `decode_values` and `read_georeference`. False is for functions that take a unit, or hand values to the
         user's code.
     of_run : {"map", "series", "pairs"}, optional
-        What the function takes from the result of a run, given as its first argument. With `when` or `all_dates` the
-        series stands for the map, and the pairs stand for a series that the run lacks. Default: a result is refused.
+        What the first argument takes from the folder or the result of a run. If the call names a time, the series
+        stands for the map. By default, the name of each argument decides; see `sources`.
     averages : bool
         False: `when` only selects pairs or windows, as it does with `all_dates`.
     **needs : Need or tuple of Need
@@ -92,18 +89,17 @@ def standard_input(
     def decorate(function: Callable[P, R]) -> Callable[P, R]:
         parameters = inspect.signature(function).parameters
         names = list(parameters)
-        datasets = [name for name, parameter in parameters.items() if parameter.annotation is xr.Dataset]
+        datasets = [name for name in names if takes_dataset(parameters[name].annotation) and name != "cube"]
         cubes = {name for name, parameter in parameters.items() if parameter.annotation is Images}
 
         @wraps(function)
         def call(*args: P.args, **kwargs: P.kwargs) -> R:
             arguments = {**dict(zip(names, args, strict=False)), **kwargs}
-            if of_run and hasattr(arguments.get(names[0]), "open_map"):
-                is_timed = arguments.get("when") is not None or bool(arguments.get("all_dates"))
-                arguments[names[0]] = _open_product(arguments[names[0]], of_run, is_timed=is_timed)
             for name in cubes & arguments.keys():
                 arguments[name] = registry.load("readers", "cube")(arguments[name], name)
-            arguments |= {name: _read_dataset(arguments[name], name) for name in datasets if name in arguments}
+            for name in filter(arguments.__contains__, datasets):
+                product = of_run if name == names[0] else None
+                arguments[name] = open_argument(arguments, name, parameters[name].annotation, product)
             if arguments.get("when") is not None:
                 arguments |= _select_when(arguments, averages=averages and not arguments.get("all_dates"))
             axes = _axes_of_result(arguments, names[0])
@@ -151,25 +147,6 @@ def _shape_of_map(value: Any) -> tuple[int, int] | None:
     return (value.sizes["y"], value.sizes["x"]) if is_map else None
 
 
-def _open_product(result: Any, product: Product, *, is_timed: bool) -> Any:
-    if product == "map" and not is_timed:
-        return result.open_map()
-    return result.open_velocity() if product == "pairs" or result.series is None else result.open_series()
-
-
-def _read_dataset(value: Any, name: str) -> Any:
-    """Open a dataset that is given as a path, and refuse the common substitutes for one."""
-    if isinstance(value, str | PathLike) and name != "cube":
-        return registry.load("readers", "velocity")(value)
-    if hasattr(value, "open_velocity"):
-        fix = advise("pass {result.open_map()} or {result.open_series()}", "{result.open_velocity()} for the pairs")
-        raise ParameterError(name, rule="must be an xarray.Dataset", value=type(value).__name__, fix=fix)
-    if isinstance(value, xr.DataArray):
-        fix = "pass the whole dataset, or select with a list: dataset[['vx', 'vy', 'v']]"
-        raise ParameterError(name, rule="must be an xarray.Dataset", value=f"DataArray {value.name!r}", fix=fix)
-    return value
-
-
 def _select_when(arguments: Mapping[str, Any], *, averages: bool) -> dict[str, Any]:
     """Return `when` as a position or None, and the datasets that were cut to the time that it names."""
     when = arguments["when"]
@@ -187,19 +164,17 @@ def _select_when(arguments: Mapping[str, Any], *, averages: bool) -> dict[str, A
     selected = {name: select_time(dataset, when, name) for name, dataset in (timed or datasets).items()}
     if averages:
         for name, dataset in timed.items():
-            mean = _map_period(dataset, name, when, arguments.get("variable"))
+            mean = _map_period(dataset, name, when, list_variables(arguments))
             if mean is not None:
                 selected[name] = mean
     is_single = all(part.sizes.get("mid_date", part.sizes.get("time")) == 1 for part in selected.values())
     return {**selected, "when": 0 if is_single else None}
 
 
-def _map_period(dataset: xr.Dataset, name: str, when: Any, variable: Any) -> xr.Dataset | None:
+def _map_period(dataset: xr.Dataset, name: str, when: Any, variables: list[str]) -> xr.Dataset | None:
     """Return the mean velocity of a time, with the axes in the order of the dataset; see `map_period`."""
     if "vx" not in dataset:
         return None
-    is_list = isinstance(variable, Iterable) and not isinstance(variable, str)
-    variables = [str(entry) for entry in variable] if is_list else [str(variable)]
     standard = _standardise(dataset, name, (), directions="unused", decode=True, sort=True)
     mean: xr.Dataset | None = registry.load("maps", "period")(standard, read_period(when), variables)
     if mean is None:

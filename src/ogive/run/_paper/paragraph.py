@@ -6,20 +6,20 @@ import re
 from collections.abc import Iterator, Sequence
 from importlib.metadata import version
 from os import PathLike
-from pathlib import Path
 
 import numpy as np
 import xarray as xr
 
-from ... import store
 from ...core import grid, provenance
 from ...core._advice import advise
 from ...core._runtime.words import format_count
-from ...core._storage.paths import BucketPath, as_path
+from ...core._storage.paths import as_path
 from ...core._velocity.error_parts import PACE
 from ...core._velocity.period import BORROW_STEP
 from ...core.provenance import LATER_VERSION, MAP_FIT, MAP_STEP
 from ...errors import ParameterError
+from ...store._opening import find_run_folder
+from ...store._runs import open_source
 from ...track._ice import AUTO
 from .._steps.alignment import Alignment, load_alignment
 from .._steps.records import load_record
@@ -188,19 +188,10 @@ def _open(data: object, name: str) -> xr.Dataset:
     """
     if isinstance(data, xr.Dataset):
         return data
-    report = getattr(data, "report", None)
-    if isinstance(report, Path | BucketPath):
-        series = getattr(data, "series", None) if name == "data" else None
-        data = series or report.parent / VELOCITY
-    if not isinstance(data, str | PathLike):
+    if not isinstance(data, str | PathLike) and find_run_folder(data) is None:
         fix = advise("pass a whole dataset, the path of a store", "the result of {ogive.measure}")
         raise ParameterError(name, rule="must be a dataset or a path", value=type(data).__name__, fix=fix)
-    folder = as_path(os.fspath(data))
-    candidates = [SERIES, VELOCITY] if name == "data" else [VELOCITY]
-    for candidate in candidates:
-        if (folder / candidate).is_dir():
-            return store.open_velocity(folder / candidate)
-    return store.open_velocity(os.fspath(data))
+    return open_source(data, "series" if name == "data" else "pairs")
 
 
 def _is_whole_run(data: object, store_name: str) -> bool:

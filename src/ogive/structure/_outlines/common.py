@@ -3,7 +3,6 @@
 import json
 import math
 from collections.abc import Mapping
-from os import PathLike
 from typing import Any
 
 import geopandas as gpd
@@ -24,7 +23,6 @@ from ...core.kinds import Kind
 from ...cube import masks
 from ...cube.places import read_places
 from ...errors import MaskError, ParameterError
-from ...store import open_velocity
 
 Mask = NDArray[np.bool_]
 Labels = NDArray[np.int32]
@@ -66,9 +64,7 @@ def check_positive(**amounts: Any) -> None:
 
 
 def open_result(source: Any, name: str) -> xr.Dataset:
-    """Return a dataset, or open a velocity or a map of classes by its path; north up."""
-    if isinstance(source, str | PathLike):
-        source = open_velocity(str(source))
+    """Return a dataset north up, and refuse anything else."""
     if not isinstance(source, xr.Dataset):
         fix = "pass the whole dataset, or the path of its store"
         raise ParameterError(name, rule="must be an xarray.Dataset", value=type(source).__name__, fix=fix)
