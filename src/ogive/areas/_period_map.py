@@ -14,17 +14,14 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from .. import flags
+from ..core._attrs import ESTIMATOR
 from ..core._datasets.variables import DATES
+from ..core._runtime.words import format_percent
 from ..core._velocity.corrections import read_findings
-from ..formats._own_rasters import ESTIMATOR
 from ..invert import invert
 from ..invert._end_windows import quiet_windows
 from ..invert._map_dataset import VARIABLES as MAP_VARIABLES
 from ..invert._mean_fit.passes import MIN_ANNUAL_MONTHS, Remark
-from ..invert._outlines import OUTLINE
-from ..invert._pace.cells import PacedCells
-from ..invert._pace.curve import Pace, read_paces
-from ..invert._pairs import to_epoch_days
 from ..invert._series import COMMON
 from ._by_cell import reduce_cells
 from ._periods import Period, mean_errors, period_text
@@ -79,8 +76,8 @@ def map_period(dataset: xr.Dataset, period: Dates, variables: Collection[str]) -
         return _average_windows(dataset.isel(time=members), shown)
     if read_findings(dataset) is None:
         dataset = dataset.isel(mid_date=_overlap(bounds, np.array([shown[0] - _CONTEXT, shown[1] + _CONTEXT])))
-    n_windows = max(round((shown[1] - shown[0]) / _MONTH), 1)
-    edges = pd.date_range(*shown, periods=n_windows + 1).round("s").to_numpy("M8[ns]")
+    months = pd.date_range(shown[0], shown[1], freq="MS", normalize=True).to_numpy("M8[ns]")
+    edges = np.union1d(months[months > shown[0]], shown)
     with quiet_windows():
         return _average_windows(invert(dataset, every=edges).compute(), shown)
 
@@ -114,16 +111,20 @@ def _average_windows(series: xr.Dataset, bounds: Dates) -> xr.Dataset:
     """Return the mean of all windows, each weighted by its days between the `bounds`."""
     source = source_of(series, by_cell=True, quiet=True)
     period = Period(bounds, source.times.spans, pairs=False, members=np.arange(series.sizes["time"]))
-    paces = read_paces(series.attrs) if "pace_gain" in source.times.layers else ()
-    average = partial(_average_cells, times=source.times, period=period, span=to_epoch_days(bounds), paces=paces)
+    average = partial(_average_cells, times=source.times, period=period)
     *velocities, seen = np.asarray(reduce_cells(source, average, len(_VELOCITIES) + 1))
 
     mean = series.drop_dims("time").assign_coords(time_coordinates(series, bounds[None])[1])
     has_value = seen >= min(_MIN_SEEN / (bounds[1] - bounds[0]), 0.5)
     # The map's marks for unseen times are about its own period, so they are set anew.
-    quality = np.nan_to_num(mean.get("quality", 0)).astype(np.uint8) & (Remark.MAYBE_STUCK | Remark.CONTRADICTED)
-    is_seasonal = has_value & (seen < MIN_ANNUAL_MONTHS / 12) & (bounds[1] - bounds[0] > 6 * _MONTH)
-    quality = (quality | np.where(is_seasonal, Remark.SEASONAL, 0)).astype(np.uint8)
+    marks = np.nan_to_num(series.get("quality", 0)).astype(np.uint8) & (Remark.MAYBE_STUCK | Remark.CONTRADICTED)
+    quality = np.bitwise_or.reduce(marks) if marks.ndim == 3 else marks  # `where` and `concat` give them a time
+    is_partial = has_value & (seen < MIN_ANNUAL_MONTHS / 12)
+    quality = (quality | np.where(is_partial, Remark.SEASONAL | Remark.SOME_YEARS, 0)).astype(np.uint8)
+    if 2 * is_partial.sum() > has_value.sum():
+        share = format_percent(float(np.median(seen[has_value])))
+        text = "when: a typical cell has values on only %s of the days of %s, and shows the mean of these"
+        log.warning(text, share, period_text(list(bounds)))
     mean["quality"] = ("y", "x"), quality, {**MAP_VARIABLES["quality"], "grid_mapping": "mapping"}
     maps = {name: np.where(has_value, values, np.nan) for name, values in zip(_VELOCITIES, velocities, strict=True)}
     if not source.has_errors:
@@ -138,20 +139,10 @@ def _average_windows(series: xr.Dataset, bounds: Dates) -> xr.Dataset:
     return mean.assign_attrs({ESTIMATOR: "mean of the time windows of a series"})
 
 
-def _average_cells(
-    block: NDArray[np.float32], times: Times, period: Period, span: NDArray[np.float64], paces: tuple[Pace, ...]
-) -> NDArray[Any]:
+def _average_cells(block: NDArray[np.float32], times: Times, period: Period) -> NDArray[Any]:
     """Return the `_VELOCITIES` of the n cells in `block` (layers, T, n), and the share of the days with a value."""
     mean = period.average(times.vectors(block))
     flow = mean.values[0] + 1j * mean.values[1]
-    if paces:
-        # The pace tells how the days of the period differ from those of a cell's windows. So a cloud leaves no patch.
-        outline, gain = (np.nan_to_num(block[times.layers.index(name), 0]) for name in (OUTLINE, "pace_gain"))
-        vx_mean, vy_mean, _ = times.read_mean_flow(block)
-        paced = PacedCells(paces, outline.astype(np.intp), vx_mean + 1j * vy_mean, gain, np.zeros(gain.shape))
-        for pace, cells, change in paced.list_groups():
-            of_windows = pace.measure_change(*times.spans.T) @ mean.weights[:, cells]
-            flow[cells] += change * (pace.measure_change(span[:1], span[1:]) - of_windows)
     errors = mean_errors(mean)
     vx_error, vy_error = errors.components()
     share_x = (flow.real**2 + 1e-100) / (np.abs(flow) ** 2 + 2e-100)

@@ -7,6 +7,7 @@ from typing import Any
 import xarray as xr
 
 from ..core._advice import advise
+from ..core._attrs import ESTIMATOR
 from ..core._files import expand_home
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._inputs.urls import strip_secrets
@@ -20,7 +21,7 @@ from ._grids import projection_of
 from ._nisar.goff import open_goff
 from ._nisar.goff_file import is_nisar
 from ._own_exports import is_marked, is_other_result, is_saved, open_other_result, open_saved
-from ._own_rasters import ESTIMATOR, is_own_maps, open_own_maps
+from ._own_rasters import is_own_maps, open_own_maps
 from ._point_tables import open_point
 from ._readings import NOTHING, UNDERSTOOD, Given, open_geotiff, open_raw, read_lengths
 from ._velocity_maps import has_maps, is_geotiff, is_map, open_maps

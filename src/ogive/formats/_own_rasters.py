@@ -9,7 +9,7 @@ import xarray as xr
 
 from .. import flags
 from ..core import grid, ground
-from ..core._attrs import TIME
+from ..core._attrs import ESTIMATOR, TIME
 from ..core._datasets.values import decode, decode_values
 from ..core._tables.units import unit_of
 from ..errors import StoreError
@@ -19,8 +19,6 @@ from ._readings import Given, periods
 
 PERIOD = ("first_date", "last_date")
 """Tags with the dates of a map, or of a band."""
-ESTIMATOR = "estimator"
-"""Tag that says how the values came about; an opened file has it as a global attribute."""
 _TAGS = (ESTIMATOR, "vertical_datum", "reference_time", "time_coverage_start", "time_coverage_end", ground.LENGTHS)
 _CHUNK_CELLS = 512
 

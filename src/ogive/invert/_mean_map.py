@@ -17,8 +17,11 @@ from ..clean._pixel_sizes import split_by_pixel
 from ..clean._scales import scales_of
 from ..clean._sunlight import is_sunlit
 from ..core import provenance
+from ..core._advice import advise
 from ..core._columns import is_in_columns, read_in_columns
 from ..core._datasets import standard_input
+from ..core._datasets.when import When
+from ..core._inputs.arguments import accepts_text
 from ..core._runtime.cores import use_cores
 from ..core._velocity import not_asked
 from ..core._velocity.baselines import has_vector_flags, is_screened
@@ -27,7 +30,7 @@ from ..core._velocity.error_parts import REGISTRATION
 from ..core._velocity.period import read_period
 from ..core._velocity.rock_check import MAP_CHECK
 from ..core._velocity.vector_errors import total_error
-from ..errors import enough_memory
+from ..errors import ParameterError, enough_memory
 from ._carried_map import inherit_doubts, read_carried_ice, read_carried_map
 from ._coarse_pairs import COARSE_STUCK, find_coarse_long, find_stuck_cells
 from ._image_offsets import describe_offsets, find_offsets, find_uncorrected, read_common_error
@@ -44,6 +47,7 @@ from ._outlines import MIN_CELLS, OUTLINE, draw_sample, number_outlines
 from ._pace.curve import Pace, describe_paces, read_paces
 from ._pairs import read_pair_fields, split_pair_errors, to_epoch_days
 from ._smoothing import read_smoothing
+from ._timed_map import map_time
 
 _COMPONENTS = ("vx", "vy")
 _MAX_LOADED_VECTORS = 2**22
@@ -62,8 +66,8 @@ class _Survey(NamedTuple):
 
 
 @enough_memory("mean_map")
-@standard_input(directions="warn", velocity="pairs")
-def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
+@accepts_text
+def mean_map(velocity: xr.Dataset, *, ice: Any = None, when: When = None) -> xr.Dataset:
     """Estimate the mean velocity from the first image to the last, from all pairs at once.
 
     Long pairs that have matched relief which stays in place are recognised by the short ones, and left out. The offsets
@@ -85,6 +89,10 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
         Neighbours share nothing across its edge, and outside it a long pair that shows no motion is believed.
         Each polygon, or each connected piece of a mask, gets a pace of its own. Without it, the whole map has one.
         Default: the outlines that the pairs carry from their first map.
+    when : int or str, optional
+        A month, year, period, date or position. The result is then the map that figures and exports show for that
+        time: the mean of a series' windows, with velocities, total errors, `count`, `flag` and `quality`.
+        `velocity` may be a series or a run; pairs are inverted first.
 
     Returns
     -------
@@ -121,6 +129,20 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None) -> xr.Dataset:
     >>> mean["v"].dims, mean.attrs["time_coverage_start"][:4]
     (('y', 'x'), '2017')
     """
+    if when is None and isinstance(velocity, xr.Dataset) and "time" in velocity.dims:
+        fix = advise("name the period of a series, as in {when='2017/2018'}")
+        raise ParameterError("velocity", rule="needs pairs along mid_date", value=dict(velocity.sizes), fix=fix)
+    if when is None:
+        return _map_pairs(velocity, ice=ice)
+    if ice is not None:
+        fix = advise("pass the outlines to {ogive.apply_mean_map} first", "leave {ice=} out")
+        raise ParameterError("ice", rule="only serves the map of all pairs, and when is given", fix=fix)
+    return map_time(velocity, when=when)
+
+
+@standard_input(directions="warn", velocity="pairs")
+def _map_pairs(velocity: xr.Dataset, *, ice: Any) -> xr.Dataset:
+    """Return the map that pairs carry, or else fit one."""
     read_pair_fields(velocity)  # refuses pairs without dates
     if ice is None:
         ice = read_carried_ice(velocity)

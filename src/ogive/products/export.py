@@ -21,6 +21,7 @@ from zarr.abc.buffer import Buffer
 from zarr.storage import LocalStore
 
 from ..core import grid, ground, kinds, provenance
+from ..core._attrs import ESTIMATOR
 from ..core._datasets import When, check_directions, standard_input
 from ..core._datasets.lengths import lengths_attribute
 from ..core._files import expand_home
@@ -33,7 +34,7 @@ from ..core._velocity.median_map import time_dimension as time_dimension
 from ..cube.places import name_points
 from ..errors import ParameterError
 from ..formats import _itslive, _ticoi_layout
-from ..formats._own_rasters import ESTIMATOR, PERIOD
+from ..formats._own_rasters import PERIOD
 from ..formats._point_tables import describe_table
 from ..invert._apply_map import average_pairs
 from ..invert._map_dataset import VARIABLES as MAP_VARIABLES

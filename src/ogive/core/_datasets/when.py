@@ -17,20 +17,24 @@ from .variables import DATES
 When: TypeAlias = Any
 """A position in time, a date, month, year or "first/last", or None. Behind `standard_input` it is an int or None."""
 _YEARS = range(1678, 2262)
-_FORMS = "write a date ('2019-07-14'), a month, a year, 'first/last', or a position such as -1"
+_FORMS = "write a date ('2019-07-14'), a month ('2019-07'), a year, 'first/last', or a position such as -1"
 
 
 def read_position(when: Any, dataset: xr.Dataset) -> int | None:
     """Return `when` as a position; None if it names a time. 2019 is a year unless there are more layers."""
     if isinstance(when, str) and re.fullmatch(r"\s*(-\d+|\d{1,3})\s*", when):
-        return int(when)
+        when = int(when)
     if isinstance(when, np.ndarray | xr.DataArray) and when.ndim == 0 and when.dtype.kind in "iu":
         when = when.item()
     if not isinstance(when, Integral):
         return None
     position = int(when)
     layers = dataset.sizes.get("mid_date", dataset.sizes.get("time", 1))
-    return None if position in _YEARS and position >= layers else position
+    if -layers <= position < layers:
+        return position
+    if position in _YEARS:
+        return None
+    raise ParameterError("when", rule=f"must be a position in -{layers} ... {layers - 1}", value=position, fix=_FORMS)
 
 
 def select_time(dataset: xr.Dataset, when: Any, name: str = "dataset") -> xr.Dataset:
@@ -58,7 +62,7 @@ def select_time(dataset: xr.Dataset, when: Any, name: str = "dataset") -> xr.Dat
         raise ParameterError("when", rule=rule, value=repr(when), fix="leave it out")
     dataset = provide(dataset, name, "times")
     axis = "mid_date" if "mid_date" in dataset.dims else "time"
-    first, last = _spans(dataset, axis).T
+    first, last = read_spans(dataset, axis).T
     middles = first + (last - first) // 2
     middle = start + (end - start) // 2
     chosen = np.flatnonzero((start <= middles) & (middles < end) & (end - start > DAY_NS))
@@ -96,7 +100,7 @@ def _parse(when: Any) -> tuple[int, int]:
     return spans[0].start, spans[-1].end
 
 
-def _spans(dataset: xr.Dataset, axis: str) -> NDArray[np.int64]:
+def read_spans(dataset: xr.Dataset, axis: str) -> NDArray[np.int64]:
     """Return the start and end (n, 2) of each window or pair [ns since 1970]."""
     if "time_bnds" in dataset.variables:
         bounds = dataset["time_bnds"].transpose(axis, ...).values

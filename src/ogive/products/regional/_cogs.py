@@ -14,9 +14,10 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ... import flags
+from ...core._attrs import ESTIMATOR
 from ...core._storage import storage_of
 from ...core._storage.objects import Storage
-from ...formats._own_rasters import ESTIMATOR, PERIOD
+from ...formats._own_rasters import PERIOD
 from .._layers import ANNUAL_MEANS
 from ._store import MosaicStore
 from ._tasks import Executor, hash_values, put_if_changed, read_state, renew, write_state
