@@ -35,6 +35,7 @@ class TrendCheck(NamedTuple):
         The rows "height" and "rate", and each of them "on ice" and "on stable ground" where there are such points.
         Columns: `unit`, `count`, `valid_share` (of the points on the map, those with a value), `bias` (the mean
         difference), `rmse`, `nmad`, `coverage` (the share inside the 95 % interval) and `width` (its median width).
+        Differences are the map minus the points.
     points : gpd.GeoDataFrame
         The dated points on the map, in its datum, with `predicted`, `difference`, `difference_error` and its part
         `relief_error` [m], `ground`, and `is_extrapolated` (outside the time of the DEMs).

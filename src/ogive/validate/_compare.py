@@ -10,26 +10,30 @@ import xarray as xr
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
+from ..areas._periods import period_text
+from ..areas._selection import require_bounds
 from ..clean._masks import read_mask
 from ..core import grid, ground
+from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._datasets.lengths import match_lengths
-from ..core._datasets.values import decode_values
 from ..core._velocity import not_asked
+from ..core._velocity.median_map import time_dimension
 from ..core._velocity.vector_errors import total_error
 from ..errors import GridError, ParameterError
-from ..invert import invert
+from ..invert import invert, mean_map
+from ..invert._apply_map import average_pairs
 from ..invert._end_windows import quiet_windows
 from ..invert._windows import touching_windows, windows
+from ..products._layers import period_of
 from ..products._regridding import AXES, Weights, jacobian, turn_errors, turn_vectors
-from ..store import open_velocity
 from ._scores import WIDTH_95, masks_of, mean, nmad, rms
 
 log = logging.getLogger("ogive")
 
 Maps = dict[str, NDArray[np.float32]]
-
 Dates = NDArray[np.datetime64]
+Row = dict[str, Any]
 
 NAMES = ("vx", "vy", "vx_error", "vy_error")
 MAX_MISMATCH = 0.05
@@ -47,10 +51,13 @@ def compare(
     `data`, coarsened to about the cells of the reference, whose vectors are turned into its directions. Metres of the
     map (attribute `lengths`) are converted to the ground, unless both sides are in those of one map.
 
+    A single map is compared even if the other side cannot give its period. Corrected pairs and runs then give their
+    mean map, and a series the mean of its windows in that period, or else of all. A warning states both periods.
+
     Parameters
     ----------
     data, reference : xr.Dataset or path
-        Pairs, a series or a mosaic; or anything that `open_velocity` opens.
+        Pairs, a series, a map or a run; or anything that `open_velocity` opens.
     where : mask or outlines, optional
         The cells of `data` to compare; default all.
     every : str or sequence of dates, optional
@@ -64,13 +71,14 @@ def compare(
         values. Of `data` minus `reference`: `v_bias` (mean), `v_rmse`, `v_nmad`, and the same of `vx` and `vy`
         [meter/year]. `speed_ratio` is the ratio of the mean speeds. `within_95` is the share of the components that
         differ by less than the 95 % interval of both errors together; NaN if a side has none, as a mosaic.
+        `reference_start` and `reference_end` are the period of the reference. A map without dates has NaT.
 
     Raises
     ------
     GridError
         The two do not overlap.
     ParameterError
-        They share no period, or no cell with a value.
+        They share no cell with a value. Or they share no period, and neither is a single map.
 
     Examples
     --------
@@ -80,41 +88,97 @@ def compare(
     >>> compare(series.assign(vx=series["vx"] + 5), series)["vx_bias"].round(2).tolist()
     [5.0, 5.0, 5.0]
     """
-    data = _open(data, "data")
-    reference = _open(reference, "reference")
+    data = _require_vectors(data, "data")
+    reference = _require_vectors(reference, "reference")
     is_wanted = True if where is None else masks_of(data, where=read_mask(where, data, "where"))[0]
     if where is not None:
         not_asked.warn_of_mask("compare", data, np.asarray(is_wanted))
     reference = _crop(reference, grid.geobox_of(data))
     data, reference = match_lengths({"data": data, "reference": reference}, grid.geobox_of(data).crs)
-    boxes = [grid.geobox_of(side) for side in (data, reference)]
-    factor = min(max(round(ground.pixel_size(boxes[1]) / ground.pixel_size(boxes[0])), 1), *boxes[0].shape)
-    box = grid.coarsen(boxes[0], factor) if factor > 1 else boxes[0]
+    sides = [data, reference]
     own_windows = [read_windows(data, "data"), read_windows(reference, "reference")]
-    periods = choose_periods([data, reference], own_windows, every)
+    is_map = [own is not None and len(own) == 1 for own in own_windows]
+    is_dated = not any(own is not None and np.isnat(own).any() for own in own_windows)
+    rows = []
+    if is_dated and not (all(is_map) and every is None):
+        rows = _compare_periods(sides, own_windows, every, is_wanted)
+    if not rows and any(is_map) and every is None:
+        rows = _compare_maps(sides, own_windows, is_wanted)
+    if not rows:
+        spans = " and ".join(_name_period(period_of(side)) for side in sides)
+        fix = advise("choose another {where=} or {every=}", "compare two maps from {ogive.mean_map}, of any periods")
+        raise ParameterError("reference", rule="shares no period and cell with data", value=spans, fix=fix)
+    labels = ["all", *(_name_period([row["start"], row["end"]]) for row in rows[1:])]
+    return pd.DataFrame(rows, pd.Index(labels, name="period")).rename_axis(columns="data minus reference")
+
+
+def _compare_periods(sides: list[xr.Dataset], own_windows: list[Dates | None], every: Any, is_wanted: Any) -> list[Row]:
+    """Score all periods that both sides hold, and then each of them; no row if there is none."""
+    periods = choose_periods(sides, own_windows, every)
     if not len(periods):
-        raise _nothing_in_common()
-    ours = {name: np.where(is_wanted, maps, np.nan) for name, maps in average(data, own_windows[0], periods).items()}
-    sides = _place(ours, boxes[0], box), _place(average(reference, own_windows[1], periods), boxes[1], box)
-    first, second = (np.stack([side[name] for name in NAMES]) for side in sides)
-    is_shared = np.isfinite(first[:2] + second[:2]).all(axis=0)
+        return []
+    means = [average(side, own, periods) for side, own in zip(sides, own_windows, strict=True)]
+    first, second, is_shared = _overlay(sides, means, is_wanted)
     used = np.flatnonzero(is_shared.any(axis=(1, 2)))
     if not used.size:
-        raise _nothing_in_common()
+        return []
     if used.size < len(periods):
         log.warning("compare: %d of %d periods lack values on one side", len(periods) - used.size, len(periods))
-    rows = [_score(first[:, is_shared], second[:, is_shared], periods[used])]
-    rows += [_score(first[:, k, is_shared[k]], second[:, k, is_shared[k]], periods[k]) for k in used]
-    labels = ["all", *(f"{row['start']:%Y-%m-%d}/{row['end']:%Y-%m-%d}" for row in rows[1:])]
-    return pd.DataFrame(rows, pd.Index(labels, name="period"))
+    rows = [_score(first[:, is_shared], second[:, is_shared], periods[used], periods[used])]
+    return rows + [_score(first[:, k, is_shared[k]], second[:, k, is_shared[k]], periods[k], periods[k]) for k in used]
 
 
-def _open(source: xr.Dataset | str | Path, name: str) -> xr.Dataset:
-    data = open_velocity(source) if isinstance(source, str | Path) else source
+def _compare_maps(sides: list[xr.Dataset], own_windows: list[Dates | None], is_wanted: Any) -> list[Row]:
+    """Score one map of each side, whatever their periods; no row if they share no cell."""
+    means = []
+    periods = []
+    for side, own, other in zip(sides, own_windows, own_windows[::-1], strict=True):
+        is_map = own is not None and len(own) == 1
+        single = side if is_map else _reduce_to_map(side, np.asarray(other).ravel())
+        means.append({name: _read_layers(single, name).values for name in NAMES})
+        periods.append(np.asarray(own if is_map else period_of(single)).ravel())
+    first, second, is_shared = _overlay(sides, means, is_wanted)
+    if not is_shared.any():
+        return []
+    if not np.abs(periods[0] - periods[1]).sum() <= MAX_MISMATCH * np.diff(periods[1])[0]:
+        text = "compare: data is of %s and reference of %s, so a change of speed is part of the differences"
+        log.warning(text, *map(_name_period, periods))
+    return [_score(first[:, is_shared], second[:, is_shared], *periods)] * 2
+
+
+def _reduce_to_map(data: xr.Dataset, period: Dates) -> xr.Dataset:
+    """Return the mean map of corrected pairs. Others, and a series, give their mean in a period, or else of all."""
+    data = average_pairs(data)
+    if time_dimension(data) is None:
+        return data
+    bounds = require_bounds(data, "data")
+    middles = bounds[:, 0] + (bounds[:, 1] - bounds[:, 0]) // 2
+    if not ((period[0] <= middles) & (middles < period[1])).any():
+        period = np.array([bounds.min(), bounds.max()])
+    last = period[1] - np.timedelta64(1, "s")
+    return mean_map(data, when=period_text([period[0], last]))
+
+
+def _overlay(sides: list[xr.Dataset], means: list[Maps], is_wanted: Any) -> tuple[NDArray[Any], ...]:
+    """Return the `NAMES` (4, K, y, x) of both sides on one grid, and where both have a value."""
+    boxes = [grid.geobox_of(side) for side in sides]
+    factor = min(max(round(ground.pixel_size(boxes[1]) / ground.pixel_size(boxes[0])), 1), *boxes[0].shape)
+    box = grid.coarsen(boxes[0], factor) if factor > 1 else boxes[0]
+    ours = {name: np.where(is_wanted, maps, np.nan) for name, maps in means[0].items()}
+    placed = _place(ours, boxes[0], box), _place(means[1], boxes[1], box)
+    first, second = (np.stack([side[name] for name in NAMES]) for side in placed)
+    return first, second, np.isfinite(first[:2] + second[:2]).all(axis=0)
+
+
+def _name_period(period: Any) -> str:
+    return "unknown dates" if period is None or pd.isna(period).any() else period_text(period)
+
+
+def _require_vectors(data: object, name: str) -> xr.Dataset:
     if not isinstance(data, xr.Dataset) or "vx" not in data or "vy" not in data:
-        fix = "pass pairs, a series, a mosaic, or the path of one"
-        raise ParameterError(name, rule="must be a dataset with vx and vy", value=type(source).__name__, fix=fix)
-    return decode_values(data, name)
+        fix = "pass pairs, a series, a map, a run, or the path of one"
+        raise ParameterError(name, rule="must be a dataset with vx and vy", value=type(data).__name__, fix=fix)
+    return data
 
 
 def _crop(reference: xr.Dataset, box: GeoBox) -> xr.Dataset:
@@ -146,7 +210,7 @@ def _place(maps: Maps, own: GeoBox, box: GeoBox) -> Maps:
     return {name: values.transpose(*AXES).values for name, values in placed.items()}
 
 
-def _score(first: NDArray[Any], second: NDArray[Any], periods: NDArray[np.datetime64]) -> dict[str, Any]:
+def _score(first: NDArray[Any], second: NDArray[Any], periods: Dates, of_reference: Dates) -> Row:
     """Make a row of the table from `NAMES` (4, n) of both sides."""
     first = first.astype(np.float64)
     second = second.astype(np.float64)
@@ -159,12 +223,9 @@ def _score(first: NDArray[Any], second: NDArray[Any], periods: NDArray[np.dateti
     sigma = np.hypot(first[2:], second[2:])
     row["speed_ratio"] = mean(speeds[0]) / mean(speeds[1]) if speeds[1].any() else np.nan
     row["within_95"] = mean((np.abs(differences) <= WIDTH_95 * sigma)[np.isfinite(sigma)])
+    row["reference_start"] = pd.Timestamp(of_reference.min())
+    row["reference_end"] = pd.Timestamp(of_reference.max())
     return row
-
-
-def _nothing_in_common() -> ParameterError:
-    fix = "pass the pairs of one side, which fit any period; or choose longer periods with every, or another where"
-    return ParameterError("reference", rule="shares no period and cell with data", fix=fix)
 
 
 # --- periods ----------------------------------------------------------------------------------------------------------
@@ -181,7 +242,10 @@ def read_windows(data: xr.Dataset, name: str) -> Dates | None:
         log.warning("compare: %s is a mosaic; if its pairs favour a season, that is part of the differences", name)
         dates = (pd.Series(data[date].values.ravel()).median() for date in ("first_date", "last_date"))
         return np.array([list(dates)], "M8[ns]")
-    raise ParameterError(name, rule="has no dates", fix="pass pairs, a series with time_bnds, or a mosaic")
+    if "time" in data.dims:
+        raise ParameterError(name, rule="has no dates", fix="keep time_bnds when you select variables")
+    period = period_of(data)
+    return np.array([["NaT", "NaT"] if period is None else period], "M8[ns]")
 
 
 def choose_periods(sides: list[xr.Dataset], own_windows: list[Dates | None], every: Any) -> Dates:

@@ -36,7 +36,7 @@ def map_scores(first: xr.Dataset, second: xr.Dataset, where: Any = None) -> dict
     ----------
     first, second : xr.Dataset
         Maps on one grid, or series or pairs with the same dates; in a comparison with a reference, this is the first.
-        `compare` takes other grids and dates.
+        `compare` takes other grids and dates; there the reference comes second.
     where : mask or outlines, optional
         What is scored; default everything.
 
@@ -174,7 +174,7 @@ def stake_scores(table: pd.DataFrame) -> pd.DataFrame:
     -------
     pd.DataFrame
         One row for each method: `count`, `mae`, `rmse`, `bias` [meter/year], `rel_bias` (mean of the relative
-        differences).
+        differences). Differences are the method minus the stake.
 
     Raises
     ------

@@ -159,7 +159,7 @@ def against_truth(
     dict
         `count`, `valid` (share of the scored cells that have an estimate), `rmse` of the vectors, and per component
         `vx_bias`, `vx_rmse`, `vx_nmad`, ...; with errors `coverage_68`, `coverage_95` over both components. NaN
-        without any estimate.
+        without any estimate. Differences are the estimate minus the truth.
 
     Raises
     ------

@@ -418,6 +418,7 @@ def summary(table: pd.DataFrame) -> dict[str, float]:
         `rows`, `count` (rows with a difference); of the speeds `bias`, `mae`, `rmse`, `nmad` [meter/year], shares
         `coverage_68`, `coverage_95` of the differences within 1 and 1.96 sigma, and the correlation `r`; where the
         stakes have components the same but r of both: `vx_bias`, ... NaN where there is nothing to count.
+        Differences are modelled minus measured.
 
     Raises
     ------

@@ -66,7 +66,7 @@ def stakes_scatter(
     _draw_scatter(axes[0], shown, z)
     lines = [
         f"n = {score['count']:.0f}",
-        f"bias {score['bias']:+.2f} {style.SPEED_UNIT}",
+        f"bias {score['bias']:+.2f} {style.SPEED_UNIT} (images minus stakes)",
         f"RMSE {score['rmse']:.2f} {style.SPEED_UNIT}",
         f"NMAD {score['nmad']:.2f} {style.SPEED_UNIT}",
     ]

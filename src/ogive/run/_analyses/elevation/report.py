@@ -122,7 +122,7 @@ HEADINGS = {
         "unit": "Unit",
         "count": "Values",
         "valid_share": "Valid (%)",
-        "bias": "Bias",
+        "bias": "Bias (map minus points)",
         "rmse": "RMSE",
         "coverage": "Within the 95 % interval (%)",
         "width": "Its width",
