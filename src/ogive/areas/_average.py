@@ -32,6 +32,8 @@ _ALIKE = 3
 """Pairs or windows that count as one where their mean shows the bends: they share images."""
 _NEGLIGIBLE = 1e-3
 """Share of a mean speed by which noise must have inflated it, before the motion within the place is worth computing."""
+_ROUNDING = 1e-9
+"""A smaller speed is what rounding leaves of zero [meter/year]."""
 _MAX_EXTENSION = 2.0
 """The cells that were seen say too little about a place that is so many times faster or slower than they are."""
 _UNSEEN_CHANGE = 0.25
@@ -341,7 +343,7 @@ class Place:
         reduced = without_noise(speed, errors.inflating())
         if (is_reduced := reduced < (1 - _NEGLIGIBLE) * speed).any():
             reduced = np.where(is_reduced, np.clip(self._squares.measure_least(field, noise), reduced, speed), reduced)
-        return reduced, unresolved**2
+        return np.where(reduced < _ROUNDING, 0.0, reduced), unresolved**2
 
     def _columns(self, field: Float, noise: Float, errors: Errors, filling: Float) -> Columns:
         """Means and errors (t,) of fields (2, t, n) without gaps."""

@@ -14,7 +14,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from .. import flags
-from ..core._attrs import ESTIMATOR
+from ..core._attrs import ESTIMATOR, MEAN_OF_WINDOWS
 from ..core._datasets.variables import DATES
 from ..core._runtime.words import format_percent
 from ..core._velocity.corrections import read_findings
@@ -136,7 +136,7 @@ def _average_windows(series: xr.Dataset, bounds: Dates) -> xr.Dataset:
         maps["flag"] = np.where(has_value, 0, gap_flag)
     for name, values in maps.items():
         mean[name] = ("time", "y", "x"), values[None].astype(COMMON[name].dtype), dict(COMMON[name].attrs)
-    return mean.assign_attrs({ESTIMATOR: "mean of the time windows of a series"})
+    return mean.assign_attrs({ESTIMATOR: MEAN_OF_WINDOWS})
 
 
 def _average_cells(block: NDArray[np.float32], times: Times, period: Period) -> NDArray[Any]:

@@ -338,7 +338,8 @@ def report(
     """Write the report of a finished run anew."""
     from .. import run as runs
 
-    result = runs.report(folder)
+    with show_answer_early(as_json):
+        result = runs.report(folder)
     show_result(result, as_json, verbose)
 
 

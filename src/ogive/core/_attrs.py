@@ -16,6 +16,8 @@ RATE = {"units": "meter/year", "grid_mapping": "mapping"}
 """Attributes of a map of velocities or of their errors."""
 ESTIMATOR = "estimator"
 """Tag that says how the values came about; an opened file has it as a global attribute."""
+MEAN_OF_WINDOWS = "mean of the time windows of a series"
+"""The `ESTIMATOR` of a map for `when`."""
 IMAGE_DATES = "image_dates"
 """Global attribute of a series: the days of the images of its pairs, separated by blanks."""
 TIME = {"standard_name": "time", "axis": "T"}

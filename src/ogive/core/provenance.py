@@ -139,6 +139,10 @@ def list_pixel_ratios(ds: xr.Dataset) -> NDArray[np.float64]:
     return sizes / usual if (usual := pixel_size(ds)) else np.ones_like(sizes)
 
 
+MIN_NOTED_SHARE = 0.1
+"""Fewer pairs without stable ground get no warning. Their errors hold their offsets, and the others outweigh them."""
+
+
 class Correction(NamedTuple):
     """State of the stable-ground correction of a dataset's pairs, or of the pairs that it was made from.
 
@@ -157,7 +161,9 @@ class Correction(NamedTuple):
 
     @property
     def label(self) -> str:
-        """A few words for a title; "" unless pairs are known to lack stable ground."""
+        """A few words for a title; "" unless at least a tenth of the pairs are known to lack stable ground."""
+        if self.uncorrected < MIN_NOTED_SHARE * self.pairs:
+            return ""
         some = f"{self.uncorrected} of {self.pairs}" if self.pairs else "some"
         return {"none": "no stable ground", "some": f"no stable ground in {some} pairs"}.get(self.state, "")
 

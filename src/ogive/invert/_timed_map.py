@@ -49,7 +49,7 @@ def map_time(velocity: xr.Dataset, *, when: When) -> xr.Dataset:
         "time_coverage_start": start,
         "time_coverage_end": end,
         "year_length_days": grid.YEAR_DAYS,
-        **{name: layer.attrs[name] for name in (LENGTHS, "projection") if name in layer.attrs},
+        **{name: layer.attrs[name] for name in (LENGTHS, "projection", ESTIMATOR) if name in layer.attrs},
         **provenance.correction_attributes(layer),
         **choose_correlation(layer).attributes(),
         "provenance": provenance.carry_over(layer),

@@ -16,7 +16,7 @@ from rasterio.features import geometry_mask
 from .. import flags
 from ..core import grid, kinds, provenance
 from ..core._advice import advise
-from ..core._attrs import ESTIMATOR
+from ..core._attrs import ESTIMATOR, MEAN_OF_WINDOWS
 from ..core._datasets.variables import DATES
 from ..core._velocity.median_map import Block, compute_map_blocks, time_dimension
 from ..cube import masks
@@ -28,7 +28,7 @@ _BLOCK_CELLS = 1024
 """Side of the blocks in which a single map is exported; a multiple of the tiles of a GeoTIFF."""
 ANNUAL_MEANS = "annual mean map of a region: robust least squares of the pairs"
 _ESTIMATORS = {
-    "mean_of_period": "mean of the time windows of a series",
+    "mean_of_period": MEAN_OF_WINDOWS,
     provenance.MAP_FIT: "mean map: robust least squares of all pairs",
     "mosaic": "mosaic of pairs by the method {method}",
     "areas.change": "change between the means of two periods",

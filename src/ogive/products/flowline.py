@@ -115,9 +115,16 @@ def flowline(
     # A click on a centre is one, whatever the rounding: its neighbours, which may be missing, have no part in it.
     column, row = (round(float(place) - 0.5, 6) for place in apply_affine(~a, x, y))
     vx, vy = (maps[c].values.astype(np.float64) for c in ("vx", "vy"))
+    if np.isnan(sample_bilinear(vx + vy, np.array([row]), np.array([column]))):
+        # At the edge of the grid or of a gap, only the cell's own centre has a velocity.
+        row = float(np.clip(np.floor(row + 0.5), 0, vx.shape[0] - 1))
+        column = float(np.clip(np.floor(column + 0.5), 0, vx.shape[1] - 1))
     others = not_asked.read_cells(velocity)
     if others.any() and sample_bilinear(others, np.array([row]), np.array([column])) > 0:
         raise not_asked.refuse("x, y", (x, y))
+    if np.isnan(sample_bilinear(vx + vy, np.array([row]), np.array([column]))):
+        fix = advise("choose a point or a time with a value", "ask {ogive.validate.why} for the reason")
+        raise ParameterError("x, y", rule="must lie in a cell that has a velocity", value=(x, y), fix=fix)
     slowest = _choose_slowest(maps, bool(others.any()), row, column) if slowest is None else slowest
     right, up = ground.to_map(ground.round_scale(ground.stretch(geobox), geobox.crs), vx, vy)
     # Rows grow southwards: the components in cells for each metre on the ground.

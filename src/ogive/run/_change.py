@@ -60,19 +60,17 @@ class Change(NamedTuple):
         """The later speed minus the earlier."""
         return self.v_after - self.v_before
 
-    def reverse(self) -> "Change":
-        """Return the change from the later period to the earlier."""
-        return Change(self.after, self.before, self.v_after, self.v_before, self.error)
-
-    def describe(self) -> str:
-        """Write the change in percent; in m/yr if the first speed is too uncertain to divide by."""
+    def describe(self, when: str) -> str:
+        """Write the change, its time and both speeds. It is in percent unless it is large, or too uncertain."""
         word = "faster" if self.dv > 0 else "slower"
-        if self.v_before < _SIGMAS * self.error:
-            return f"{abs(self.dv):.0f} ± {max(self.error, 1):.0f} m/yr {word}"
-        # All of the error may be that of the divisor.
-        error = 100 * self.error / self.v_before * max(self.v_after / self.v_before, 1)
-        decimals = 1 if error < 1 else 0
-        return f"{100 * abs(self.dv) / self.v_before:.{decimals}f} ± {max(error, 0.1):.{decimals}f} % {word}"
+        size = f"{abs(self.dv):.0f} ± {max(self.error, 1):.0f} m/yr"
+        if self.v_before >= max(_SIGMAS * self.error, self.dv):
+            # All of the error may be that of the divisor.
+            error = 100 * self.error / self.v_before * max(self.v_after / self.v_before, 1)
+            decimals = 1 if error < 1 else 0
+            size = f"{100 * abs(self.dv) / self.v_before:.{decimals}f} ± {max(error, 0.1):.{decimals}f} %"
+        decimals = 1 if abs(self.dv) < 5 else 0
+        return f"{size} {word} {when} (from {self.v_before:.{decimals}f} to {self.v_after:.{decimals}f} m/yr)"
 
 
 class SpeedHistory:
@@ -188,8 +186,8 @@ def _describe_surge(glacier: SpeedHistory) -> str:
     change = glacier.compare(*max(margins, key=margins.__getitem__))
     if change is None or change.v_after - _SIGMAS * change.error < _SURGE_RATIO * change.v_before:
         return ""
-    fast_text = f"{change.v_after:.0f} m/yr around {_name_month(change.after)}"
-    return f"a surge, with {fast_text} and {change.v_before:.0f} m/yr around {_name_month(change.before)}"
+    slow_text = f"{change.v_before:.0f} m/yr around {_name_month(change.before)}"
+    return f"a surge, from {slow_text} to {change.v_after:.0f} m/yr around {_name_month(change.after)}"
 
 
 def _describe_years(glacier: SpeedHistory) -> str:
@@ -211,7 +209,7 @@ def _describe_years(glacier: SpeedHistory) -> str:
         change = glacier.compare(*largest) or change
     if change is None:
         return ""
-    return f"{change.describe()} in {change.after[0].year} than in the same months of {change.before[0].year}"
+    return change.describe(f"in {change.after[0].year} than in the same months of {change.before[0].year}")
 
 
 def _describe_ends(glacier: SpeedHistory) -> str:
@@ -220,7 +218,7 @@ def _describe_ends(glacier: SpeedHistory) -> str:
     if glacier.start + year > glacier.end - year:
         return ""
     change = glacier.compare((glacier.start, glacier.start + year), (glacier.end - year, glacier.end))
-    return "" if change is None else f"{change.describe()} in the last twelve months than in the first"
+    return "" if change is None else change.describe("in the last twelve months than in the first")
 
 
 def _describe_season(glacier: SpeedHistory) -> str:
@@ -241,13 +239,13 @@ def _describe_season(glacier: SpeedHistory) -> str:
         centres = pd.to_datetime(np.rint(peak_day + np.array(step) * half_year), unit="D")
         before, after = ((centre - _QUARTER / 2, centre + _QUARTER / 2) for centre in centres)
         change = glacier.compare(before, after)
-        if change is not None and step[0] % 2 == 0:
-            change = change.reverse()
-        if change is None or change.dv < 0:
+        should_rise = step[1] % 2 == 0
+        if change is None or (change.dv > 0) != should_rise:
             return ""
-        rises.append(change)
-    rise = sorted(rises, key=lambda change: change.dv)[len(rises) // 2]
-    return f"a season, {rise.describe()} around {_name_month(rise.after)} than around {_name_month(rise.before)}"
+        if should_rise:
+            rises.append(change)
+    rise = min(rises, key=lambda change: change.error)
+    return "a season, " + rise.describe(f"around {_name_month(rise.after)} than around {_name_month(rise.before)}")
 
 
 def _describe_month(glacier: SpeedHistory) -> str:
@@ -260,11 +258,16 @@ def _describe_month(glacier: SpeedHistory) -> str:
     if margin.max() <= 0 or end - start > 2 * _MONTH:
         return ""
     month = _name_month((start, end))
-    if start - glacier.start >= glacier.end - end:
-        change = glacier.compare((glacier.start, start), (start, end), sigmas)
-        return "" if change is None else f"{change.describe()} in {month} than before"
-    change = glacier.compare((start, end), (end, glacier.end), sigmas)
-    return "" if change is None else f"{change.reverse().describe()} in {month} than afterwards"
+    onset = glacier.compare((glacier.start, start), (start, end), sigmas)
+    if start - glacier.start < glacier.end - end:
+        ending = glacier.compare((start, end), (end, glacier.end), sigmas)
+        if ending is None:
+            return ""
+        # A passing speed-up must not read as a slowdown.
+        is_passing = onset is not None and onset.dv * ending.dv < 0
+        if not is_passing:
+            return ending.describe(f"after {month} than in that month")
+    return "" if onset is None else onset.describe(f"in {month} than before")
 
 
 def _name_month(span: Span) -> str:

@@ -45,10 +45,9 @@ def format_cost(cost: Explanation) -> str:
 
 
 def _show_speed(rows: Mapping[str, str]) -> None:
-    """Print the summary's rows "Speed" and "Take care" with the progress messages. The result has the other rows."""
-    for topic in ("Speed", "Take care"):
-        if topic in rows:
-            show_line(f"{topic.lower()}: {rows[topic]}")
+    """Print the summary's row "Speed" with the progress messages. The result has the other rows."""
+    if "Speed" in rows:
+        show_line(f"speed: {rows['Speed']}")
 
 
 _receiver: ContextVar[Receiver] = ContextVar("ogive_answer_receiver", default=_show_speed)
@@ -57,6 +56,11 @@ _receiver: ContextVar[Receiver] = ContextVar("ogive_answer_receiver", default=_s
 def get_receiver() -> Receiver:
     """Return the callback that receives the summary of a run before its figures are drawn."""
     return _receiver.get()
+
+
+def is_answer_printed() -> bool:
+    """Test whether the caller prints the whole summary, as a command does. Its warnings then need no log."""
+    return _receiver.get() is not _show_speed
 
 
 @contextmanager

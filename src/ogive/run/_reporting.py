@@ -23,7 +23,7 @@ from . import summary
 from ._advice import RUN_FILE
 from ._analyses.steps import report_analyses
 from ._answer import list_histories, summarize, tabulate_speed
-from ._display import Receiver, get_receiver
+from ._display import Receiver, get_receiver, is_answer_printed
 from ._html import reasons
 from ._html.doubts import summarize_map
 from ._html.ice import CALVING_ADVICE, MELANGE_ADVICE, describe_calving, describe_ice, describe_melange
@@ -146,15 +146,18 @@ def _report_stores(
         advice = CALVING_ADVICE
     if calving:
         notes[CALVING] = f"{calving[0].upper()}{calving[1:]}. {advice}"
+    level = logging.INFO if is_answer_printed() else logging.WARNING
+    if speed.contradiction:
+        log.log(level, "%s", speed.contradiction)
     for topic in DOUBTS:
         if notes.get(topic) and topic != REPEATED_IMAGE:  # the matching has logged that one
-            log.warning("%s", notes[topic])
+            log.log(level, "%s", notes[topic])
     check = check_errors(raw, velocity, stable, ice, max_offset=config.stable.max_offset)
     doubts = reasons.list_doubts(notes, velocity)
     on_rock = describe_rock(mean.attrs if series is None else mean.attrs | series.attrs)
     notes |= _make_check_note(check, doubts, on_rock)
     if check.failed:
-        log.warning("%s", check.text)
+        log.log(level, "%s", check.text)
 
     # 2. The answer, then the tables and the files for other programs.
     doubts += [doubt for doubt in (speed.contradiction, speed.stuck, calving) if doubt]

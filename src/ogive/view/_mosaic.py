@@ -14,6 +14,7 @@ from odc.geo.geobox import GeoBox
 
 from .. import flags
 from ..core import grid
+from ..core._attrs import ESTIMATOR, MEAN_OF_WINDOWS
 from ..core._storage._ledger import COMPLETE, STATUS
 from ..products._levels import LEVEL, is_mosaic, read_reduced
 from ..products.regional.layout import Quality, describe_months
@@ -147,7 +148,8 @@ def draw_seasonal(figure: Figure, mean: xr.Dataset, shown: NDArray[np.bool_]) ->
     remarks = Remarks(shown, seasonal, np.zeros_like(shown))
     _lay_over(figure.axes[0], grid.geobox_of(mean), _paint_for_page(remarks, shown))
     entries = figure.legends.pop().legend_handles if figure.legends else []
-    style.legend_below(figure, [*entries, Patch(lw=0, label="seasonal mean", **_SEASONAL_FACE)], 3)
+    label = "part of the period only" if mean.attrs.get(ESTIMATOR) == MEAN_OF_WINDOWS else "seasonal mean"
+    style.legend_below(figure, [*entries, Patch(lw=0, label=label, **_SEASONAL_FACE)], 3)
 
 
 def _paint_for_page(remarks: Remarks, valid: NDArray[np.bool_]) -> NDArray[np.uint8]:

@@ -14,7 +14,7 @@ from odc.geo.geobox import GeoBox
 from ..core import grid, ground
 from ..core._affine import apply_affine
 from ..core._datasets import When, standard_input
-from ..core._inputs.off_map import suggest_coordinate_fix
+from ..core._inputs.off_map import is_on_grid, suggest_coordinate_fix
 from ..core._statistics import MAD_TO_SIGMA
 from ..core._velocity import not_asked
 from ..core._velocity.median_map import map_at, time_dimension
@@ -24,7 +24,7 @@ from ..invert._apply_map import average_pairs
 from ..products.flowline import sample_bilinear
 from . import style
 from ._band import draw_band
-from ._titles import title_text
+from ._titles import period_text, title_text
 
 
 class ProfileFigure(style.ShownFigure):
@@ -120,9 +120,11 @@ def sample_speed(velocity: xr.Dataset, line: Any, when: Any, spacing: Any) -> tu
         raise not_asked.refuse("line", curve.bounds)
     not_asked.warn_of_share("profile", "the line", is_other)
     if not np.isfinite(v).any():
-        raise ParameterError(
-            "line", rule="must cross valid pixels", value=curve.bounds, fix=suggest_coordinate_fix(geobox, *curve.xy)
-        )
+        fix = suggest_coordinate_fix(geobox, *curve.xy)
+        if is_on_grid(geobox, x, y).any():
+            during = f" from {period_text(velocity, when)}" if time is not None else ""
+            fix = f"it lies on the grid, but its cells have no values{during}: choose another time or line"
+        raise ParameterError("line", rule="must cross valid pixels", value=curve.bounds, fix=fix)
     band = "v_spread" if when is None and time is not None else "v_error"
     if "ex" in sampled:
         safe = np.where(v > 0, v, 1.0)

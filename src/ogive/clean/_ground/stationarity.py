@@ -11,6 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core._runtime.words import format_count
+from ...core.provenance import MIN_NOTED_SHARE
 from .rigid import RADII_PX, Complex, Population, count_neighbours, find_populations
 
 log = logging.getLogger("ogive")
@@ -134,4 +135,6 @@ def warn_of_ground(
         ),
     ):
         if pairs.any():
-            log.warning("%d of %s %s: %s", pairs.sum(), format_count(pairs.size, "pair"), problem, fix)
+            is_minor = not enough[pairs].any() and pairs.mean() < MIN_NOTED_SHARE
+            level = logging.INFO if is_minor else logging.WARNING
+            log.log(level, "%d of %s %s: %s", pairs.sum(), format_count(pairs.size, "pair"), problem, fix)

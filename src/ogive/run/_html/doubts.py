@@ -110,7 +110,7 @@ def _find_doubtful_cells(mean: xr.Dataset, has_value: NDArray[np.bool_]) -> list
             Doubt(f"only pairs of one season matched{season}, so the speed is that of this season", guide.WINTER),
         ),
         (
-            (quality & Remark.SOME_YEARS) != 0,
+            ((quality & Remark.SOME_YEARS) != 0) & ~is_seasonal,
             Doubt("the good pairs leave out months or years, so the speed is that of the rest", guide.WINTER),
         ),
         (
