@@ -4,7 +4,7 @@ Both tests need all pairs of a cell. Later steps read the verdict from the flag 
 cannot change it.
 
 A map allows only for the changes of speed that a whole glacier shares. So a vector that differs from it is an outlier
-only if the pairs of its own time side with the map. In a surge or on open water they do not.
+only if the pairs just before and after it side with the map. In a surge or on open water they do not.
 """
 
 from typing import Any, NamedTuple
@@ -17,11 +17,11 @@ from .. import flags
 from ..core._chunks import merge_time_chunks
 from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated
 from ..core._velocity.corrections import MEAN
-from ._from_mean import read_own_error
 from ._mean_fit.model import ACROSS_FRACTION
 from ._outlines import OUTLINE
 from ._pace.curve import read_paces, tabulate_changes
 from ._pairs import read_pair_fields
+from ._screen import read_weighting_errors
 
 Mask = NDArray[np.bool_]
 Float = NDArray[np.float64]
@@ -30,12 +30,19 @@ _OUTLIER_SIGMAS = 5.0
 """An outlier differs from the map by more than this many sigmas."""
 _OUTLIER_FRACTION = 0.5
 """An outlier also differs from the map by more than this fraction of the speed."""
+MIN_MOTION_SIGMAS = 2.0
+"""A vector is tested for being stuck at zero only where the ice moves by more than this many sigmas of the pair. On
+slower ice, a match at zero is as good as any other."""
+_STILL_FRACTION = 0.2
+"""A vector below this fraction of the map's speed may be stuck, even in the shortest pair."""
 _CLEAR_SIGMAS = 3.0
 """A smaller difference may be noise."""
 _MAX_PEER_RATIO = 3.5
 """A pair is judged by peers up to this many times as long. Longer ones hardly show what happened in its time."""
-_MIN_PEERS = 2
-"""The fewest peers that can overrule a vector."""
+_MAX_PEER_DAYS = 60.0
+"""The middle of a peer lies within this time of the pair's. Melt can spoil all matches for weeks."""
+_PEERS_PER_SIDE = 3
+"""So many of the nearest earlier peers vote, and so many later ones."""
 _BATCH_VECTORS = 2**19
 """The number of vectors that are tested at once; each takes some 80 bytes."""
 _LAYERS = ("vx_mean", "vy_mean", "pace_gain", OUTLINE, MEAN.format("count"))
@@ -60,8 +67,7 @@ def find_rejected(velocity: xr.Dataset) -> xr.Variable:
     cubes = [
         velocity.variables["vx"],
         velocity.variables["vy"],
-        read_own_error(velocity, "vx_error").variable,
-        read_own_error(velocity, "vy_error").variable,
+        *(error.variable for error in read_weighting_errors(velocity)),
         no_flags if pairs.baselines is None else velocity.variables["flag"],
     ]
     is_rejected: xr.Variable = xr.apply_ufunc(
@@ -113,22 +119,36 @@ def _find_in_cells(cubes: list[NDArray[Any]], layers: list[NDArray[Any]], pairs:
 
 
 def _find_outliers(residual: NDArray[Any], expected: NDArray[Any], sigma: NDArray[Any], pairs: _Pairs) -> Mask:
-    """Find the vectors (cells, pairs) that are far from the map while most of their peers are near it."""
-    is_far = abs(residual) > np.maximum(_OUTLIER_SIGMAS * sigma, _OUTLIER_FRACTION * abs(expected))
+    """Find the vectors (cells, pairs) that are far from the map while their peers are near it."""
+    speed = abs(expected)
+    is_still = (abs(residual + expected) < _STILL_FRACTION * speed) & (speed > MIN_MOTION_SIGMAS * sigma)
+    is_far = is_still | (abs(residual) > np.maximum(_OUTLIER_SIGMAS * sigma, _OUTLIER_FRACTION * speed))
     # A speed-up of a few days may show in one pair only. It keeps the direction of the flow, which chance seldom does.
     turned = residual * np.exp(-1j * np.angle(expected))
     is_in_line = abs(turned.imag) < _CLEAR_SIGMAS * sigma + ACROSS_FRACTION * turned.real
     is_outlier: Mask = is_far & ~(is_in_line & (turned.real > 0))
 
     days = pairs.t2 - pairs.t1
-    for pair in np.flatnonzero(is_outlier.any(0)):
-        is_peer = (pairs.t1 <= pairs.t2[pair]) & (pairs.t2 >= pairs.t1[pair]) & (days <= _MAX_PEER_RATIO * days[pair])
-        is_peer[pair] = False
+    middles = pairs.t1 + days / 2
+    order = np.lexsort([days, middles])
+    for position in np.flatnonzero(is_outlier.any(0)[order]):
+        pair = order[position]
         cells = np.flatnonzero(is_outlier[:, pair])
-        peers = np.ix_(cells, np.flatnonzero(is_peer))
-        from_map = abs(residual[peers])
-        from_vector = abs(residual[peers] - residual[cells, pair, None])
-        sides_with_map = ~is_far[peers] & (from_vector > np.maximum(2 * from_map, _CLEAR_SIGMAS * sigma[peers]))
-        votes = sides_with_map.sum(1)
-        is_outlier[cells, pair] = (votes >= _MIN_PEERS) & (2 * votes > np.isfinite(from_map).sum(1))
+        is_peer = (abs(middles - middles[pair]) <= _MAX_PEER_DAYS) & (days <= _MAX_PEER_RATIO * days[pair])
+        margin = np.zeros(len(cells), np.intp)
+        for side in (order[:position][::-1], order[position + 1 :]):
+            peers = np.ix_(cells, side[is_peer[side]])
+            for_map, against = _count_votes(residual[cells, pair, None], residual[peers], sigma[peers], is_far[peers])
+            margin += for_map - against
+            is_outlier[cells, pair] &= for_map > 0  # else the speed may have changed for good
+        # Stuck matches agree with each other, so their majority proves nothing.
+        is_outlier[cells, pair] &= (margin > 0) | is_still[cells, pair]
     return is_outlier
+
+
+def _count_votes(own: NDArray[Any], peers: NDArray[Any], sigma: NDArray[Any], is_far: Mask) -> tuple[Any, Any]:
+    """Count the nearest peers that side with the map, and the others. `own` and `peers` are residuals from it."""
+    can_tell = np.isfinite(peers) & (abs(own) > _CLEAR_SIGMAS * sigma)
+    votes = can_tell & (can_tell.cumsum(1) <= _PEERS_PER_SIDE)
+    sides_with_map = ~is_far & (abs(peers - own) > 2 * abs(peers))
+    return (votes & sides_with_map).sum(1), (votes & ~sides_with_map).sum(1)

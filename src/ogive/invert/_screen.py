@@ -56,7 +56,7 @@ def screen(velocity: xr.Dataset, screening: Screening = _DEFAULT_SCREENING) -> x
         raise ParameterError("screening", rule="must be a Screening", value=screening)
     pairs, _, _ = read_pair_fields(velocity)
     check_groups(screening, pairs["groups"])
-    measured = [velocity["vx"], velocity["vy"], *_weighting_errors(velocity)]
+    measured = [velocity["vx"], velocity["vy"], *read_weighting_errors(velocity)]
     arrays = [array.transpose("mid_date", ...) for array in measured]
     baselines = baselines_of(velocity) if screening.dt_max == "auto" else None
     if baselines is not None:
@@ -86,7 +86,7 @@ def screen(velocity: xr.Dataset, screening: Screening = _DEFAULT_SCREENING) -> x
     return velocity.assign(screened=(("mid_date", "y", "x"), data, attrs))
 
 
-def _weighting_errors(velocity: xr.Dataset) -> list[xr.DataArray]:
+def read_weighting_errors(velocity: xr.Dataset) -> list[xr.DataArray]:
     """Return the errors of vx and vy by which an inversion weights pairs: without the parts that all share."""
     velocity = add_error_parts(velocity, warn=False)
     errors = [read_own_error(velocity, name) for name in ("vx_error", "vy_error")]
