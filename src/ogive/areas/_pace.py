@@ -36,7 +36,7 @@ class PaceGain(NamedTuple):
 
 def read_pace_gain(times: Times, block: NDArray[Any], at: NDArray[np.int64], weights: Float) -> PaceGain:
     """Return the pace of the cells in `block` (layers, T, n), which holds the times `at`; zeros if none is stated."""
-    layers = dict(zip(times.layers, block, strict=True))
+    layers = times.name_layers(block, at)
     parts = [part for part in find_parts(layers, times.kind) if part.sharing is Sharing.OUTLINE]
     if not parts:
         return PaceGain(np.zeros(len(at)), np.zeros(len(at)))

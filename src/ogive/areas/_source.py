@@ -28,6 +28,7 @@ from ..core._velocity.error_parts import (
     Sharing,
     drift_fraction,
     find_parts,
+    limit_parts,
     read_parts,
 )
 from ..core._velocity.median_map import time_dimension
@@ -164,9 +165,13 @@ class Times:
         measured = weights * self.valid(block).any(axis=0)
         return float(measured[quality & remark != 0].sum() / max(measured.sum(), 1e-300))
 
+    def name_layers(self, block: NDArray[Any], times: Any) -> dict[str, Any]:
+        """Return the layers of `block` (layers, T, n), which holds these `times`. No part exceeds its total error."""
+        return limit_parts(dict(zip(self.layers, block, strict=True)), self.kind, np.diff(self.spans[times]))
+
     def vectors(self, block: NDArray[Any], times: Any = slice(None)) -> Vectors:
         """The vectors in `block` (layers, T, n), which holds these `times`."""
-        layer = dict(zip(self.layers, np.asarray(block, np.float64), strict=True))
+        layer = self.name_layers(np.asarray(block, np.float64), times)
         zero = np.zeros(block.shape[1:])
         valid = self.valid(block)
         layer |= dict(zip(REGISTRATION.variables, self.registration[:, times, None], strict=True))

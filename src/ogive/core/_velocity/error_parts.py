@@ -19,6 +19,8 @@ from .._attrs import make_variable
 
 BY_IMAGE = 0.8
 """Share of the variance of registration that belongs to the two images. Real pairs close to 0.4 of their errors."""
+_MAX_ROUNDED_RATIO = 1.01
+"""Rounding may make the variances of the parts this many times their total."""
 _MIN_NOISE_FRACTION = 0.01
 """Fraction of a vector's variance that a fit always takes for noise, in case a user has replaced the total error."""
 _JULIAN_YEAR_DAYS = 365.25
@@ -303,6 +305,26 @@ def read_parts(layers: Any, parts: Iterable[ErrorPart], component: str, total: A
             rest = np.maximum(rest - fraction * variance, 0)
         sums[part.sharing] = sums[part.sharing] + variance
     return Variances(*(sums | {Sharing.NONE: rest}).values())
+
+
+def limit_parts(layers: dict[str, Any], kind: str, days: Any) -> dict[str, Any]:
+    """Return the layers with the parts of the errors scaled down where together they exceed the totals.
+
+    That happens after a user has scaled the velocities and their errors, or has joined the series of several runs.
+    """
+    parts = [part for part in find_parts(layers, kind) if part.in_totals and not part.is_uniform]
+    if not parts or "vx_error" not in layers:
+        return layers
+    of_parts: Any = 0.0
+    for component in ("vx", "vy"):
+        own = read_parts(layers, parts, component)
+        of_parts = of_parts + sum(own._replace(outline=0.0, season=drift_fraction(days) ** 2 * own.season))
+    total = layers["vx_error"] ** 2 + layers["vy_error"] ** 2
+    is_exceeded = of_parts > _MAX_ROUNDED_RATIO * total
+    if not is_exceeded.any():
+        return layers
+    factor = np.sqrt(np.divide(total, of_parts, out=np.ones(is_exceeded.shape), where=is_exceeded))
+    return layers | {name: factor * layers[name] for part in parts for name in part.variables}
 
 
 def subtract_parts(total: Any, *errors: Any, min_fraction: float = _MIN_NOISE_FRACTION) -> Any:
