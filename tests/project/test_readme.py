@@ -50,4 +50,4 @@ def test_every_route_gives_one_map_and_one_series(result, pairs):
         np.testing.assert_allclose(file.read(file.descriptions.index("v") + 1), mean, rtol=1e-6)
     np.testing.assert_array_equal(xr.open_zarr(folder / "map.zarr")["v"], mean)
     np.testing.assert_array_equal(og.mosaic(xr.open_zarr(result.velocity))["v"], mean)
-    np.testing.assert_array_equal(og.invert(pairs)["vx"], xr.open_zarr(result.series)["vx"])
+    np.testing.assert_array_equal(og.invert(pairs, every="MS")["vx"], xr.open_zarr(result.series)["vx"])

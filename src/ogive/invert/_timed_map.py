@@ -18,6 +18,7 @@ from ._map_dataset import choose_correlation, label_map, read_map_coordinates
 from ._mean_fit.passes import Remark
 
 _VARIABLES = ("vx", "vy", "v", "vx_error", "vy_error", "v_error", "count", "flag", "quality", GLACIER)
+_ATTRIBUTES = (LENGTHS, "projection", ESTIMATOR, "method", "parameters")
 
 
 @standard_input(directions="warn", of_run="series", velocity=("cells", "times", "flags"))
@@ -49,10 +50,10 @@ def map_time(velocity: xr.Dataset, *, when: When) -> xr.Dataset:
         "time_coverage_start": start,
         "time_coverage_end": end,
         "year_length_days": grid.YEAR_DAYS,
-        **{name: layer.attrs[name] for name in (LENGTHS, "projection", ESTIMATOR) if name in layer.attrs},
+        **{name: layer.attrs[name] for name in _ATTRIBUTES if name in layer.attrs},
         **provenance.correction_attributes(layer),
         **choose_correlation(layer).attributes(),
         "provenance": provenance.carry_over(layer),
     }
     mean = xr.Dataset(variables, read_map_coordinates(layer), attrs)
-    return provenance.record(mean, "mean_of_period", start=start, end=end)
+    return provenance.record(mean, "mean_of_period", start=start[:10], end=end[:10])

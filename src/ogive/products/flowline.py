@@ -123,7 +123,7 @@ def flowline(
     if others.any() and sample_bilinear(others, np.array([row]), np.array([column])) > 0:
         raise not_asked.refuse("x, y", (x, y))
     if np.isnan(sample_bilinear(vx + vy, np.array([row]), np.array([column]))):
-        fix = advise("choose a point or a time with a value", "ask {ogive.validate.why} for the reason")
+        fix = advise("choose a point or a time with a value", "ask {ogive.why} for the reason")
         raise ParameterError("x, y", rule="must lie in a cell that has a velocity", value=(x, y), fix=fix)
     slowest = _choose_slowest(maps, bool(others.any()), row, column) if slowest is None else slowest
     right, up = ground.to_map(ground.round_scale(ground.stretch(geobox), geobox.crs), vx, vy)

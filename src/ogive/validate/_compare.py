@@ -18,7 +18,9 @@ from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._datasets.lengths import match_lengths
 from ..core._velocity import not_asked
+from ..core._velocity.corrections import read_findings
 from ..core._velocity.median_map import time_dimension
+from ..core._velocity.period import read_period
 from ..core._velocity.vector_errors import total_error
 from ..errors import GridError, ParameterError
 from ..invert import invert, mean_map
@@ -99,8 +101,9 @@ def compare(
     own_windows = [read_windows(data, "data"), read_windows(reference, "reference")]
     is_map = [own is not None and len(own) == 1 for own in own_windows]
     is_dated = not any(own is not None and np.isnat(own).any() for own in own_windows)
+    are_maps = all(is_map) or any(map(_has_map_of, sides, own_windows[::-1]))
     rows = []
-    if is_dated and not (all(is_map) and every is None):
+    if is_dated and not (are_maps and every is None):
         rows = _compare_periods(sides, own_windows, every, is_wanted)
     if not rows and any(is_map) and every is None:
         rows = _compare_maps(sides, own_windows, is_wanted)
@@ -110,6 +113,17 @@ def compare(
         raise ParameterError("reference", rule="shares no period and cell with data", value=spans, fix=fix)
     labels = ["all", *(_name_period([row["start"], row["end"]]) for row in rows[1:])]
     return pd.DataFrame(rows, pd.Index(labels, name="period")).rename_axis(columns="data minus reference")
+
+
+def _has_map_of(data: xr.Dataset, periods: Dates | None) -> bool:
+    """Test whether these are corrected pairs whose mean map is of the one period of the other side."""
+    if periods is None or len(periods) > 1 or "mid_date" not in data.dims or read_findings(data) is None:
+        return False
+    return _is_same_period(read_period(data), periods[0])
+
+
+def _is_same_period(first: Dates, second: Dates) -> bool:
+    return bool(np.abs(first - second).sum() <= MAX_MISMATCH * (second[1] - second[0]))
 
 
 def _compare_periods(sides: list[xr.Dataset], own_windows: list[Dates | None], every: Any, is_wanted: Any) -> list[Row]:
@@ -140,7 +154,7 @@ def _compare_maps(sides: list[xr.Dataset], own_windows: list[Dates | None], is_w
     first, second, is_shared = _overlay(sides, means, is_wanted)
     if not is_shared.any():
         return []
-    if not np.abs(periods[0] - periods[1]).sum() <= MAX_MISMATCH * np.diff(periods[1])[0]:
+    if not _is_same_period(*periods):
         text = "compare: data is of %s and reference of %s, so a change of speed is part of the differences"
         log.warning(text, *map(_name_period, periods))
     return [_score(first[:, is_shared], second[:, is_shared], *periods)] * 2
@@ -238,6 +252,8 @@ def read_windows(data: xr.Dataset, name: str) -> Dates | None:
         return _pair_dates(data) if data.sizes["mid_date"] == 1 else None
     if "time_bnds" in data.variables:
         return data["time_bnds"].values.astype("M8[ns]").reshape(-1, 2)
+    if "time_coverage_start" in data.attrs:  # a mean map, even if `mosaic` has added the dates of its cells
+        data = data.drop_vars(["first_date", "last_date"], errors="ignore")
     if "first_date" in data and "last_date" in data and data["first_date"].notnull().any():
         log.warning("compare: %s is a mosaic; if its pairs favour a season, that is part of the differences", name)
         dates = (pd.Series(data[date].values.ravel()).median() for date in ("first_date", "last_date"))

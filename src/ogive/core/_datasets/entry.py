@@ -27,7 +27,7 @@ from .needs import Need, provide
 from .sources import Product, list_variables, open_argument, takes_dataset
 from .values import decode_values
 from .variables import restore_variables
-from .when import read_period, read_position, select_time
+from .when import check_position, read_period, read_position, select_time
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -157,7 +157,9 @@ def _select_when(arguments: Mapping[str, Any], *, averages: bool) -> dict[str, A
     }
     if not datasets:
         return {}
-    if (position := read_position(when, next(iter(datasets.values())))) is not None:
+    first = next(iter(datasets.values()))
+    if (position := read_position(when, first)) is not None:
+        check_position(position, first)
         return {"when": position}
     # A single map beside a series, as in a difference, stays as it is.
     timed = {name: dataset for name, dataset in datasets.items() if {"mid_date", "time"} & set(dataset.dims)}

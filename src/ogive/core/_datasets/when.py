@@ -23,18 +23,22 @@ _FORMS = "write a date ('2019-07-14'), a month ('2019-07'), a year, 'first/last'
 def read_position(when: Any, dataset: xr.Dataset) -> int | None:
     """Return `when` as a position; None if it names a time. 2019 is a year unless there are more layers."""
     if isinstance(when, str) and re.fullmatch(r"\s*(-\d+|\d{1,3})\s*", when):
-        when = int(when)
+        return int(when)
     if isinstance(when, np.ndarray | xr.DataArray) and when.ndim == 0 and when.dtype.kind in "iu":
         when = when.item()
     if not isinstance(when, Integral):
         return None
     position = int(when)
     layers = dataset.sizes.get("mid_date", dataset.sizes.get("time", 1))
-    if -layers <= position < layers:
-        return position
-    if position in _YEARS:
-        return None
-    raise ParameterError("when", rule=f"must be a position in -{layers} ... {layers - 1}", value=position, fix=_FORMS)
+    return None if position in _YEARS and position >= layers else position
+
+
+def check_position(position: int, dataset: xr.Dataset) -> None:
+    """Refuse a position beyond the times of a dataset, such as a month that is written as 202101."""
+    layers = dataset.sizes.get("mid_date", dataset.sizes.get("time", 1))
+    if not -layers <= position < layers:
+        rule = f"must be a position in -{layers} ... {layers - 1}"
+        raise ParameterError("when", rule=rule, value=position, fix=_FORMS)
 
 
 def select_time(dataset: xr.Dataset, when: Any, name: str = "dataset") -> xr.Dataset:

@@ -47,7 +47,7 @@ _REGION = (
     "season was taken and flagged. Errors are 1σ and include those of the co-registration."
 )
 
-_AFTER_INVERSION = ("areas.", "overview", "update")
+_AFTER_INVERSION = ("mean_of_period", "areas.", "overview", "update")
 
 
 def methods(

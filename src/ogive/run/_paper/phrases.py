@@ -93,6 +93,7 @@ STEPS = {
     "fuse": "The pairs of all sources were combined on one grid.",
     "overview": "The maps were reduced by a factor of {factor}.",
     "areas.mean": "Velocities were averaged over areas, with errors that allow for the correlation between cells.",
+    "mean_of_period": "The map is the mean velocity from {start} to {end}.",
     "areas.change": "The change between {before} and {after} was computed with its error.",
     "open_velocity": "",
     "update": "",
