@@ -138,7 +138,9 @@ def _find_outliers(residual: NDArray[Any], expected: NDArray[Any], sigma: NDArra
         margin = np.zeros(len(cells), np.intp)
         for side in (order[:position][::-1], order[position + 1 :]):
             peers = np.ix_(cells, side[is_peer[side]])
-            for_map, against = _count_votes(residual[cells, pair, None], residual[peers], sigma[peers], is_far[peers])
+            # A pace smooths a sudden change, so the peers must be near what it expects of this very pair.
+            of_peers = residual[peers] + expected[peers] - expected[cells, pair, None]
+            for_map, against = _count_votes(residual[cells, pair, None], of_peers, sigma[peers], is_far[peers])
             margin += for_map - against
             is_outlier[cells, pair] &= for_map > 0  # else the speed may have changed for good
         # Stuck matches agree with each other, so their majority proves nothing.
