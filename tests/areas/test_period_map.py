@@ -6,6 +6,7 @@ import geopandas as gpd
 import numpy as np
 import pytest
 import rasterio
+import xarray as xr
 
 import ogive as og
 from ogive.invert._mean_fit.passes import Remark
@@ -49,11 +50,76 @@ def test_a_map_has_the_speed_of_its_time(route, when, tmp_path):
 
 
 @pytest.mark.parametrize("route", ["pairs", "series"])
-def test_cells_that_missed_the_winter_leave_no_patch_in_a_year_and_are_marked(route, tmp_path):
+def test_cells_that_missed_the_winter_show_their_summer_and_are_marked(route):
     glacier, datasets = make_routes()
-    (speed, quality), _ = export(datasets[route], tmp_path, when=2020, variable=["v", "quality"])
-    np.testing.assert_allclose(speed, glacier.measure_speed([["2020", "2021"]])[0], rtol=0.05)
-    np.testing.assert_array_equal(quality, WEST * Remark.SEASONAL)
+    year = og.mean_map(datasets[route], when=2021)
+    truth = glacier.measure_speed([og.areas.period(2021)])[0]
+    assert (year["v"].values[WEST] > truth[WEST]).all()
+    assert (abs(year["v"] - truth) < 1.96 * year["v_error"]).mean() > 0.9
+    np.testing.assert_array_equal(year["quality"] & Remark.SEASONAL != 0, WEST)
+    legend = og.view.speed_map(year).legends[0]
+    assert "part of the period only" in [text.get_text() for text in legend.get_texts()]
+
+
+@pytest.mark.parametrize("name", ["DJF", "JJA"])
+def test_the_map_of_selected_seasons_is_their_mean(name, caplog):
+    months = make_routes()[1]["months"]
+    selected = months.sel(time=months["time"].dt.season == name)
+    shown = og.mean_map(selected, when="2019/2021")["v"].values[~WEST]
+    np.testing.assert_allclose(shown, selected["v"].mean("time").values[~WEST], rtol=0.02)
+    assert "a typical cell has values on only" in caplog.text
+
+
+def test_maps_and_means_follow_a_scaling_and_a_join():
+    months = make_routes()[1]["months"]
+    scaled = months.assign(
+        {name + end: months[name + end] / 365 for name in ("v", "vx", "vy") for end in ("", "_error")}
+    )
+    with xr.set_options(keep_attrs=True):
+        faster = months.sel(time="2021").map(lambda v: 4 * v if v.attrs.get("units") == "meter/year" else v)
+    faster = faster.assign_coords(time_bnds=months["time_bnds"].sel(time="2021"))
+    joined = xr.concat([months.sel(time="2019"), faster], "time", data_vars="all", coords="minimal", compat="override")
+    for ask in (
+        lambda series: og.mean_map(series, when="2019-06/2019-08"),
+        lambda series: og.areas.table(series, BOX, every=["2019-06-01", "2019-09-01"]),
+    ):
+        right = ask(months)
+        for edited, factor in ((ask(scaled), 365), (ask(joined), 1)):
+            np.testing.assert_allclose(factor * edited["v"], right["v"], rtol=0.01)
+            # The parts of the errors are not edited, so little of them can be taken to average out.
+            assert 0.8 < np.nanmedian(factor * edited["v_error"] / right["v_error"]) < 3
+
+
+@pytest.mark.parametrize("when", ["2020", "2020-07", "2020-07-14", -7])
+def test_the_dataset_of_a_time_is_what_an_export_holds(when, tmp_path):
+    months = make_routes()[1]["months"]
+    mean = og.mean_map(months, when=when)
+    bands, tags = export(months, tmp_path, when=when, variable=["v", "v_error"])
+    np.testing.assert_allclose([mean["v"], mean["v_error"]], bands, rtol=1e-5)
+    assert tags["first_date"][:10] == mean.attrs["time_coverage_start"][:10]
+
+
+def test_refusals_name_the_real_reason():
+    datasets = make_routes()[1]
+    months = datasets["months"]
+    with pytest.raises(og.OgiveError, match=r"202101.*'2019-07'"):
+        og.view.speed_map(months, when=202101)
+    with pytest.raises(og.OgiveError, match="name the period of a series"):
+        og.mean_map(months)
+    line = [(x, float(months["y"][3])) for x in months["x"].values[[0, 3]]]
+    with pytest.raises(og.OgiveError, match="no values from 2020-01-01 to 2020-02-01"):
+        og.view.speed_profile(months, line, when="2020-01")
+    with pytest.raises(og.OgiveError, match="must lie in a cell that has a velocity"):
+        og.flowline(months, line[1], when="2020-01")
+    assert len(og.flowline(months, BOX[2] - 1, line[0][1], when="2020-01")) > 3  # from the edge of the grid
+
+
+def test_windows_that_fit_no_month_lead_to_those_that_do(caplog):
+    series = make_routes()[1]["series"]
+    with pytest.raises(og.OgiveError, match=r"invert\(pairs, every='MS'\)"):
+        og.areas.change_table(series, BOX, before="2021-08", after="2021-10")
+    og.areas.table(series, BOX, every="month")
+    assert "every='MS'" in caplog.text
 
 
 def test_figures_exports_and_tilings_agree(tmp_path):

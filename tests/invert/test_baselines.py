@@ -180,3 +180,21 @@ def test_a_stake_is_not_compared_with_chance_matches():
 def test_a_wrong_limit_is_named(limit):
     with pytest.raises(ParameterError, match="dt_max"):
         og.mosaic(velocity_of(900.0), dt_max=limit)
+
+
+@pytest.mark.slow
+def test_a_mean_map_stores_the_verdict_for_any_tiling_and_selection(tmp_path):
+    velocity = velocity_of(900.0)
+    mean = og.mean_map(velocity)
+    pairs = og.apply_mean_map(velocity, mean)
+    np.testing.assert_array_equal(flags.has(pairs["flag"], flags.REJECTED), dropped(velocity))
+    assert dropped(velocity).any()
+    assert (abs(pairs["vx"].mean("mid_date") - 900) < 20).all()
+    assert baselines_of(pairs.isel(mid_date=slice(9))) is None
+    assert baselines_of(pairs.isel(mid_date=[0, *range(pairs.sizes["mid_date"])])) is not None
+    np.testing.assert_array_equal(og.invert(pairs)["n_screened"], og.invert(velocity)["n_screened"])
+    np.testing.assert_array_equal(og.mean_map(pairs)["v"], mean["v"])
+
+    og.write(og.apply_mean_map(velocity.chunk(mid_date=13, x=5), mean), tmp_path / "pairs.zarr", progress=False)
+    for name in ("vx", "flag"):
+        np.testing.assert_array_equal(xr.open_zarr(tmp_path / "pairs.zarr")[name], pairs[name])

@@ -20,16 +20,22 @@ CHANGES = {
     "steady": (2, lambda day: 100, "^$"),
     "season": (2, lambda day: 100 + 30 * season(day), r"^A season, 7\d ± \d+ % faster around July .* around January"),
     "strong season": (2, lambda day: 100 + 80 * season(day), "^A season, [^;]*$"),
-    "trend": (3, lambda day: 110 - day / 36.5, r"^(18|19|20)\S* ± \S+ % slower in 2021 than in the same .* of 2019$"),
+    "trend": (3, lambda day: 110 - day / 36.5, r"^(18|19|20)\S* ± \S+ % slower in 2021 than in the same .* of 2019 "),
     "both": (
         3,
         lambda day: 100 + day / 20 + 45 * season(day, 15),
         "% faster in 2021 .*; a season, .* faster around January",
     ),
-    "surge": (3, lambda day: np.where(day < 400, 20, 300), r"^A surge, with (29|30)\d m/yr around .* and (1|2)\d m/yr"),
-    "event": (1, lambda day: 100 + 60 * (np.abs(day - 227) < 20), "% faster in August 2019 than before$"),
+    "surge": (3, lambda day: np.where(day < 400, 20, 300), r"^A surge, from (1|2)\d m/yr around .* to (29|30)\d m/yr"),
+    "event": (1, lambda day: 100 + 60 * (np.abs(day - 227) < 20), r"% faster in August 2019 than before \(from 10"),
+    "early event": (1, lambda day: 100 + 60 * (np.abs(day - 105) < 20), "% faster in April 2019 than before"),
+    "rise": (1, lambda day: np.where(day < 70, 60, 600), r"m/yr faster after .* \(from \d\d to 5\d\d m/yr\)$"),
     "end of a surge": (3, lambda day: np.where(day < 400, 300, 30), r"^(89|90)\S* ± \S+ % slower in 2021 than"),
-    "fast year": (3, lambda day: 100 + 150 * (np.abs(day - 550) < 150), "% (faster in 2020|slower in 2021 .* of 2020)"),
+    "fast year": (
+        3,
+        lambda day: 100 + 150 * (np.abs(day - 550) < 150),
+        "(m/yr faster in 2020|% slower in 2021 .* of 2020)",
+    ),
     "parts differ": (3, lambda day: np.where(WEST, 100 - day / 15, 300 + day / 30), r"^[56]\S* ± \S+ % slower in 2021"),
     "parts cancel": (3, lambda day: 200 + np.where(WEST, -day, day) / 15, "^$"),
 }
@@ -53,7 +59,7 @@ def test_the_change_names_its_glacier_and_is_that_of_the_area():
     outlines = gpd.GeoDataFrame({"name": ["", "Westferner"], "id": ["1", "2"]}, geometry=[east, west], crs=32632)
     results = fit(3, lambda day: np.where(WEST, 30 + 270 * (day > 600), 200), outlines)
     steady, surging = list_histories(*results, AREA, outlines)
-    assert describe_change([steady, surging]).startswith("On Westferner: a surge, with ")
+    assert describe_change([steady, surging]).startswith("On Westferner: a surge, from ")
     assert describe_change(list_histories(*results, east, outlines)) == ""
     assert surging.windows["v"].iloc[[5, -5]].tolist() == pytest.approx([30, 300], abs=5)
     assert "glacier 1" in figures.pace(steady, has_outlines=True).note
