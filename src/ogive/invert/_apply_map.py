@@ -47,7 +47,7 @@ from ._pace import outputs as pace_outputs
 from ._pace.curve import Pace, read_paces, tabulate_changes
 from ._pairs import read_pair_fields
 from ._priors import MAP_SHORT_YEARS
-from ._rejection import MIN_MOTION_SIGMAS, find_rejected
+from ._rejection import find_rejected
 
 Layers = dict[str, NDArray[Any]]
 """Maps (y, x) by the names of their variables."""
@@ -55,6 +55,9 @@ Real = NDArray[np.float32]
 Mask = NDArray[np.bool_]
 
 _MAX_SHORT_DAYS = np.float32(MAP_SHORT_YEARS * grid.YEAR_DAYS)
+_MIN_MOTION_SIGMAS = 2.0
+"""A vector is tested for being stuck at zero only where the ice moves by more than this many sigmas of the pair. On
+slower ice, a match at zero is as good as any other."""
 _MIN_STUCK_FRACTION = 0.01
 """The error from pairs stuck at zero is set to 0 below this fraction of the map's total error."""
 _STRAY_STUCK_SHARE = 0.25
@@ -374,7 +377,7 @@ def _judge_vectors(
     """
     pace = np.maximum(1 + gain * changes[outline, pair], 0)
     squared_speed = pace**2 * (flow.real**2 + flow.imag**2)
-    is_resolved = squared_speed > MIN_MOTION_SIGMAS**2 * (vx_error**2 + vy_error**2) / 2
+    is_resolved = squared_speed > _MIN_MOTION_SIGMAS**2 * (vx_error**2 + vy_error**2) / 2
     is_nearer_to_zero = 2 * pace * (vx * flow.real + vy * flow.imag) < squared_speed
     is_long = days >= short_days
     return np.asarray(is_long & is_resolved & is_nearer_to_zero)

@@ -135,7 +135,7 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None, when: When = None) -> xr.
     if when is None:
         return _map_pairs(velocity, ice=ice)
     if ice is not None:
-        fix = advise("pass the outlines to {ogive.apply_mean_map} first", "leave {ice=} out")
+        fix = advise("leave the outlines out", "pass them to {ogive.apply_mean_map} first")
         raise ParameterError("ice", rule="only serves the map of all pairs, and when is given", fix=fix)
     return map_time(velocity, when=when)
 

@@ -17,6 +17,7 @@ from .. import flags
 from ..core._chunks import merge_time_chunks
 from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated
 from ..core._velocity.corrections import MEAN
+from ..core._velocity.median_map import median_valid
 from ._mean_fit.model import ACROSS_FRACTION
 from ._outlines import OUTLINE
 from ._pace.curve import read_paces, tabulate_changes
@@ -30,11 +31,10 @@ _OUTLIER_SIGMAS = 5.0
 """An outlier differs from the map by more than this many sigmas."""
 _OUTLIER_FRACTION = 0.5
 """An outlier also differs from the map by more than this fraction of the speed."""
-MIN_MOTION_SIGMAS = 2.0
-"""A vector is tested for being stuck at zero only where the ice moves by more than this many sigmas of the pair. On
-slower ice, a match at zero is as good as any other."""
 _STILL_FRACTION = 0.2
 """A vector below this fraction of the map's speed may be stuck, even in the shortest pair."""
+_STILL_SIGMAS = 4.0
+"""On ice that moves by fewer sigmas, noise brings true vectors to zero. Removing these would make means too fast."""
 _CLEAR_SIGMAS = 3.0
 """A smaller difference may be noise."""
 _MAX_PEER_RATIO = 3.5
@@ -120,15 +120,18 @@ def _find_in_cells(cubes: list[NDArray[Any]], layers: list[NDArray[Any]], pairs:
 
 def _find_outliers(residual: NDArray[Any], expected: NDArray[Any], sigma: NDArray[Any], pairs: _Pairs) -> Mask:
     """Find the vectors (cells, pairs) that are far from the map while their peers are near it."""
-    speed = abs(expected)
-    is_still = (abs(residual + expected) < _STILL_FRACTION * speed) & (speed > MIN_MOTION_SIGMAS * sigma)
+    days = pairs.t2 - pairs.t1
+    speed: Float = np.abs(expected)
+    # A stuck match may state a wide error. So the usual error of the cell counts, down to half of the vector's own.
+    usual_sigma = median_valid(np.where(np.isfinite(residual), sigma * days, np.nan))[:, None] / days
+    is_resolved = speed > _STILL_SIGMAS * np.maximum(usual_sigma, sigma / 2)
+    is_still: Mask = (abs(residual + expected) < _STILL_FRACTION * speed) & is_resolved
     is_far = is_still | (abs(residual) > np.maximum(_OUTLIER_SIGMAS * sigma, _OUTLIER_FRACTION * speed))
     # A speed-up of a few days may show in one pair only. It keeps the direction of the flow, which chance seldom does.
     turned = residual * np.exp(-1j * np.angle(expected))
     is_in_line = abs(turned.imag) < _CLEAR_SIGMAS * sigma + ACROSS_FRACTION * turned.real
     is_outlier: Mask = is_far & ~(is_in_line & (turned.real > 0))
 
-    days = pairs.t2 - pairs.t1
     middles = pairs.t1 + days / 2
     order = np.lexsort([days, middles])
     for position in np.flatnonzero(is_outlier.any(0)[order]):

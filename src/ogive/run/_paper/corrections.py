@@ -7,9 +7,11 @@ import numpy as np
 import pandas as pd
 import xarray as xr
 
+from ... import flags
 from ...clean._registration import RegistrationSource
 from ...core import provenance
 from ...core._runtime.words import format_count
+from ...core._velocity.baselines import has_vector_flags
 from ...core._velocity.corrections import IS_STUCK
 from .phrases import join
 
@@ -37,8 +39,8 @@ def describe_mean_map(step: Mapping[str, Any], pairs: xr.Dataset | None) -> str:
         )
     if step.get("stuck"):
         sentences.append(f"Long pairs that had matched stationary relief were left out{_count_stuck(pairs)}.")
-    if step.get("screened"):
-        sentences.append("Chance matches and clear outliers were removed by comparison with the other pairs of a cell.")
+    if step.get("screened") and step["pairs"] > 2:
+        sentences.append("The pairs of each cell were screened for chance matches and clear outliers.")
     if step.get("paths"):
         sentences.append(
             "Where the ice left its cell within a pair, the vector was corrected for the strain on its path."
@@ -53,7 +55,10 @@ def _count_stuck(pairs: xr.Dataset | None) -> str:
     """Return " (n of m vectors)" for those that the mean map removed as stuck at zero; "" if that is not recorded."""
     if pairs is None or IS_STUCK not in pairs:
         return ""
-    counts = xr.Dataset({"stuck": (pairs[IS_STUCK] == 1).sum(), "vx": pairs["vx"].count()}).compute()
+    is_other = pairs["vx"].notnull()
+    if has_vector_flags(pairs):
+        is_other = is_other | flags.has(pairs["flag"], flags.REJECTED)
+    counts = xr.Dataset({"stuck": (pairs[IS_STUCK] == 1).sum(), "vx": is_other.sum()}).compute()
     stuck = int(counts["stuck"])
     kept = int(counts["vx"])
     return f" ({stuck} of {format_count(stuck + kept, 'vector')})"
