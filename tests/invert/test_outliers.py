@@ -43,7 +43,7 @@ def test_a_real_change_stays(change, cells):
 
 @pytest.mark.parametrize("speed", [0, 30, 60, 200])
 def test_noise_stays(speed):
-    assert find_rejected(make_changing(list_days(2), lambda _: speed).pairs).mean() < 0.005
+    assert find_rejected(make_changing(list_days(2), lambda _: speed).pairs).mean() < 0.001
 
 
 def test_a_real_surge_at_a_point_is_neither_an_offset_nor_an_outlier(data):

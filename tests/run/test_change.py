@@ -28,7 +28,6 @@ CHANGES = {
     ),
     "surge": (3, lambda day: np.where(day < 400, 20, 300), r"^A surge, from (1|2)\d m/yr around .* to (29|30)\d m/yr"),
     "event": (1, lambda day: 100 + 60 * (np.abs(day - 227) < 20), r"% faster in August 2019 than before \(from 10"),
-    "early event": (1, lambda day: 100 + 60 * (np.abs(day - 105) < 20), "% faster in April 2019 than before"),
     "rise": (1, lambda day: np.where(day < 70, 60, 600), r"m/yr faster after .* \(from \d\d to 5\d\d m/yr\)$"),
     "end of a surge": (3, lambda day: np.where(day < 400, 300, 30), r"^(89|90)\S* ± \S+ % slower in 2021 than"),
     "fast year": (
@@ -52,6 +51,13 @@ def test_the_first_lines_name_the_change(name):
     years, speed_on, expected = CHANGES[name]
     text = describe_change(list_histories(*fit(years, speed_on), AREA, None))
     assert re.search(expected, text), text
+
+
+def test_a_passing_speed_up_early_in_the_year_is_not_called_a_slowdown():
+    pairs = make_changing(np.arange(0, 365, 15), lambda day: 100 + 60 * (np.abs(day - 105) < 20)).pairs
+    mean = og.mean_map(pairs)
+    histories = list_histories(mean, og.invert(pairs, mean=mean, every="MS"), AREA, None)
+    assert "% faster in April 2019 than before" in describe_change(histories)
 
 
 def test_the_change_names_its_glacier_and_is_that_of_the_area():

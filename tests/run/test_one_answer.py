@@ -205,12 +205,13 @@ def test_every_route_to_a_year_gives_one_mean(result, mean, pairs, outline, caps
 
 def test_every_route_to_a_series_gives_that_of_the_run(result, mean, pairs, tmp_path, capsys):
     series = result.open_series().compute()
-    assert CliRunner().invoke(app, ["invert", str(result.velocity), "-o", str(tmp_path / "cli.zarr")]).exit_code == 0
+    months = [str(result.velocity), "--every", "MS", "-o", str(tmp_path / "cli.zarr")]
+    assert CliRunner().invoke(app, ["invert", *months]).exit_code == 0
     routes = {
         "result.open_series()": series,
-        "invert(pairs)": og.invert(pairs),
-        "invert(pairs, mean=)": og.invert(pairs, mean=mean),
-        "invert(xarray's pairs)": og.invert(xr.open_zarr(result.velocity)).compute(),
+        "invert(pairs)": og.invert(pairs, every="MS"),
+        "invert(pairs, mean=)": og.invert(pairs, mean=mean, every="MS"),
+        "invert(xarray's pairs)": og.invert(xr.open_zarr(result.velocity), every="MS").compute(),
         "ogive invert": og.open_velocity(tmp_path / "cli.zarr").compute(),
     }
     is_fast = (mean["glacier"] > 0) & (mean["v"] > 30)
@@ -233,6 +234,7 @@ def test_every_route_to_a_series_gives_that_of_the_run(result, mean, pairs, tmp_
 def test_the_methods_agree_with_the_stores(result, pairs):
     text = (result.report.parent / "methods.txt").read_text(encoding="utf-8")
     series, total = result.open_series().compute(), int(pairs["vx"].count() + pairs["stuck"].sum())
+    total += int(og.flags.has(pairs["flag"], og.flags.REJECTED).sum())
     kept, screened, rejected = (int(series[name].sum()) for name in ("n_pairs", "n_screened", "n_rejected"))
     order = [
         "No pair had enough stable ground",

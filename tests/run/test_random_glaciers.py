@@ -153,8 +153,10 @@ def is_row_wrong(row, glacier, start, end):
         else:
             named = measure(months[0], months[0] + month)
             other = measure(start, months[0]) if "before" in claim else measure(months[0] + month, end)
+        if " after " in claim:
+            named, other = other, named
         if "surge" in claim:
-            is_right = months[0] > months[1] and named > 2 * other
+            is_right = months[1] > months[0] and other > 2 * named
         else:
             is_right = named > 1.001 * other if "faster" in claim else named < 0.999 * other
         if not is_right:
