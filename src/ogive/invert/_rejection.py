@@ -134,7 +134,7 @@ def _find_outliers(residual: NDArray[Any], expected: NDArray[Any], sigma: NDArra
 
     middles = pairs.t1 + days / 2
     order = np.lexsort([days, middles])
-    for position in np.flatnonzero(is_outlier.any(0)[order]):
+    for position in np.flatnonzero(is_outlier[:, order].any(0)):
         pair = order[position]
         cells = np.flatnonzero(is_outlier[:, pair])
         is_peer = (abs(middles - middles[pair]) <= _MAX_PEER_DAYS) & (days <= _MAX_PEER_RATIO * days[pair])
