@@ -5,7 +5,7 @@ import pytest
 import xarray as xr
 
 import ogive as og
-from ogive.clean._ground import find
+from ogive.clean._ground import parts
 from ogive.clean.correct import find_stable_ground, stable_ground
 from ogive.errors import MaskError, ParameterError
 from support import ROOT
@@ -67,7 +67,7 @@ def test_many_dates_show_that_the_banks_of_an_ice_stream_move():
 def test_banks_that_drift_by_under_a_pixel_are_used_with_a_warning(caplog):
     velocity = matches(VALLEY + 0.005, scatter(12, 0.05))
     mask = find_stable_ground(velocity)
-    assert mask.attrs["reason"].endswith("ice flows past it.")
+    assert mask.attrs["reason"].startswith("Stable ground was found")
     stable_ground(velocity, mask)
     assert "may be slow ice" in caplog.text
 
@@ -134,7 +134,7 @@ def test_the_mask_depends_neither_on_chunks_nor_on_the_order_and_few_pairs_are_r
 
 
 def test_a_large_grid_is_thinned(monkeypatch):
-    monkeypatch.setattr(find, "MAX_CELLS", 600)
+    monkeypatch.setattr(parts, "MAX_CELLS", 600)
     mask = find_stable_ground(matches(VALLEY))
     assert mask.shape == SHAPE
     assert mask.values[~GLACIER].mean() > 0.6
@@ -152,3 +152,14 @@ def test_the_mountains_around_yahtse_glacier_give_the_shift_of_its_rock_outlines
     by_outlines, without = (shifts(stable_ground(velocity, ground), 15.0)[0] for ground in (rock, mask))
     assert abs(without - by_outlines) < 0.06 < abs(by_outlines) / 3
     assert not caplog.messages
+
+
+def test_ground_may_be_noisy_within_a_season_but_not_after_a_year():
+    """Snowy rock and slow firn scatter alike, but rock looks as before when its season returns."""
+    snowy = matches(np.zeros(VALLEY.shape), 0.1 * np.array([1, -1, -1, 1, 1j, -1j]), noise=0.45)
+    assert find_stable_ground(snowy).mean() > 0.9
+    dates = ("acquisition_date_img1", "acquisition_date_img2")
+    start = snowy[dates[0]].min()
+    firn = snowy.assign_coords({name: start + 36 * (snowy[name] - start) for name in dates})
+    firn = firn.assign_coords(date_dt=36 * snowy["date_dt"]).assign({name: snowy[name] / 36 for name in ("vx", "vy")})
+    assert not find_stable_ground(firn).any()

@@ -314,10 +314,11 @@ def test_an_update_keeps_old_pairs_and_measures_a_surge(finished: Path, tmp_path
     write_images(folder / "images", [40], valley(900.0 * 130 / 40), offset=0.6)
     after = og.update(config_of(folder), progress=False).open_velocity()
     before = store.open_velocity(finished / "result" / run.VELOCITY)
-    xr.testing.assert_equal(after[["vx", "vy"]].sel(mid_date=before["mid_date"]), before[["vx", "vy"]])
+    # The ground is searched again, so the shifts may change: by under a hundredth of a pixel.
+    xr.testing.assert_allclose(after[["vx", "vy"]].sel(mid_date=before["mid_date"]), before[["vx", "vy"]], atol=3)
     assert float(after["date_dt"][-1]) == 10
     assert speed_of(after.isel(mid_date=-1)) == pytest.approx(9000, rel=0.01)
-    assert (folder / "result" / "stable.npz").read_bytes() == (finished / "result" / "stable.npz").read_bytes()
+    assert after["stable_shift_flag"].all()
     old, new = (json.loads((job / "result" / "choices.json").read_text()) for job in (finished, folder))
     assert new == old | {"usable": old["usable"] | {"19900711": 1.0}}, "only the new scene's preview is added"
 

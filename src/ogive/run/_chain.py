@@ -37,8 +37,6 @@ if TYPE_CHECKING:
 class Step(NamedTuple):
     """One call of a function of `ogive.run`, whose first argument is the config."""
 
-    name: str
-    """The name by which `update` replaces the step."""
     function: Callable[..., Any]
     arguments: tuple[str, ...]
     """The names of the variables that are passed after the config."""
@@ -49,13 +47,13 @@ class Step(NamedTuple):
 
 
 STEPS_AFTER_MATCHING = (
-    Step("fronts", write_masks, ("analyses",)),
-    Step("ground", find_and_save_ground, ("matches",)),
-    Step("clean", correct_and_filter, ("matches",), result="velocity"),
-    Step("velocity", write_velocity, ("velocity",), result="velocity", writes_store=True),
-    Step("map", write_map, ("velocity",), result="mean", writes_store=True),
-    Step("series", write_series, ("velocity", "mean"), result="series", writes_store=True),
-    Step("analyse", write_analyses, ("analyses", "series"), writes_store=True),
+    Step(write_masks, ("analyses",)),
+    Step(find_and_save_ground, ("matches",)),
+    Step(correct_and_filter, ("matches",), result="velocity"),
+    Step(write_velocity, ("velocity",), result="velocity", writes_store=True),
+    Step(write_map, ("velocity",), result="mean", writes_store=True),
+    Step(write_series, ("velocity", "mean"), result="series", writes_store=True),
+    Step(write_analyses, ("analyses", "series"), writes_store=True),
 )
 """The steps that are redone whenever a mask, a filter or the inversion changes. They are cheap beside matching."""
 

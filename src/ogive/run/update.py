@@ -9,8 +9,6 @@ import logging
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-import xarray as xr
-
 from .. import store
 from ..core._advice import advise_in
 from ..core._files import expand_home
@@ -24,18 +22,17 @@ from ..errors import PairError, ParameterError, SearchError
 from ..scenes._remote.kept import keep_searches
 from ..track import stack_of
 from ._advice import RUN_FILE, UPDATE
-from ._chain import STEPS_AFTER_MATCHING, Step, execute
+from ._chain import STEPS_AFTER_MATCHING, execute
 from ._dispatch import run
 from ._reporting import report
 from ._rerun import prepare_update_without_images
-from ._run import client_of, find_and_save_ground
+from ._run import client_of
 from ._schema.region import is_region, read_saved_run
 from ._steps.only_copy import list_finished_results
 from ._steps.outlines import restore_outlines
 from ._steps.overwrite import SERIES_NEXT, recover_stores
 from ._steps.records import is_report_outdated
 from ._steps.sharing import restore_settings_files
-from ._steps.stable import has_settled_ground
 from ._update_matches import update_matches
 from .config import (
     MATCHES,
@@ -89,9 +86,8 @@ def update(config: RunConfig | str | Path, *, client: "Client | None" = None, pr
     User-supplied images of old pairs keep their shifts, and new ones are aligned to them. Warnings name image files
     that have changed, and settings that cannot apply to the old pairs: a larger area, and `leave_out`.
 
-    Stable ground that the run has found is reused. The corrected pairs, the mean map and the series are computed anew
-    from all matches. Each replaces its old store only when it is finished; a dataset that was opened before then asks
-    to be opened again.
+    The stable ground, the corrected pairs, the mean map and the series are computed anew from all matches. Each store
+    replaces its old one only when it is finished; a dataset that was opened before then asks to be opened again.
     """
     config = _read_config(config)
     if config.region.wanted:
@@ -114,7 +110,7 @@ def update(config: RunConfig | str | Path, *, client: "Client | None" = None, pr
             _, matches, analyses = rerun
         store.remove(storage_of(output / SERIES_NEXT))
         variables = {"matches": matches, "analyses": analyses}
-        stores = execute(_list_steps(), config, variables, write_options)
+        stores = execute(STEPS_AFTER_MATCHING, config, variables, write_options)
         if is_report_outdated(output):
             return report(output)
     log.info("%s: nothing new", output)
@@ -150,17 +146,3 @@ def _check_updatable(config: RunConfig) -> None:
     if "stack" in history or stack_of(config.make_kernel(), config.stack) is not None:
         fix = "make a new run in another folder; one with stack: none can be updated"
         raise ParameterError("stack", rule="stacks change with new pairs", fix=fix)
-
-
-def _list_steps() -> list[Step]:
-    """List the steps that follow the matching: those of a run, but stable ground that was found stays."""
-    return [step._replace(function=_update_ground) if step.name == "ground" else step for step in STEPS_AFTER_MATCHING]
-
-
-def _update_ground(config: RunConfig, raw: xr.Dataset) -> None:
-    """Determine the stable ground again from all pairs, unless it was derived from the old matches.
-
-    Ground that follows only from outlines is tested again, because it may turn out to move once there are more pairs.
-    """
-    if not has_settled_ground(config, raw):
-        find_and_save_ground(config, raw)

@@ -32,8 +32,8 @@ class Drift(NamedTuple):
 
     velocity: complex = 0j
     """East + i north [px/day]; 0 unless it is significant, and a pair of typical baseline resolves it."""
-    max_speed: float = np.inf
-    """The upper bound of its speed [px/day]. Two scenes give none."""
+    max_px: float = np.inf
+    """The upper bound of its displacement in a pair of typical baseline. Two scenes give none."""
     is_motion: bool = False
     """True if the ground moves: it drifts by more than a pixel in the period, or in a year of a longer one."""
 
@@ -84,10 +84,13 @@ def measure_drift(offsets: Complex, first: NDArray[Any], second: NDArray[Any], d
     # The F test of two parameters against 2 * dof residuals has this closed form.
     margin = float(np.sqrt(residual / (time @ time) * (_CHANCE ** (-1 / dof) - 1)))
     speed = abs(velocity)
-    if speed <= margin or speed * np.sqrt(np.mean(days**2)) <= NEGLIGIBLE_PX:
-        return Drift(max_speed=speed + margin)
+    typical_days = float(np.sqrt(np.mean(days**2)))
+    # A misplaced scene widens the margin, but not the second bound: offsets cannot hide half the motion in most pairs.
+    max_px = min(speed + margin, 2 * float(np.median(np.abs(offsets) / days))) * typical_days
+    if speed <= margin or speed * typical_days <= NEGLIGIBLE_PX:
+        return Drift(max_px=max_px)
     travel = speed * min(float(np.ptp(time)), grid.YEAR_DAYS)
-    return Drift(velocity, speed + margin, is_motion=travel > MOTION_THRESHOLD_PX)
+    return Drift(velocity, max_px, is_motion=travel > MOTION_THRESHOLD_PX)
 
 
 def measure_removed_drift(corrected: xr.Dataset) -> Drift:

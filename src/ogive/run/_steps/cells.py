@@ -16,7 +16,7 @@ from scipy import ndimage
 from shapely.geometry.base import BaseGeometry
 
 from ... import flags
-from ...clean._ground.find import HALF_CHIP_PX, MAX_CELLS
+from ...clean._ground.parts import HALF_CHIP_PX, MAX_CELLS
 from ...core import grid as grids
 from ...core import ground, provenance
 from ...core._advice import advise

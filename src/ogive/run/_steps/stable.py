@@ -12,8 +12,8 @@ import numpy as np
 import xarray as xr
 
 from ...clean import correct
-from ...clean._ground.find import HALF_CHIP_PX
 from ...clean._ground.outlined import check_outlined_ground
+from ...clean._ground.parts import HALF_CHIP_PX
 from ...core import grid as grids
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._runtime.quiet import suppress_log
@@ -160,34 +160,19 @@ def load_ground(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
     Otherwise return the ground that follows from the outlines, or None if they give none.
     """
     outlined = mask_outlined_ground(config, grid)
-    saved = _read_ground(config, grid, outlined)
-    return outlined if saved is None else saved
-
-
-def has_settled_ground(config: RunConfig, grid: xr.Dataset) -> bool:
-    """Return True if the run's stable ground is final, because the matches chose it in a search or after a failed test.
-
-    Ground that has passed its test is not final, because it may still fail with more pairs.
-    """
-    saved = _read_ground(config, grid, mask_outlined_ground(config, grid))
-    return saved is not None and bool(saved.attrs.get("reason") or saved.attrs.get("doubt"))
-
-
-def _read_ground(config: RunConfig, grid: xr.Dataset, outlined: xr.DataArray | None) -> xr.DataArray | None:
-    """Read the saved stable ground; None if there is none, or if it was derived from another mask than `outlined`."""
     if not examines_ground(config):
-        return None
+        return outlined
     path = as_path(config.output) / STABLE
     content = read_file(path)
     if content is None:
-        return None
+        return outlined
     with wrap_parse_errors(f"file {path}", ParameterError), np.load(BytesIO(content)) as saved:
         values = saved["mask"]
         attrs = {name: str(saved[name]) for name in _SAVED_ATTRIBUTES if name in saved}
         moving = {"moving": (("y", "x"), saved["moving"])} if attrs.get("doubt") else {}
     checksum = None if outlined is None else _hash_mask(outlined)
     if attrs.get("outlines") != checksum:
-        return None
+        return outlined
     geobox = grids.geobox_of(grid)
     if values.shape != tuple(geobox.shape):
         raise MaskError(str(path), rule=f"must have {tuple(geobox.shape)} cells", value=values.shape, fix="delete it")

@@ -9,8 +9,8 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ....clean._ground.drift import Drift, measure_drift
-from ....clean._ground.find import choose_pairs
 from ....clean._ground.outlined import check_outlined_ground
+from ....clean._ground.parts import choose_pairs
 from ....clean._ground.register import COLUMNS, MIN_COUNT, PLANE, VARIABLES, GroundCells, register_pairs
 from ....clean._ground.rigid import largest_offsets
 from ....clean.correct import FLOOR_M
