@@ -47,11 +47,6 @@ CORRELATION_PAIRS = 16
 """Number of pairs to which the spatial correlation is fitted."""
 MIN_OFFSET_PX = 0.05
 """Smallest offset on corrected ice that counts as misregistration [px]: a change in the flow can mimic as much."""
-MIN_CALIBRATION_IMAGES = 6
-"""Fewest images for calibrating the errors on ice, where the ice shows larger offsets than the rock.
-
-With so many, the fit of the flow absorbs little of the errors.
-"""
 
 _TOTAL_ERROR_DESCRIPTION = (
     "matching and registration together, sized by the scatter of stable ground, or else of the ice; "
@@ -77,8 +72,11 @@ class Rock(NamedTuple):
     corrected: NDArray[np.bool_]
     shifts: Float
     shift_errors: Float
+    scatter: Float
     scales: Float
     floors: Float
+    n_cells: int = 0
+    """The number of stable vectors in the pair that has the most."""
 
 
 class Registration(NamedTuple):
@@ -160,7 +158,7 @@ def add_registration_error(velocity: xr.Dataset) -> xr.Dataset:
             np.nan_to_num([velocity[f"{name}_stable_{field}"].values for name in COMPONENTS])
             for field in ("shift", "shift_error")
         )
-    rock = Rock(corrected, shifts, shift_errors, np.ones(shifts.shape), np.zeros(shifts.shape))
+    rock = Rock(corrected, shifts, shift_errors, shift_errors, np.ones(shifts.shape), np.zeros(shifts.shape))
     registration = estimate_registration(velocity, sample_ice(velocity).compute(), rock)
     out = apply_registration(velocity, registration, rock)
     if registration.correlation is not None:
@@ -207,31 +205,28 @@ def estimate_registration(velocity: xr.Dataset, sample: xr.Dataset | None, rock:
     # 1. The offsets.
     errors = np.stack([network.sensor_error] * 2)
     source = np.full(order.size, RegistrationSource.SENSOR, np.uint8)
-    by_rock = corrected
     if corrected.any():
         by_shifts = errors_from_shifts((rock.shifts[0] + 1j * rock.shifts[1])[order] * years, corrected, network)
         errors = np.where(corrected, rock.shift_errors[:, order] * years, by_shifts)
         source[:] = np.where(corrected, RegistrationSource.STABLE_GROUND, RegistrationSource.OTHER_PAIRS)
-        # A strip of rock does not show how well the images are registered over the ice.
-        ice_errors = None if ice is None else errors_from_ice(ice.fit, corrected, network, corrected=True)
-        if ice_errors is not None and _exceeds(ice_errors[:, corrected], errors[:, corrected], MIN_OFFSET_PX * pixel):
-            errors = np.where(corrected, np.maximum(errors, ice_errors), errors)
-            source[corrected] = RegistrationSource.ICE
-            by_rock = corrected & (network.select(corrected).degrees_of_freedom() + 1 < MIN_CALIBRATION_IMAGES)
+        if ice is not None:
+            excess = _measure_excess(ice, corrected, network, rock.scatter[:, order] * years, rock.n_cells, pixel)
+            source[(excess > errors).any(0)] = RegistrationSource.ICE
+            errors = np.maximum(errors, excess)
     elif ice is not None and (by_ice := errors_from_ice(ice.fit, ~corrected, network, corrected=False)) is not None:
         errors = by_ice
         source[:] = RegistrationSource.ICE
     if ice is not None:
-        errors = np.where(source == RegistrationSource.STABLE_GROUND, errors, widen_outlier_errors(errors, ice.fit))
+        errors = np.where(corrected, errors, widen_outlier_errors(errors, ice.fit))
     # 2. Scale and floor. The floor from withheld rock already includes an offset; that from the ice does not.
     scales = np.ones(order.size)
     floors = np.zeros(order.size)
     correlation = None
-    if ice is not None and not by_rock.all():
+    if ice is not None and not corrected.all():
         scales, floors = _calibrate_on_ice(ice, pixel)
         correlation = _correlation_on_ice(ice, scales, floors)
-    scales = np.where(by_rock, rock.scales[:, order], scales)
-    floors = np.where(by_rock, np.maximum(rock.floors[:, order] * years, errors), np.hypot(floors, errors))
+    scales = np.where(corrected, rock.scales[:, order], scales)
+    floors = np.where(corrected, np.maximum(rock.floors[:, order] * years, errors), np.hypot(floors, errors))
     inverse_order = np.argsort(order)
     return Registration(
         (errors / years)[:, inverse_order],
@@ -242,9 +237,21 @@ def estimate_registration(velocity: xr.Dataset, sample: xr.Dataset | None, rock:
     )
 
 
-def _exceeds(observed: Float, expected: Float, minimum: float) -> bool:
-    """Return True if, in either component, the median offset on the ice exceeds both `expected` and `minimum`."""
-    return bool((np.median(observed, axis=1) > np.maximum(np.median(expected, axis=1), minimum)).any())
+def _measure_excess(
+    ice: _IceFit, corrected: NDArray[np.bool_], network: OffsetNetwork, scatter: Float, n_rock: int, pixel: float
+) -> Float:
+    """Return the offsets (2, pairs) that the ice shows in corrected pairs, beyond the `scatter` of the rock [m].
+
+    A strip of rock does not show how well the images are registered over the ice. But on a small glacier, a patch of
+    snow looks like an offset too. So ice counts less if it has fewer cells than the rock.
+    """
+    offsets = errors_from_ice(ice.fit, corrected, network, corrected=True)
+    if offsets is None:
+        return np.zeros(scatter.shape)
+    offsets = offsets * np.sqrt(min(ice.cells.sizes["cell"] / max(n_rock, 1), 1))
+    explained = np.maximum(np.mean(scatter[:, corrected] ** 2, axis=1), (MIN_OFFSET_PX * pixel) ** 2)
+    observed = np.maximum(np.median(offsets[:, corrected], axis=1) ** 2, explained)
+    return np.asarray(corrected * offsets * np.sqrt(1 - explained / observed)[:, None])
 
 
 def apply_registration(velocity: xr.Dataset, registration: Registration, rock: Rock) -> xr.Dataset:

@@ -38,8 +38,6 @@ from ._parallax.step import parallax as parallax
 from ._registration import (
     COMPONENTS,
     CORRELATION_PAIRS,
-    Registration,
-    RegistrationSource,
     Rock,
     apply_registration,
     date_order,
@@ -142,8 +140,8 @@ def stable_ground(
     1.2533 sigma / sqrt(n_eff). Overlapping chips are not independent, so n_eff = n min(1, a / c), where a is the area
     of the cells per vector, and c the area of a chip (`chip_size_width`). If two halves of the ground disagree by more
     than that error, their disagreement counts instead. Scale and floor are calibrated on each half of the ground,
-    corrected by the other half, or on the ice if the ice shows offsets that the ground does not. So the errors of a
-    pair can depend on the other pairs; its velocities never do.
+    corrected by the other half. Offsets on the ice that exceed the scatter of the ground raise the registration error.
+    So the errors of a pair can depend on the other pairs; its velocities never do.
 
     Sea ice or a glacier in the mask shows as a second population of vectors. The rigid population nearest to zero is
     taken for the ground if the others lie beyond `max_offset`, or are smaller and twice as far from zero. Otherwise the
@@ -205,7 +203,7 @@ def stable_ground(
     corrected = apply_registration(corrected, registration, rock)
     if offset_drift is not None:  # it stays in the pairs that only a mean map has corrected
         corrected = add_part(corrected, OFFSETS, offset_drift * ~stationary)
-    correlation = _choose_correlation(registration, rock_sample, rock, sampled_pairs)
+    correlation = _fit_correlation_on_rock(rock_sample, rock, sampled_pairs) or registration.correlation
     if correlation is not None:
         corrected = corrected.assign_attrs(correlation.attributes())
 
@@ -265,28 +263,16 @@ def _collect_rock_estimates(statistics: dict[str, xr.Variable], stationary: NDAr
         corrected=stationary,
         shifts=stack_components("shift"),
         shift_errors=stack_components("shift_error"),
+        scatter=stack_components("error"),
         scales=stack_components("scale"),
         floors=stack_components("floor"),
+        n_cells=int(statistics["count"].max()),
     )
 
 
 def _subtract_from_sample(sample: xr.Dataset, shifts: Float) -> xr.Dataset:
     """Return vectors (mid_date, cell) less the shifts (2, mid_date) of their pairs."""
     return sample.assign({name: sample[name] - shift[:, None] for name, shift in zip(COMPONENTS, shifts, strict=True)})
-
-
-def _choose_correlation(
-    registration: Registration, rock_sample: xr.Dataset, rock: Rock, pairs: NDArray[np.intp]
-) -> Correlation | None:
-    """Return the spatial correlation of the errors, from the surface on which they were calibrated: rock or ice.
-
-    If it cannot be fitted on that surface, the other one is used. `rock_sample` holds the stable vectors of `pairs`.
-    """
-    on_ice = registration.correlation
-    if on_ice is not None and RegistrationSource.STABLE_GROUND not in registration.source:
-        return on_ice
-    on_rock = _fit_correlation_on_rock(rock_sample, rock, pairs)
-    return on_ice if on_rock is None else on_rock
 
 
 def _fit_correlation_on_rock(vectors: xr.Dataset, rock: Rock, pairs: NDArray[np.intp]) -> Correlation | None:
