@@ -26,13 +26,14 @@ PERIODS = {"all pairs": None, "one year of them": (17_300.0, 17_665.0)}
 
 
 def make_pairs(rng, period=None):
-    """Half of the pairs of 14 images in three years, with one error that all of them share."""
+    """Half of the pairs of 14 images in three years, with one error that all of them share, and two patterns."""
     days = 17_000 + np.sort(rng.choice(1000, 14, replace=False)).astype(float)
     first, second = np.triu_indices(days.size, 1)
     chosen = rng.random(first.size) < 0.5
     first, second = first[chosen], second[chosen]
     fields = {"t1": days[first], "t2": days[second], "image1": first, "image2": second}
-    return describe_pairs(fields, np.ones((2, first.size)), rng.normal(size=(1, first.size)), period=period)
+    pairs = describe_pairs(fields, np.ones((2, first.size)), rng.normal(size=(1, first.size)), period=period)
+    return pairs.assign_patterns(np.random.default_rng(1).normal(0, 0.7, (2, first.size)))
 
 
 def make_vectors(rng, *shape):

@@ -28,7 +28,7 @@ from ..core._velocity.baselines import has_vector_flags, is_screened
 from ..core._velocity.corrections import GLACIER, OFFSET, PACES, drop_vectors, has_raw_paths, read_findings
 from ..core._velocity.error_parts import REGISTRATION
 from ..core._velocity.period import read_period
-from ..core._velocity.rock_check import MAP_CHECK
+from ..core._velocity.rock_check import MAP_CHECK, STABLE_GROUND
 from ..core._velocity.vector_errors import total_error
 from ..errors import ParameterError, enough_memory
 from ._carried_map import inherit_doubts, read_carried_ice, read_carried_map
@@ -40,6 +40,7 @@ from ._mean_fit.blocks import CellFitter, Layers
 from ._mean_fit.model import Fits, Indices, Mask
 from ._mean_fit.pairs import describe_pairs
 from ._mean_fit.passes import REACH_CELLS, Ground, PeriodErrors, Variables, estimate_map
+from ._mean_fit.patterns import choose_rock_cells, estimate_patterns
 from ._mean_fit.period import restrict_to_period
 from ._mean_fit.shared import Sample, estimate_shared, renumber
 from ._on_rock import check_and_widen_map
@@ -118,9 +119,9 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None, when: When = None) -> xr.
 
     Notes
     -----
-    A value depends on the pairs within 10 cells, and on a fixed sample of cells that gives offsets and paces; never on
-    chunks. An error also depends on all stable ground. Where only pairs of one season saw the ice, it includes 15 % of
-    the speed for other seasons.
+    A value depends on the pairs within 10 cells, on a fixed sample of cells that gives offsets and paces, and on one of
+    the stable ground that weights the pairs; never on chunks. An error also depends on all stable ground. Where only
+    pairs of one season saw the ice, it includes 15 % of the speed for other seasons.
 
     Examples
     --------
@@ -231,8 +232,13 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
         layers = layers.compute()
     survey = _survey_cells(layers)
     fitter = _make_fitter(pairs, order, scales.pixel)
+    is_ice = (glacier > 0) & (ice is not None)
 
-    # 1. A sample of cells gives the offsets and the paces.
+    # 1. A sample of the rock shows which pairs err together. Another sample gives the offsets and the paces.
+    if STABLE_GROUND in velocity:
+        rock = choose_rock_cells((velocity[STABLE_GROUND].transpose("y", "x").values == 1) & ~is_ice)
+        patterns = estimate_patterns(fitter.read_vectors(_read_sample(layers, order, *rock)), fitter.pairs.years)
+        fitter = replace(fitter, pairs=fitter.pairs.assign_patterns(patterns))
     # A few cells cannot tell an offset from a change of speed.
     is_free = find_uncorrected(pairs)[order] & (np.count_nonzero(survey.n_vectors) >= MIN_CELLS)
     needs_offsets = bool(is_free.any())
@@ -270,7 +276,7 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
     _mark_gaps(maps, survey)
 
     # 3. The stable ground shows whether the errors are large enough.
-    check = check_and_widen_map(maps, velocity, is_ice=(glacier > 0) & (ice is not None))
+    check = check_and_widen_map(maps, velocity, is_ice)
     check = inherit_doubts(maps, velocity, check)
 
     # 4. The arrays become a dataset.

@@ -59,6 +59,8 @@ class _TypicalNoise(NamedTuple):
     """The whole stated variance."""
     matching: float
     """The part that is not due to the offsets of whole images."""
+    pattern_share: float
+    """The share of the stated variance that is in `Pairs.patterns`. They replace as much of the assumed errors."""
 
 
 class _Solution(NamedTuple):
@@ -237,14 +239,16 @@ def _measure_typical_noise(cell: Cell, n: int, pairs: Pairs) -> _TypicalNoise:
     sum_of_weights = 0.0
     sum_of_logs = 0.0
     sum_of_shares = 0.0
+    sum_explained = 0.0
     for k in range(n):
         variance = cell.stated_variance[k]
         matching_xy = (cell.vx_variance[k] + cell.vy_variance[k]) * pairs.years[cell.pair[k]] ** 2
         sum_of_weights += 1 / variance
         sum_of_logs += math.log(variance) / variance
         sum_of_shares += matching_xy / (2 * variance**2)
+        sum_explained += min(pairs.pattern_variance[cell.pair[k]] / variance, 1.0) / variance
     total = math.exp(sum_of_logs / sum_of_weights)
-    return _TypicalNoise(total=total, matching=total * sum_of_shares / sum_of_weights)
+    return _TypicalNoise(total, total * sum_of_shares / sum_of_weights, sum_explained / sum_of_weights)
 
 
 @njit(**JIT)
@@ -254,8 +258,8 @@ def _build_model(
     """Return the sizes of the errors that the pairs of a cell share, given its noise and its flow so far."""
     squared_speed = square(flow)
     return Model(
-        image_variance=MAP_IMAGE_SHARE * noise.total / 2,
-        sun_variance=min(noise.matching, (SUN_PX * pixel) ** 2),
+        image_variance=max(MAP_IMAGE_SHARE - noise.pattern_share, 0.0) * noise.total / 2,
+        sun_variance=(1 - noise.pattern_share) * min(noise.matching, (SUN_PX * pixel) ** 2),
         bias=min(BIAS_PX * pixel, BIAS_FRACTION * math.sqrt(noise.matching)),
         season_variance=SEASON_YEARS**2 * squared_speed,
         unsteady_fraction=unsteady_fraction,

@@ -195,8 +195,9 @@ def _predict_variances(
     """Return the variances of the cell's pair k, in which the ice is expected to move by `motion` [m]."""
     p = cell.pair[k]
     stated = cell.stated_variance[k]
-    of_match = max(stated - 2 * model.image_variance, MIN_PAIR_SHARE * stated)
-    noise = of_match + 2 * model.image_variance + model.sun_variance * pairs.sun[p] ** 2
+    of_images = 2 * model.image_variance + pairs.pattern_variance[p]
+    of_match = max(stated - of_images, MIN_PAIR_SHARE * stated)
+    noise = of_match + of_images + model.sun_variance * pairs.sun[p] ** 2
     of_flow = flow_variance * cell.travel[k] ** 2
     # The ice itself departs from its mean flow in three ways.
     of_changes = (model.unsteady_fraction * motion) ** 2

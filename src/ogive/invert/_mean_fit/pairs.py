@@ -28,6 +28,10 @@ class Pairs(NamedTuple):
     """(2, pairs): 1 sigma of the offset that remains between the images, along x and y [m]."""
     shared: Float
     """(errors, pairs): each row is an error that a group of pairs shares, as the displacement that 1 sigma adds [m]."""
+    patterns: Float
+    """(patterns, pairs): like `shared`, for errors that differ from place to place, and are part of the stated ones."""
+    pattern_variance: Float
+    """The variance that all `patterns` give the pair [m2]."""
     sun: Float
     """The change of the sun's height between the images, which is 2 from winter to summer; 0 for radar."""
     season_cosine: Float
@@ -60,6 +64,11 @@ class Pairs(NamedTuple):
     def registration_variance(self) -> Float:
         """The variance of the offset that remains, as the mean of x and y [m2]."""
         return np.asarray((self.registration**2).mean(0))
+
+    def assign_patterns(self, patterns: Float) -> "Pairs":
+        """Return the pairs with these `patterns`."""
+        patterns = np.array(patterns, np.float64, order="C")
+        return self._replace(patterns=patterns, pattern_variance=(patterns**2).sum(0))
 
     def select(self, indices: Indices) -> "Pairs":
         """Return some of the pairs. The images keep their numbers and intervals."""
@@ -116,6 +125,8 @@ def describe_pairs(
         image2=images[len(t1) :],
         registration=np.ascontiguousarray(registration * years, np.float64),
         shared=np.ascontiguousarray(shared * years, np.float64),
+        patterns=np.zeros((0, len(t1))),
+        pattern_variance=np.zeros(len(t1)),
         sun=np.where(is_radar, 0.0, wave_change.real),
         season_cosine=season.real.copy(),
         season_sine=season.imag.copy(),

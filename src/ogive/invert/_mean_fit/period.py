@@ -62,7 +62,7 @@ def restrict_to_period(
     pairs = describe_pairs(fields, old.registration / old.years, old.shared / old.years, period=(period[0], period[1]))
     scaled = tuple(_add_missed(_scale_pace(pace, period, image_times), t1.min(), t2.max(), is_free) for pace in paces)
     changes = np.array([np.zeros(len(t1)), *(pace.measure_change(t1, t2) for pace in scaled)])
-    pairs = pairs._replace(sun=old.sun, gained=changes * old.years)
+    pairs = pairs._replace(sun=old.sun, gained=changes * old.years).assign_patterns(old.patterns)
     outside_fractions = np.array([1.0, *(_measure_other_years(pace, period, t1.min(), t2.max()) for pace in scaled)])
     errors = []
     for pace, scaled_pace in zip(paces, scaled, strict=True):

@@ -96,8 +96,9 @@ def classify(
     """Return the probabilities that the displacements of a cell are good, and that they are stuck."""
     travel = compute_travel(track, pairs)
     motion = abs(known.flow) * travel
-    of_match = np.maximum(stated_variance - 2 * sizes.image_variance, model.MIN_PAIR_SHARE * stated_variance)
-    noise = of_match + 2 * sizes.image_variance + sizes.sun_variance * pairs.sun**2
+    of_images = 2 * sizes.image_variance + (pairs.patterns**2).sum(0)
+    of_match = np.maximum(stated_variance - of_images, model.MIN_PAIR_SHARE * stated_variance)
+    noise = of_match + of_images + sizes.sun_variance * pairs.sun**2
     of_ice = (
         (sizes.unsteady_fraction * motion) ** 2
         + sizes.season_variance * (pairs.season_cosine**2 + pairs.season_sine**2)
@@ -169,6 +170,7 @@ def _weigh_pairs(track: Track, precision: Float, pairs: Pairs, sizes: Model) -> 
         + sizes.season_variance * season.T @ season
         + sizes.outside_variance * outside.T @ outside
         + pairs.shared.T @ pairs.shared
+        + pairs.patterns.T @ pairs.patterns
     )
     return np.asarray(np.linalg.solve(covariance, travel), np.float64)
 

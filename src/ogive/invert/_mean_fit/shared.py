@@ -36,11 +36,11 @@ from .sample import Classed, Flow, compute_robust_weights, pool_pairs
 
 _MOVING_SIGMAS = 2.5
 """A cell informs its glacier's speed history only if its speed exceeds this many sigmas."""
-_MIN_TRAVEL_PX = 2.0
+MIN_TRAVEL_PX = 2.0
 """A glacier's speed history is trusted only if its ice travels this far from the first image to the last. Snow and
 shadows shift rock by a pixel or more, and not steadily."""
 _MAX_FALSE_TRAVEL_PX = 4.0
-"""If most moving cells travel less, their motion may be false. It is twice `_MIN_TRAVEL_PX`, as a margin."""
+"""If most moving cells travel less, their motion may be false. It is twice `MIN_TRAVEL_PX`, as a margin."""
 _PATCH_RADIUS_PX = 64.0
 """The distance up to which cells share a false motion: two chips."""
 _OFFSET_ITERATIONS = 6
@@ -171,7 +171,7 @@ def _fit_paces(
         pace = fit_pace(pooled, fields, period, short_only=short_only)
         if pace is None:
             continue
-        has_travelled = pooled.speed >= _MIN_TRAVEL_PX * pixel_speed
+        has_travelled = pooled.speed >= MIN_TRAVEL_PX * pixel_speed
         paces[number] = pace if has_travelled else replace(pace, trust=0.0)
     return paces
 
@@ -202,7 +202,7 @@ def _pool_outline(cells: Classed, pairs: Pairs, position: Complex, pixel_speed: 
     pace = 1 + pooled.gained / pairs.years
     error = pooled.precision**-0.5 / pairs.years
     speed = float(np.average(np.abs(flow.mean), weights=influence))
-    if speed >= _MIN_TRAVEL_PX * pixel_speed:  # a slower pace is not trusted, whatever its error
+    if speed >= MIN_TRAVEL_PX * pixel_speed:  # a slower pace is not trusted, whatever its error
         overcount = independent_share / _measure_independence(flow, position, pixel_speed)
         error = error * np.sqrt(max(overcount, 1))
     return Pooled(pace, error, speed)

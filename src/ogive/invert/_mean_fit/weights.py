@@ -106,16 +106,23 @@ def _multiply_covariance(cell: Cell, n: int, pairs: Pairs, model: Model, scratch
             + model.season_variance * (on_cosine * pairs.season_cosine[p] + on_sine * pairs.season_sine[p])
             + model.outside_variance * (on_before * pairs.before[p] + on_after * pairs.after[p])
         )
-    for group in range(len(pairs.shared)):
-        pattern = pairs.shared[group]
-        on_pattern = project(cell, n, direction, pattern)
-        for k in range(n):
-            product[k] += on_pattern * pattern[cell.pair[k]]
+    _add_patterns(cell, n, pairs.shared, scratch)
+    _add_patterns(cell, n, pairs.patterns, scratch)
 
     scalar_product = 0.0
     for k in range(n):
         scalar_product += direction[k] * product[k]
     return scalar_product
+
+
+@njit(**JIT)
+def _add_patterns(cell: Cell, n: int, patterns: Float, scratch: Scratch) -> None:
+    """Add to `scratch.cg_product` the terms of errors (errors, pairs) that each have a variance of 1."""
+    for row in range(len(patterns)):
+        pattern = patterns[row]
+        on_pattern = project(cell, n, scratch.cg_direction, pattern)
+        for k in range(n):
+            scratch.cg_product[k] += on_pattern * pattern[cell.pair[k]]
 
 
 @njit(**JIT)

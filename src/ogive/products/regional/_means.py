@@ -32,7 +32,7 @@ from ...invert._mean_fit.passes import MIN_ANNUAL_MONTHS, REACH_CELLS, Ground, P
 from ...invert._mean_fit.period import MIN_OWN_MONTHS, restrict_to_period
 from ...invert._pace.curve import Pace
 from ...invert._pairs import split_pair_errors
-from ._registration.table import ShiftSource
+from ._registration.table import PATTERN, ShiftSource
 from ._vectors import REGISTRATION_ERRORS
 from .layout import VARIABLES, Quality, Values
 
@@ -230,7 +230,8 @@ def make_fitter(pairs: pd.DataFrame) -> CellFitter:
     registration, lasting_errors = split_pair_errors(pairs, len(pairs))
     jumps = list_jumps(pairs[list(GEOMETRIES)].to_numpy().T, fields["t2"] - fields["t1"])
     shared = np.vstack([jumps, lasting_errors])
-    described = describe_pairs(fields, registration, shared[shared.any(1)])
+    patterns = np.nan_to_num(pairs.filter(regex=f"^{PATTERN}").sort_index(axis=1).to_numpy(np.float64).T)
+    described = describe_pairs(fields, registration, shared[shared.any(1)]).assign_patterns(patterns[patterns.any(1)])
     stated_registration = np.nan_to_num(pairs[REGISTRATION_ERRORS].to_numpy(np.float64).T)
     stated_common = np.sqrt(stated_registration**2 + (jumps**2).sum(0))
     return CellFitter(described, stated_common, np.zeros(len(pairs), np.complex64), fields["pixel"])

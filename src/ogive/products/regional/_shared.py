@@ -1,4 +1,4 @@
-"""Finish the registration of a unit as a run's mean map does: with the offsets of its images, and the paces."""
+"""Finish the registration of a unit as a run's mean map does: with patterns of errors, offsets, and paces."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -12,6 +12,7 @@ from ...core._storage import storage_of
 from ...invert._mean_fit.blocks import CellFitter
 from ...invert._mean_fit.offsets import Offsets
 from ...invert._mean_fit.paced_offsets import fit_offset_speed
+from ...invert._mean_fit.patterns import choose_rock_cells, estimate_patterns
 from ...invert._mean_fit.shared import Sample, estimate_shared, renumber
 from ...invert._outlines import MIN_CELLS, draw_sample
 from ...invert._pace.curve import Pace
@@ -20,7 +21,7 @@ from ._matches import Matches, open_matches
 from ._means import make_fitter, read_fields
 from ._registration.cleaning import DEFAULT_CLEANING, Cleaner
 from ._registration.neighbours import complete_table
-from ._registration.table import COMPONENTS, REGISTRATION, ShiftSource, evaluate_planes, write_table
+from ._registration.table import COMPONENTS, PATTERN, REGISTRATION, ShiftSource, evaluate_planes, write_table
 from ._vectors import Vectors, correct_across_orbits, tabulate_pairs
 from .ownership import UnitArea
 
@@ -69,6 +70,9 @@ def register_unit(
     for k in "12":
         table[f"epoch{k}"] = [epochs.get(scene, "") for scene in matches.pairs[f"image_id{k}"].values]
     pairs = tabulate_pairs(matches, Cleaner(output, area.name, table, DEFAULT_CLEANING)).sort_values(["t1", "t2"])
+    patterns = _tabulate_patterns(matches, pairs, is_rock, area.name)
+    table = table.join(patterns)
+    pairs = pairs.join(patterns)
     period = np.array([str(years[0]), str(years[-1] + 1)], "M8[D]").astype(np.float64) if years else None
     offsets, pace_map, paces = _estimate(matches, pairs, np.maximum(outline, 0), (is_rock | is_ice) & ~is_water, period)
     if np.isfinite(offsets.of_images).any():
@@ -78,6 +82,17 @@ def register_unit(
     checksum += write_glaciers(output, area.name, Glaciers(pace_map, tuple(paces), is_rock))
     sources = np.bincount(table["stable_shift_flag"], minlength=len(ShiftSource)).tolist()
     return {"checksum": checksum, "sources": sources}
+
+
+def _tabulate_patterns(matches: Matches, pairs: pd.DataFrame, is_rock: Mask, unit: str) -> pd.DataFrame:
+    """Return the patterns in which the pairs err together on rock, a column each. No other unit shares these names."""
+    if not is_rock.any():
+        return pd.DataFrame(index=pairs.index)
+    fitter = make_fitter(pairs)
+    cells = choose_rock_cells(is_rock)
+    rock = _read_sample(matches, pairs, fitter, cells, np.zeros_like(cells[0]))
+    patterns = estimate_patterns(rock.vectors, fitter.pairs.years)
+    return pd.DataFrame({f"{PATTERN}{k}_{unit}": pattern for k, pattern in enumerate(patterns)}, pairs.index)
 
 
 def _estimate(

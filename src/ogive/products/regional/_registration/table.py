@@ -12,6 +12,7 @@ Velocities and their errors are in meter/year, and positions in units of the uni
     vx_error, vy_error            the error of a vector for which the kernel has none
     sensor_error                  the typical misregistration of such scenes
     common_error                  the part of that error from a steady drift of offsets that were found on the ice
+    pattern0_<unit> ...           the errors that pairs share on rock, as in `Pairs.patterns` [m]
 """
 
 from enum import IntEnum
@@ -36,6 +37,8 @@ from .._tasks import put_if_changed
 COMPONENTS = ("vx", "vy")
 ROCK, REGISTRATION = "rock.csv", "registration.csv"
 """Files of a unit: what its own stable ground shows, and the final table."""
+PATTERN = "pattern"
+"""The start of the names of the columns with patterns."""
 _TEXT_COLUMNS = ("platform1", "platform2", "epoch1", "epoch2")
 
 
