@@ -174,7 +174,9 @@ def make_map(speed, error):
     }
     layers = {name: (("y", "x"), np.broadcast_to(values, speed.shape)) for name, values in layers.items()}
     layers["flag"] = ("y", "x"), np.where(np.isnan(speed), og.flags.TOO_FEW_PAIRS, 0).astype(np.uint16)
-    return xr.Dataset(layers, og.grid.georeference(box)), box.extent.geom
+    layers["count"] = ("y", "x"), np.full(speed.shape, 10)
+    period = {"time_coverage_start": "2020-01-01", "time_coverage_end": "2021-01-01"}
+    return xr.Dataset(layers, og.grid.georeference(box), period), box.extent.geom
 
 
 @pytest.mark.parametrize("is_ice", [True, False])

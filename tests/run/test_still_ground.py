@@ -19,15 +19,14 @@ pytestmark = pytest.mark.slow
 GLACIER = shapely.box(500_000, 7_000_000 - 38 * 80, 506_400, 7_000_000 - 23 * 80)
 
 
-@pytest.mark.parametrize("is_ice", [True, False])
-def test_the_fastest_ice_is_named_only_if_it_is_faster_than_the_fastest_rock(is_ice):
+def test_the_fastest_ice_is_named_only_if_it_is_faster_than_the_fastest_rock():
     patch = ICE & (abs(COLUMN - 40) < 5)
     still, flowing = (make_map(make_pairs(make_patches(25.0) + patch * speed / PER_YEAR)) for speed in (80, 200))
-    assert np.isfinite(measure_speed(still.drop_vars("still_ground"), GLACIER, is_ice=is_ice).v_fastest)
-    speed = measure_speed(still, GLACIER, is_ice=is_ice)
+    assert np.isfinite(measure_speed(still.drop_vars("still_ground"), GLACIER, is_ice=True).v_fastest)
+    speed = measure_speed(still, GLACIER, is_ice=True)
     assert np.isnan(speed.v_fastest)
-    assert describe_speed(speed, has_outlines=is_ice).endswith("than the stable ground seems to")
-    assert measure_speed(flowing, GLACIER, is_ice=is_ice).v_fastest == pytest.approx(200, abs=60)
+    assert describe_speed(speed, has_outlines=True).endswith("than the stable ground seems to")
+    assert measure_speed(flowing, GLACIER, is_ice=True).v_fastest == pytest.approx(200, abs=60)
 
 
 def test_the_summary_and_the_methods_give_the_scatter_on_rock():
@@ -76,6 +75,8 @@ def test_a_snowy_mountain_gets_no_glacier(data, name):
     for text in (result.report.read_text("utf-8"), og.methods(result).text):
         assert "the mean map had a root mean square speed" in text
         assert "the time series had a root mean square speed" in text
+    on_ice = result.open_map()["v"].where(og.masks.ice(ice, pairs))
+    assert np.sqrt((on_ice**2).mean()) < {"clear": 25, "nir": 38}[name], "32 and 40 if the rock does not weight pairs"
     for dataset in (result.open_map(), result.open_series()):
         sigmas = abs(dataset["vy"] / dataset["vy_error"]).where(og.masks.ice(ice, dataset))
         assert (sigmas < 1.96).sum() / sigmas.count() > 0.88

@@ -21,7 +21,7 @@ def check_scaling_out(notebook: Any, where: str, output: str) -> None:
     assert said(notebook, "cluster.connect").endswith("2 workers, 2 threads\n")  # a slow start is announced before
     # As without a cluster, in docs/first-map.md.
     (fastest,) = re.findall(r"Speed: +(\d+) ± \d+ m/yr", said(notebook, "og.measure"))
-    assert abs(int(fastest) - 4583) < 80
+    assert abs(int(fastest) - 7414) < 80
     assert "data:image/png" in cells[-2].outputs[-1]["data"]["text/html"]
     n_cells, percentile_99 = map(int, re.findall(r"(\d+) (?:cells|m/yr)", said(notebook, "xr.open_zarr")))
     assert n_cells > 25_000

@@ -12,6 +12,7 @@ import pandas as pd
 import shapely
 import xarray as xr
 from numpy.typing import NDArray
+from odc.geo.geobox import GeoBox
 from rasterio import features
 from shapely.geometry.base import BaseGeometry
 
@@ -20,7 +21,6 @@ from ..areas._means import MAYBE_STUCK_NOTE, MIN_COVER
 from ..core import grid, ground, provenance
 from ..core._runtime.quiet import suppress_log
 from ..core._runtime.words import format_count, format_percent
-from ..core._velocity.rock_check import STILL_GROUND
 from ..cube import masks
 from ..cube._bands import PREFIX
 from ..invert._mean_fit.passes import Remark
@@ -29,21 +29,16 @@ from ..scenes.gazetteer import whereabouts
 from ..track.ladder import describe_baselines
 from ..view._significance import find_significant
 from ._change import SpeedHistory, describe_change, read_histories
+from ._fastest import SIGMAS, measure_fastest
 from ._paper.data import name_sensor
 from ._paper.phrases import join
 from ._steps.period import describe_borrowed
 from ._trunk import Trunk
 from .report import format_value
 
-FASTEST_SHARE = 0.05
-"""The share of the ice that is reported as "the fastest ice". It is large enough for a median that resists false
-matches."""
 _MIN_MOVING_CELLS = 25
-"""Least number of cells with a significant speed for a run without outlines to report motion. Fewer may be one false
+"""Least number of cells with a significant speed for a run without outlines to report a change. Fewer may be one false
 match that neighbouring chips share."""
-_SIGMAS = 2.0
-"""A mean speed is significant above this many standard errors. Otherwise the mean plus this many standard errors is
-reported as an upper bound."""
 _SEASON_DAYS = 270
 """Length of period above which the summary reports values that cover only one season [day]. Readers would take the mean
 of such a period for an annual mean."""
@@ -62,8 +57,7 @@ class Speed(NamedTuple):
     v, v_error : float
         The mean of the outlined ice and its error (1 sigma); NaN without outlines, or below a cover of one half.
     v_fastest, v_fastest_error : float
-        The median speed and error of the fastest twentieth of the ice, if its motion is significant, and clearly faster
-        than the same twentieth of the rock. For a well-known outlet without outlines, those of the point on its trunk.
+        As in `Fastest`. For a well-known outlet without outlines, those of the point on its trunk.
     cover : float
         The measured share of the ice; without outlines, of the area.
     area : float
@@ -73,8 +67,10 @@ class Speed(NamedTuple):
         With a note, the mean is a lower bound.
     contradiction : str
         A clause on the cells that their own shortest pairs contradict, if these matter to the whole run; else "".
-    is_like_rock : bool
-        True if the fastest ice seems to move, but is not named, because the rock seems to move nearly as fast.
+    is_like_rock, upper_bound
+        As in `Fastest`.
+    position : str
+        Where the fastest patch lies, in words; "" with outlines.
     """
 
     v: float
@@ -86,6 +82,8 @@ class Speed(NamedTuple):
     stuck: str = ""
     contradiction: str = ""
     is_like_rock: bool = False
+    upper_bound: float = np.nan
+    position: str = ""
 
 
 def measure_speed(mean: xr.Dataset, place: BaseGeometry, *, is_ice: bool) -> Speed:
@@ -96,21 +94,21 @@ def measure_speed(mean: xr.Dataset, place: BaseGeometry, *, is_ice: bool) -> Spe
     geobox = grid.geobox_of(mean)
     polygon = gpd.GeoSeries([place], crs=str(geobox.crs))
     inside = masks.rasterize(polygon, geobox)
-    speed = mean["v"].values
-    error = mean["v_error"].values
-    is_measured = inside & np.isfinite(speed) & ~flags.has(mean["flag"].values, flags.INTERPOLATED)
-    is_moving = is_measured & find_significant(speed, error)
-    candidates = is_measured if is_ice else is_moving & (is_moving.sum() >= _MIN_MOVING_CELLS)
-    v_fastest, v_fastest_error = _measure_fastest(speed, error, candidates, is_moving)
-    v_rock = _measure_fastest_rock(mean, None if is_ice else is_moving)
-    is_like_rock = bool(v_fastest - _SIGMAS * v_fastest_error <= v_rock)
-    if is_like_rock:
-        v_fastest = v_fastest_error = np.nan
+    is_measured = inside & np.isfinite(mean["v"].values) & ~flags.has(mean["flag"].values, flags.INTERPOLATED)
+    fastest = measure_fastest(mean, is_measured, is_ice=is_ice)
     if not is_ice:
         n_cells = max(int(inside.sum()), 1)
-        area = n_cells * ground.pixel_size(geobox) ** 2
-        cover = is_measured.sum() / n_cells
-        return Speed(np.nan, np.nan, v_fastest, v_fastest_error, cover, area, is_like_rock=is_like_rock)
+        return Speed(
+            v=np.nan,
+            v_error=np.nan,
+            v_fastest=fastest.v,
+            v_fastest_error=fastest.v_error,
+            cover=is_measured.sum() / n_cells,
+            area=n_cells * ground.pixel_size(geobox) ** 2,
+            is_like_rock=fastest.is_like_rock,
+            upper_bound=fastest.upper_bound,
+            position="" if fastest.position is None else _describe_position(*fastest.position, geobox),
+        )
 
     with suppress_log():  # the notes of the run already contain these warnings
         row = areas.table(mean, polygon, min_cover=0).iloc[0]
@@ -118,52 +116,26 @@ def measure_speed(mean: xr.Dataset, place: BaseGeometry, *, is_ice: bool) -> Spe
     return Speed(
         v=float(row["v"]) if has_mean else np.nan,
         v_error=float(row["v_error"]) if has_mean else np.nan,
-        v_fastest=v_fastest,
-        v_fastest_error=v_fastest_error,
+        v_fastest=fastest.v,
+        v_fastest_error=fastest.v_error,
         cover=float(row["cover"]),
         area=float(row["area"]),
         stuck=next((part for part in row["note"].split("; ") if MAYBE_STUCK_NOTE in part), ""),
-        is_like_rock=is_like_rock,
+        is_like_rock=fastest.is_like_rock,
     )
 
 
-def _select_fastest(speed: NDArray[np.floating], error: NDArray[np.floating]) -> NDArray[np.intp]:
-    """Return the indices of the fastest twentieth of some cells.
-
-    Cells are ranked by their speed minus twice its error, so that noisy cells are not mistaken for fast ones.
-    """
-    order = np.argsort(_SIGMAS * error - speed, kind="stable")
-    return order[: int(np.ceil(FASTEST_SHARE * len(order)))]
-
-
-def _measure_fastest(
-    speed: NDArray[np.floating], error: NDArray[np.floating], ice: NDArray[np.bool_], is_moving: NDArray[np.bool_]
-) -> tuple[float, float]:
-    """Return the median speed and error of the fastest cells of `ice`; NaN if most of them do not clearly move."""
-    fastest = _select_fastest(speed[ice], error[ice])
-    if not fastest.size or is_moving[ice][fastest].mean() < 0.5:
-        return np.nan, np.nan
-    return float(np.median(speed[ice][fastest])), float(np.median(error[ice][fastest]))
-
-
-def _measure_fastest_rock(mean: xr.Dataset, is_moving: NDArray[np.bool_] | None) -> float:
-    """Return the median speed of the fastest cells of a map's still ground; NaN if it was not checked on any.
-
-    Selecting the fastest cells finds a speed in any noise. Ice that stands still exceeds this one half of the time.
-    Without outlines the fastest ice is selected among the cells of `is_moving`, and so is the rock if it has enough.
-    """
-    if STILL_GROUND not in mean:
-        return np.nan
-    is_still = mean[STILL_GROUND].values == 1
-    if is_moving is not None and (is_still & is_moving).sum() >= _MIN_MOVING_CELLS:
-        is_still &= is_moving
-    speed = mean["v"].values[is_still]
-    return float(np.median(speed[_select_fastest(speed, mean["v_error"].values[is_still])]))
+def _describe_position(x: float, y: float, geobox: GeoBox) -> str:
+    """Write the latitude and longitude of a point on a grid, or its x and y if the grid has no georeference."""
+    if ground.is_picture_grid(geobox):
+        return f"x = {x:g}, y = {y:g}"
+    point = gpd.GeoSeries([shapely.Point(x, y)], crs=str(geobox.crs)).to_crs(4326).iloc[0]
+    return _format_position(point, decimals=3)
 
 
 def tabulate_speed(speed: Speed) -> pd.DataFrame:
     """Return the speed as a table of one row, for `RunResult.tables`."""
-    table = pd.DataFrame([speed._asdict()]).drop(columns=["stuck", "contradiction", "is_like_rock"])
+    table = pd.DataFrame([speed._asdict()])[["v", "v_error", "v_fastest", "v_fastest_error", "cover", "area"]]
     table.attrs["units"] = dict.fromkeys(("v", "v_error", "v_fastest", "v_fastest_error"), "m/yr") | {"area": "m2"}
     return table
 
@@ -230,7 +202,7 @@ def summarize(
 
 def _has_motion(speed: Speed) -> bool:
     """Return True if the headline states that some ice moves. Nothing else can have changed its speed."""
-    return bool(np.isfinite(speed.v_fastest) or speed.v > _SIGMAS * speed.v_error)
+    return bool(np.isfinite(speed.v_fastest) or speed.v > SIGMAS * speed.v_error)
 
 
 def list_histories(
@@ -295,8 +267,17 @@ def describe_speed(speed: Speed, *, has_outlines: bool) -> str:
     if has_mean:
         average = f"{_describe_average(speed)} on average"
         return f"{average}, {fastest}" if is_moving else f"{average}; no single cell moves by clearly more than {noise}"
-    text = f"{fastest} that was measured" if is_moving else f"no cell moves by clearly more than {noise}"
-    return f"{text}; too little was measured for a mean" if has_outlines else text
+    if has_outlines:
+        text = f"{fastest} that was measured" if is_moving else f"no cell moves by clearly more than {noise}"
+        return f"{text}; too little was measured for a mean"
+    if is_moving:
+        return f"{fastest} that was measured, at {speed.position}"
+    if np.isfinite(speed.upper_bound):
+        return (
+            f"under {format_value(speed.upper_bound, digits=2)} m/yr where the surface shifts most, at {speed.position}"
+            ". Below two pixels, snow and shadows look like flow: outlines or a longer period would tell"
+        )
+    return f"no patch moves by clearly more than {noise}"
 
 
 def _describe_trunk(trunk: Trunk) -> str:
@@ -317,16 +298,16 @@ def _describe_average(speed: Speed) -> str:
     """
     if not speed.stuck:
         return describe_mean(speed.v, speed.v_error)
-    if speed.v > _SIGMAS * speed.v_error or not np.isfinite(speed.v_error):
+    if speed.v > SIGMAS * speed.v_error or not np.isfinite(speed.v_error):
         return f"at least {format_speed(speed.v, speed.v_error)}"
     return "no certain speed"
 
 
 def describe_mean(speed: float, error: float) -> str:
     """Write a mean speed with its error, or as an upper bound if it is not significant."""
-    if speed > _SIGMAS * error or not np.isfinite(error):
+    if speed > SIGMAS * error or not np.isfinite(error):
         return format_speed(speed, error)
-    return f"under {format_value(speed + _SIGMAS * error, digits=2)} m/yr"
+    return f"under {format_value(speed + SIGMAS * error, digits=2)} m/yr"
 
 
 def format_speed(speed: float, error: float) -> str:

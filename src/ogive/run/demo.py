@@ -27,9 +27,9 @@ from ..invert import mean_map
 from ..testing.glacier import Glacier
 from ..testing.plan import WorldSpec
 from ..testing.scenes import World, make_world
-from ._answer import FASTEST_SHARE
 from ._chain import run_area
 from ._display import get_receiver, send_answer_to
+from ._fastest import FASTEST_SHARE
 from .config import MAP, SERIES, VELOCITY
 
 if TYPE_CHECKING:

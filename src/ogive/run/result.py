@@ -67,6 +67,7 @@ class RunResult:
         The tables of the report. "Speed" has the numbers of the summary [meter/year]: the mean `v` of the outlined ice
         in the area, the median `v_fastest` of its fastest twentieth, their errors, and the measured share `cover`.
         `v_fastest` is NaN unless it clearly exceeds both its error and the same twentieth of the stable ground.
+        Without outlines it is the median of the fastest patch of 40 x 40 px, and NaN under two pixels of travel.
         For a well-known outlet without outlines, `v_fastest` is the speed at the point on its trunk.
     notes : dict of str to str
         The chosen settings, their reasons and any warnings, by topic. Not every run has every topic.
