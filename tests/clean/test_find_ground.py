@@ -156,8 +156,8 @@ def test_the_mountains_around_yahtse_glacier_give_the_shift_of_its_rock_outlines
 
 def test_ground_may_be_noisy_within_a_season_but_not_after_a_year():
     """Snowy rock and slow firn scatter alike, but rock looks as before when its season returns."""
-    snowy = matches(np.zeros(VALLEY.shape), 0.1 * np.array([1, -1, -1, 1, 1j, -1j]), noise=0.45)
-    assert find_stable_ground(snowy).mean() > 0.9
+    snowy = matches(VALLEY, noise=0.2)
+    assert find_stable_ground(snowy).mean() > 0.4
     dates = ("acquisition_date_img1", "acquisition_date_img2")
     start = snowy[dates[0]].min()
     firn = snowy.assign_coords({name: start + 36 * (snowy[name] - start) for name in dates})

@@ -95,3 +95,16 @@ def test_real_rock_passes_and_the_glaciers_that_an_outline_lacks_are_found(data,
     assert is_fast.sum() > 100
     assert moving[is_fast].mean() > 0.9 > 0.05 > stable[is_fast].mean()
     assert stable[rock & off_trunk].mean() > 0.8
+
+
+def test_the_walls_of_a_valley_are_the_ground_if_all_beyond_them_is_ice():
+    stable, _, _ = check(OUTLINED, 0.07, (0, 0.3 - 0.2j))
+    assert stable[WALLS].sum() > 100
+    assert not stable[OUTLINED].any()
+
+
+def test_a_small_patch_of_false_motion_is_no_rival_of_the_rock():
+    patch = COLUMN >= 70
+    stable, _, _ = check(patch, 0.04j, (0, 0.3 - 0.2j))
+    assert stable[OUTLINED & ~patch].mean() > 0.85
+    assert not stable[patch].any()

@@ -20,8 +20,6 @@ MAX_ANISOTROPY = 3.0
 """Largest ratio of offsets along the flow to those across it. Any excess is ice that slides faster as a whole."""
 MIN_PAIRS = 10
 """Fewest pairs from which the size of the offsets is estimated; otherwise the shorter half of the pairs is used."""
-UNIFORM_FLOW_FRACTION = 0.25
-"""Ice whose velocity varies by less than this fraction of its mean shows a pair's offset only across the flow."""
 
 
 class OffsetNetwork(NamedTuple):
@@ -96,11 +94,7 @@ def errors_from_ice(
 
 def widen_outlier_errors(errors: Float, fit: SteadyFit) -> Float:
     """Return the errors, replaced by the fitted offset for each pair whose offset is far larger."""
-    offsets = fit.offsets
-    flow = fit.flow[np.isfinite(fit.flow)]
-    if flow.size and np.std(flow) < UNIFORM_FLOW_FRACTION * abs(mean := np.mean(flow)):
-        offsets = 1j * mean * np.imag(offsets / mean)
-    magnitudes = np.nan_to_num(np.abs(_components(offsets)))
+    magnitudes = np.nan_to_num(np.abs(_components(fit.offsets)))
     return np.where(magnitudes > OUTLIER_SIGMAS * errors, magnitudes, errors)
 
 

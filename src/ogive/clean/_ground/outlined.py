@@ -82,8 +82,6 @@ def check_outlined_ground(
     # 3. Where that leaves little or nothing, search as without outlines, right up to the ice.
     if stable.sum() < AMPLE_CELLS:
         found = find_in_sample(sample)[0] & bare
-        if rock.any():
-            found &= rock | ~ground
         if found.sum() > stable.sum():
             stable = found
             allowed = off_ice

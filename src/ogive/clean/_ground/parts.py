@@ -39,7 +39,6 @@ _MIN_SHORTEST_PAIRS = 3
 """Least number of pairs that count as the shortest of a cell: three outvote a false match."""
 _SAME_BASELINE_RATIO = 1.5
 """Pairs up to this multiple of a cell's shortest baseline also count as its shortest: one repeat, but not two."""
-_SQUARE = np.ones((3, 3), bool)
 
 
 class Sample(NamedTuple):
@@ -195,7 +194,7 @@ def _measure_departure(motion: Complex, cells: Mask, radius: float) -> NDArray[n
 
 def remove_specks(cells: Mask) -> Mask:
     """Return a mask without the pieces that are less than three cells wide."""
-    return np.asarray(ndimage.binary_opening(cells, _SQUARE))
+    return np.asarray(ndimage.binary_opening(cells, np.ones((3, 3), bool)))
 
 
 def trim_margin(stable: Mask, valid: Mask, cell_px: float) -> Mask:
@@ -204,7 +203,6 @@ def trim_margin(stable: Mask, valid: Mask, cell_px: float) -> Mask:
     Each cell has been seen to stand still, so the margin is only a precaution. Gaps and specks do not count as motion.
     """
     moving = valid & remove_specks(~stable)
-    stable = stable & (ndimage.convolve(stable.astype(np.uint8), _SQUARE, mode="nearest") >= 5)
     for margin_cells in range(max(1, round(HALF_CHIP_PX / cell_px)), 0, -1):
         trimmed = stable & ~ndimage.maximum_filter(moving, 2 * margin_cells + 1)
         if trimmed.sum() >= AMPLE_CELLS:

@@ -66,7 +66,7 @@ def register_unit(
     is_rock, is_ice = masks
     is_water = outline == WATER
     matches = open_matches(output, area.name, version)
-    table = complete_table(output, area, matches, is_ice & ~is_water, neighbours)
+    table = complete_table(output, area, matches, is_ice & ~is_water, int(is_rock.sum()), neighbours)
     for k in "12":
         table[f"epoch{k}"] = [epochs.get(scene, "") for scene in matches.pairs[f"image_id{k}"].values]
     pairs = tabulate_pairs(matches, Cleaner(output, area.name, table, DEFAULT_CLEANING)).sort_values(["t1", "t2"])

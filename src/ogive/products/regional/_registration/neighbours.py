@@ -36,9 +36,14 @@ _NEIGHBOUR_ERROR_PX = 0.1
 
 
 def complete_table(
-    output: str, area: UnitArea, matches: Matches, is_ice: NDArray[np.bool_], neighbours: Sequence[UnitArea]
+    output: str,
+    area: UnitArea,
+    matches: Matches,
+    is_ice: NDArray[np.bool_],
+    n_rock: int,
+    neighbours: Sequence[UnitArea],
 ) -> pd.DataFrame:
-    """Return the table of a unit's rock, with the planes of its neighbours and the errors of all pairs."""
+    """Return the table of a unit's `n_rock` cells of rock, with its neighbours' planes and the errors of all pairs."""
     storage = storage_of(output)
     table = read_table(storage, area.name, ROCK)
     pairs = matches.pairs
@@ -50,7 +55,7 @@ def complete_table(
         theirs = _move_planes(read_table(storage, neighbour.name, ROCK), neighbour, area)
         table = _borrow(table, theirs, centre, per_pixel)
     # The ice shows whether the errors from the rock are too small.
-    return _size_errors(table, pairs, _read_ice(matches, table, (rows, columns)))
+    return _size_errors(table, pairs, _read_ice(matches, table, (rows, columns)), n_rock)
 
 
 def _move_planes(table: pd.DataFrame, source: UnitArea, target: UnitArea) -> pd.DataFrame:
@@ -115,14 +120,15 @@ def _read_ice(matches: Matches, table: pd.DataFrame, cells: Cells) -> xr.Dataset
     )
 
 
-def _size_errors(table: pd.DataFrame, pairs: xr.Dataset, sample: xr.Dataset) -> pd.DataFrame:
+def _size_errors(table: pd.DataFrame, pairs: xr.Dataset, sample: xr.Dataset, n_rock: int) -> pd.DataFrame:
     """Estimate the errors of all pairs as an ordinary run does."""
     is_corrected = (table["stable_shift_flag"] != ShiftSource.NONE).to_numpy()
-    shifts, shift_errors, scales, floors = (
+    shifts, shift_errors, scatter, scales, floors = (
         table[[f"{name}_{field}" for name in COMPONENTS]].to_numpy(np.float64).T
-        for field in ("shift", "registration_error", "error_scale", "error_floor")
+        for field in ("shift", "registration_error", "error", "error_scale", "error_floor")
     )
-    registration = estimate_registration(pairs, sample, Rock(is_corrected, shifts, shift_errors, scales, floors))
+    rock = Rock(is_corrected, shifts, shift_errors, scatter, scales, floors, n_rock)
+    registration = estimate_registration(pairs, sample, rock)
     table = table.copy()
     for c, name in enumerate(COMPONENTS):
         error = registration.errors[c]
