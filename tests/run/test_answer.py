@@ -273,3 +273,13 @@ def test_pairs_that_are_corrected_after_a_fusion_are_not_called_uncorrected(movi
     corrected = og.correct.stable_ground(fused, xr.ones_like(fused["vx"][0], bool))
     assert provenance.correction(fused).label == "no stable ground"
     assert provenance.correction(corrected[["vx", "vy"]].mean("mid_date", keep_attrs=True)).label == ""
+
+
+@pytest.mark.parametrize(("width", "error"), [(160, 0), (200, 19.4)])
+def test_the_error_of_a_mean_allows_for_the_margin_that_the_cells_miss(width, error):
+    """Two cells read 168. In a glacier of 200 m that is the mean of a plug, but parabolic flow has 133."""
+    is_ice = np.tile(np.isin(np.arange(10), (4, 5)), (30, 1))
+    mean, box = make_map(168.0 * is_ice, 0.1)
+    outline = shapely.box(400_400 - width / 2, box.bounds[1], 400_400 + width / 2, box.bounds[3])
+    speed = measure_speed(mean.assign(glacier=(("y", "x"), is_ice.astype(np.uint16))), outline, is_ice=True)
+    assert (speed.v, speed.v_error) == pytest.approx((168, error), abs=0.2)

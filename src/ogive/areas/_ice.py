@@ -1,6 +1,6 @@
 """The cells that stand for the ice of an outline: neither the water in it, nor the rock at its edge."""
 
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 import shapely
@@ -26,25 +26,39 @@ _MIN_INFLOW = 0.5
 Featureless snow gives random matches too, but ice flows out of it."""
 
 
-def select_ice(source: AreaInput, shape: Any, cells: Footprint, block: NDArray[Any]) -> tuple[Mask, Float, float]:
-    """Return the cells of a polygon that count, their weights, and its share of water; `block` is (layers, T, n).
+class IceCells(NamedTuple):
+    """The cells of a polygon that count, the weights of all its cells, and its share of water."""
+
+    is_used: Mask
+    weights: Float
+    water_share: float = 0.0
+    edge_error: float = 0.0
+    """1 sigma of a mean, as a fraction of it, because the cells cover more or less than the polygon."""
+
+
+def select_ice(source: AreaInput, shape: Any, cells: Footprint, block: NDArray[Any]) -> IceCells:
+    """Select the cells of a polygon that stand for its ice; `block` is (layers, T, n).
 
     A cell that an outline cuts has the speed of its centre. If that is rock, it would slow a narrow glacier by a fifth.
     So a polygon that follows the edge of the ice takes the cells with their centre inside, and weighs them alike.
     """
     weights = cells.weights
+    edge_error = 0.0
     x, y = apply_affine(source.geobox.affine, cells.columns + 0.5, cells.rows + 0.5)
     is_rock = source.times.is_off_ice(block)
     if is_rock.any():
         is_inside = shapely.contains_xy(shape, x, y)
         if is_inside.sum() > 2 * (is_rock & is_inside).sum() and (is_rock & ~is_inside).any():
             weights = is_inside.astype(np.float64)
+            # The margin that these cells miss or add may have any speed between zero and their mean.
+            area_ratio = is_inside.sum() * abs(source.geobox.affine.determinant) / (shape.area * cells.weights.sum())
+            edge_error = float(abs(area_ratio - 1) / np.sqrt(3))
     is_water = _find_water(source, cells, block)
     water_share = float(np.average(is_water, weights=weights))
     if water_share == 1:  # the user asks for the water
-        return np.ones_like(is_water), cells.weights, 0.0
+        return IceCells(np.ones_like(is_water), cells.weights)
     weights = weights * ~is_water
-    return weights > 0, weights * (cells.weights.sum() / weights.sum()), water_share
+    return IceCells(weights > 0, weights * (cells.weights.sum() / weights.sum()), water_share, edge_error)
 
 
 def _find_water(source: AreaInput, cells: Footprint, block: NDArray[Any]) -> Mask:

@@ -339,8 +339,9 @@ def over_places(
     unmatched = np.zeros(len(frame))
     for k, block in gather(source.arrays, footprints):
         cells = footprints[k]
+        edge_error = 0.0
         if cells and cells.normals is None:
-            is_used, weights, water_share = select_ice(source, shapes[k], cells, block)
+            is_used, weights, water_share, edge_error = select_ice(source, shapes[k], cells, block)
             cells = cells._replace(weights=weights).select(is_used)
             block = block if is_used.all() else block[:, :, is_used]
             if water_share >= _MIN_WATER_SHARE:
@@ -366,6 +367,9 @@ def over_places(
         remarks[k] = "; ".join(filter(None, (remarks[k], means.pop("note", ""))))
         for name, values in means.items():
             columns[name][k] = values
+        for name in means:
+            if f"{name}_error" in means:
+                columns[f"{name}_error"][k] = np.hypot(means[f"{name}_error"], edge_error * means[name])
     columns["cover"] = np.minimum(columns["cover"].round(5), 1)
     is_low = (columns["cover"] < np.float32(min_cover)) | (columns["cover"] == 0)
     for name in names:
