@@ -163,3 +163,9 @@ def test_ground_may_be_noisy_within_a_season_but_not_after_a_year():
     firn = snowy.assign_coords({name: start + 36 * (snowy[name] - start) for name in dates})
     firn = firn.assign_coords(date_dt=36 * snowy["date_dt"]).assign({name: snowy[name] / 36 for name in ("vx", "vy")})
     assert not find_stable_ground(firn).any()
+
+
+def test_the_ground_of_a_wide_scene_may_be_slightly_warped():
+    flow = np.tile(VALLEY, 6)
+    warp = np.linspace(0, 0.03, flow.shape[1])
+    assert find_stable_ground(matches(flow + warp, (0, 0.1), noise=0.01)).mean() > 0.35

@@ -47,6 +47,8 @@ def test_the_rock_decides_where_part_of_the_mask_moves(moving, caplog):
         pytest.param(np.where(BAY, 0.15, 0), "S", "not move as one", id="slow sea ice"),
         pytest.param(np.where(BAY, 0.5 - 0.3j, 0), "X", "not move as one", id="images that may lie anywhere"),
         pytest.param(0.006 * COLUMN + 0j, "S", "not move as one", id="ice that stretches"),
+        pytest.param(np.select([BAY, COLUMN < 16], [0.6, -0.07 + 0.04j]), "S", "not move as one", id="two claims"),
+        pytest.param(np.where(COLUMN < 60, 0.03 + 0.002 * COLUMN, 0.2j), "S", "not move as one", id="one rigid floe"),
     ],
 )
 def test_a_pair_whose_ground_may_move_stays_as_it_is(moving, mission, why, caplog):

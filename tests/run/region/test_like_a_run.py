@@ -49,7 +49,7 @@ def write_surge(folder):
     gpd.GeoDataFrame(geometry=[make_box(15, 95, 125, 200)], crs=CRS).to_file(folder / "sea.gpkg")
 
 
-def compare_routes(ice, images, year, output, cell_factor=1.5, run=None, **stable):
+def compare_routes(ice, images, year, output, mean_factor=1.5, run=None, **stable):
     """Check that maps, yearly means and errors agree; return the region's row and the results of both routes."""
     options = {"source": images, "workers": 1, "progress": False}
     with answer_only(), blank_pictures():
@@ -62,7 +62,7 @@ def compare_routes(ice, images, year, output, cell_factor=1.5, run=None, **stabl
     alone = og.areas.table(series, ice, every=period, min_cover=0.2)
     rows = region.glaciers
     assert (abs(rows["v_whole"] - alone["v"]) < 0.5 * alone["v_error"]).all()
-    assert (rows["v_whole_error"] / alone["v_error"]).between(1 / 1.5, 1.5).all()
+    assert (rows["v_whole_error"] / alone["v_error"]).between(1 / 1.5, mean_factor).all()
 
     of_run = map_period(series, period, ["v"]).squeeze("time").interp(x=mosaic["x"], y=mosaic["y"], method="nearest")
     is_ice = og.masks.ice(region.glaciers, mosaic)
@@ -73,7 +73,7 @@ def compare_routes(ice, images, year, output, cell_factor=1.5, run=None, **stabl
         assert (abs(of_region[name] - of_run[name]) / of_run[f"{name}_error"]).median() < 0.6
     # The larger component: only a series also counts changes of speed as errors across the flow.
     region_error, run_error = (np.maximum(data["vx_error"], data["vy_error"]) for data in (of_region, of_run))
-    assert 1 / cell_factor < (region_error / run_error).median() < cell_factor
+    assert 1 / 1.5 < (region_error / run_error).median() < 1.5
     return rows, region, run
 
 
@@ -110,8 +110,8 @@ def test_a_fast_outlet(data, tmp_path):
 @pytest.mark.real("imagery/still_s2_planchon_clear")
 def test_a_still_snowy_mountain(data, tmp_path):
     folder = data / "imagery/still_s2_planchon_clear"
-    # A few vectors decide whether this run calibrates its errors on rock or on ice. That changes them by a quarter.
-    options = {"cell_factor": 1.7, "run": measure_outlined(folder)}
+    # The run's rock shows that errors are correlated over 1 km. A region assumes 10 km, so its means err more widely.
+    options = {"mean_factor": 1.8, "run": measure_outlined(folder)}
     rows, region, _ = compare_routes(folder / "outline.geojson", folder / "images", 2026, tmp_path, **options)
     assert (rows["v_whole"] < 1.96 * rows["v_whole_error"]).all()
     assert "±" not in region.summary["Speed"], "no speed is named"
