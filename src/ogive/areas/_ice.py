@@ -16,6 +16,8 @@ from ._source import AreaInput
 Float = NDArray[np.float64]
 Mask = NDArray[np.bool_]
 
+_MIN_ROCK_BORDER = 0.75
+"""Least share of a polygon's border that is rock, for an `edge_error`. A cut through the ice has no slow margin."""
 _MIN_WATER_CELLS = 16
 """Fewest cells of random matches that count as water. A smaller patch may be one bad chip, which cells share."""
 _SHORE_CELLS = 3
@@ -50,9 +52,10 @@ def select_ice(source: AreaInput, shape: Any, cells: Footprint, block: NDArray[A
         is_inside = shapely.contains_xy(shape, x, y)
         if is_inside.sum() > 2 * (is_rock & is_inside).sum() and (is_rock & ~is_inside).any():
             weights = is_inside.astype(np.float64)
-            # The margin that these cells miss or add may have any speed between zero and their mean.
-            area_ratio = is_inside.sum() * abs(source.geobox.affine.determinant) / (shape.area * cells.weights.sum())
-            edge_error = float(abs(area_ratio - 1) / np.sqrt(3))
+            if is_rock[~is_inside].mean() > _MIN_ROCK_BORDER:
+                # The margin that these cells miss or add may have any speed between zero and their mean.
+                covered = is_inside.sum() * abs(source.geobox.affine.determinant)
+                edge_error = float(abs(covered / (shape.area * cells.weights.sum()) - 1) / np.sqrt(3))
     is_water = _find_water(source, cells, block)
     water_share = float(np.average(is_water, weights=weights))
     if water_share == 1:  # the user asks for the water
