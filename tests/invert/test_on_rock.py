@@ -1,6 +1,7 @@
 """A map and a series are checked on the stable ground of their pairs, and their errors grow until they hold it."""
 
 from functools import cache
+from unittest import mock
 
 import numpy as np
 import pytest
@@ -23,24 +24,43 @@ def make_snowy():
     return pairs, make_map(pairs)
 
 
-def test_false_motion_on_rock_widens_the_errors_of_the_ice_and_changes_no_value():
+def make_unchecked_map(pairs):
+    with mock.patch("ogive.invert._mean_map.check_and_widen_map", return_value=None):
+        return make_map(pairs)
+
+
+@cache
+def make_patchy():
+    """False motion on a fifth of the area: too little for the errors of the pairs to show it."""
+    pairs = make_pairs(make_patches(10.0) * (COLUMN % 40 < 8))
+    return pairs, make_map(pairs)
+
+
+def test_the_errors_of_the_ice_hold_the_false_motion_that_the_rock_shows():
     pairs, mean = make_snowy()
-    unchecked = make_map(pairs.drop_vars("stable_ground"))
-    assert measure_inside(unchecked, ICE) < 0.7
-    assert measure_inside(mean, ROCK) == pytest.approx(0.95, abs=0.005)
+    assert measure_inside(make_map(pairs.drop_vars("stable_ground")), ICE) < 0.7
+    assert 0.945 < measure_inside(mean, ROCK) < 0.98
+    assert measure_inside(mean, ICE) > 0.9
+
+
+def test_false_motion_on_rock_widens_the_errors_of_the_ice_and_changes_no_value():
+    pairs, mean = make_patchy()
+    unchecked = make_unchecked_map(pairs)
+    rock = mean["still_ground"].values == 1
+    assert measure_inside(mean, rock) == pytest.approx(0.95, abs=0.005)
     assert measure_inside(mean, ICE) > 0.9
     xr.testing.assert_equal(mean[["vx", "vy", "v"]], unchecked[["vx", "vy", "v"]])
     assert (mean[ERRORS] > unchecked[ERRORS]).to_dataarray().all()
     check = read_check(mean.attrs)
-    assert check.rms == pytest.approx(float(np.sqrt((mean["v"].values[ROCK] ** 2).mean())), rel=0.01)
-    assert check.inside == pytest.approx(measure_inside(unchecked, ROCK), abs=0.005)
+    assert check.rms == pytest.approx(float(np.sqrt((mean["v"].values[rock] ** 2).mean())), rel=0.01)
+    assert check.inside == pytest.approx(measure_inside(unchecked, rock), abs=0.005)
 
 
 def test_quiet_rock_narrows_no_error():
     pairs = make_pairs(0.1 * ICE)
     mean = make_map(pairs)
     assert read_check(mean.attrs).inside > 0.95
-    xr.testing.assert_equal(mean[ERRORS], make_map(pairs.drop_vars("stable_ground"))[ERRORS])
+    xr.testing.assert_equal(mean[ERRORS], make_unchecked_map(pairs)[ERRORS])
 
 
 @pytest.mark.parametrize(("snow", "speed"), [(0.0, 40.0), (0.0, 400.0), (25.0, 400.0)])
@@ -74,12 +94,18 @@ def test_too_little_rock_gives_no_check():
     assert "still_ground" not in mean
 
 
-def test_a_series_inherits_the_error_of_its_map_and_no_mean_over_time_loses_it():
+def test_the_series_of_a_crop_without_rock_holds_the_false_motion_that_all_its_pairs_share():
     pairs, mean = make_snowy()
+    series = og.invert(og.apply_mean_map(pairs, mean).isel(y=slice(26, 34), **SOME_COLUMNS))
+    assert measure_inside(series, np.ones((8, 20), bool)) > 0.9
+    assert measure_inside(og.mean_map(series, when="2020-05/2020-07"), np.ones((8, 20), bool)) > 0.9
+
+
+def test_a_series_inherits_the_error_of_its_map_and_no_mean_over_time_loses_it():
+    pairs, mean = make_patchy()
     added = read_check(mean.attrs).added
     only_ice = og.apply_mean_map(pairs, mean).isel(y=slice(26, 34), **SOME_COLUMNS)
     series = og.invert(only_ice)
-    assert measure_inside(series, np.ones((8, 20), bool)) > 0.9
     np.testing.assert_allclose(series["vx_rock_error"], added[0], rtol=1e-5)
     row = og.areas.mean(series, series.odc.geobox.extent.geom, every=["2020-05-01", "2020-07-30"], crs=32632)
     assert row["vx_error"].item() >= added[0]

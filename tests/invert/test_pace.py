@@ -299,6 +299,6 @@ def test_the_pace_of_kaskawulsh_glacier_brings_the_series_nearer_to_gnss(data, t
         inside = f"{np.mean(np.abs(miss) < 1.96 * error):.0%} of {miss.size} within {3.92 * error.mean():.0f} m/yr"
         print(f"\nwith the pace: RMSE {measure_rms(miss):.1f} m/yr, {inside}")  # noqa: T201
     assert miss.size > 40
-    assert measure_rms(miss) == pytest.approx(16.3, abs=1)
+    assert measure_rms(miss) == pytest.approx(17.8, abs=1)
     assert measure_rms(miss) < 0.85 * measure_rms(plain_miss)
     assert (np.abs(miss) > 1.96 * error).sum() < 8

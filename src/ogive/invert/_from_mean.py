@@ -22,7 +22,7 @@ from ..core._velocity.corrections import (
 )
 from ..core._velocity.error_parts import OFFSETS, STUCK, subtract_parts
 from ..core._velocity.rock_check import read_check
-from ._level import MapLevels, limit_error_ratios, read_levels
+from ._level import ROCK_SCATTER, MapLevels, limit_error_ratios, read_levels
 from ._map_dataset import ALL_VARIABLES as MAP_VARIABLES
 from ._mean_fit.passes import Remark
 from ._observations import Real, Variable
@@ -97,7 +97,7 @@ def read_map_layers(velocity: xr.Dataset, *, is_paced: bool) -> tuple[tuple[Pace
 
 
 def _subtract_rock_error(layers: Mapping[str, xr.DataArray], velocity: xr.Dataset) -> dict[str, xr.DataArray]:
-    """Return the map's errors without what its check on rock has added: a series adds that by itself."""
+    """Return the map's errors and its scatter on rock, less what that check has added: a series adds it by itself."""
     check = read_check(velocity.attrs)
     errors: dict[str, xr.DataArray] = {}
     if check is None or MEAN.format("vx_error") not in layers:
@@ -106,6 +106,8 @@ def _subtract_rock_error(layers: Mapping[str, xr.DataArray], velocity: xr.Datase
         for name in (MEAN.format(f"{component}_error"), MEAN.format(f"{component}_common_error")):
             variance = subtract_parts(layers[name], rock_error, min_fraction=1e-6)
             errors[name] = np.sqrt(variance).astype(np.float32)
+    scatter = np.sqrt(max(check.rms**2 - np.sum(check.added**2), 0) / 2)
+    errors[ROCK_SCATTER] = xr.full_like(layers[MEAN.format("vx_error")], scatter)
     return errors
 
 

@@ -22,6 +22,8 @@ from ._calendar import JULIAN_YEAR, QUARTER_DAYS
 from ._series import Float, Outputs
 from ._series_fit.block import Fits, X, Y
 
+ROCK_SCATTER = "rock_scatter"
+"""The input of a block with the scatter of one component of the map on stable ground [meter/year]."""
 _COMPONENTS = ("vx", "vy")
 _CONTRADICTION_CHI_SQUARE = 11.8
 """A level contradicts the map beyond this chi-square of both components, which is as rare as 3 sigma of one."""
@@ -41,10 +43,12 @@ class MapLevels(NamedTuple):
     common_variance: Float
     """The part of `variance` that all cells share; infinite where the map gives no level."""
     stuck_variance: Float
+    rock_variance: Float | float = 0.0
+    """The scatter of the map on rock. No cell knows its level better: its pairs may all agree on a false motion."""
 
     def replace_levels(self, fits: Fits) -> None:
         """Move the fits to the map's level, and set their `level_variance` and `contradicts_map`."""
-        own_variance = fits.level_variance[..., 0].astype(np.float64)
+        own_variance = np.maximum(fits.level_variance[..., 0].astype(np.float64), self.rock_variance)
         difference = np.nan_to_num(self.velocity - fits.level[..., 0])
         chi_square = (difference**2 / (own_variance + self.variance)).sum(1)
         fits.contradicts_map[:] = chi_square > _CONTRADICTION_CHI_SQUARE
@@ -102,6 +106,7 @@ def read_levels(inputs: Mapping[str, NDArray[Any]], smoothing_error: Float) -> M
         variance=common_variance + np.maximum(local_variance, least_variance),
         common_variance=np.where(has_level, common_variance, np.inf),
         stuck_variance=stuck_error**2,
+        rock_variance=read(ROCK_SCATTER) ** 2,
     )
 
 
