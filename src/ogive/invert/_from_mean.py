@@ -106,7 +106,7 @@ def _subtract_rock_error(layers: Mapping[str, xr.DataArray], velocity: xr.Datase
         for name in (MEAN.format(f"{component}_error"), MEAN.format(f"{component}_common_error")):
             variance = subtract_parts(layers[name], rock_error, min_fraction=1e-6)
             errors[name] = np.sqrt(variance).astype(np.float32)
-    scatter = np.sqrt(max(check.rms**2 - np.sum(check.added**2), 0) / 2)
+    scatter = np.sqrt(max(check.rms**2 - check.added_x**2 - check.added_y**2, 0) / 2)
     errors[ROCK_SCATTER] = xr.full_like(layers[MEAN.format("vx_error")], scatter)
     return errors
 
