@@ -50,6 +50,7 @@ def mean():
         "v": [100.0, 8000, 14000],
         "v_error": [10.0, 400, 900],
         "n_pairs": [100, 30, 10],
+        "count": [100, 30, 10],
         "flag": np.zeros(3, np.uint16),
         "quality": np.zeros(3, np.uint8),
     }
