@@ -54,7 +54,9 @@ def mean():
         "flag": np.zeros(3, np.uint16),
         "quality": np.zeros(3, np.uint8),
     }
-    return xr.Dataset({name: (("y", "x"), np.take(values, zone)) for name, values in by_zone.items()}, xr_coords(CELLS))
+    layers = {name: (("y", "x"), np.take(values, zone)) for name, values in by_zone.items()}
+    period = {"time_coverage_start": "2020-01-01", "time_coverage_end": "2020-12-31"}
+    return xr.Dataset(layers, xr_coords(CELLS), period)
 
 
 def test_a_named_outlet_is_stated_and_drawn_at_its_trunk(mean):
