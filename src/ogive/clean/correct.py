@@ -195,6 +195,8 @@ def stable_ground(
     warn_of_ground(states[has_vectors], has_enough[has_vectors], limits_px[has_vectors] * pixel, min_count)
 
     # 2. Subtract the shifts, and add the uncertainty of the registration to the errors.
+    if mask.attrs.get("reason") and not has_matcher_errors(velocity):
+        statistics |= _keep_stated_errors(statistics, velocity)
     corrected = _subtract_shifts(velocity, statistics, stationary, xr.Variable("mid_date", has_vectors))
     rock = _collect_rock_estimates(statistics, stationary.values)
     if ice_sample is not None:
@@ -226,6 +228,16 @@ def _check_arguments(velocity: xr.Dataset, max_offset: float | None) -> None:
             raise ParameterError("velocity", rule=f"needs {name!r} for pairs without stable ground", fix=fix)
     if max_offset is not None and not max_offset > 0:
         raise ParameterError("max_offset", rule="must be positive [m]", value=max_offset, fix="leave it out")
+
+
+def _keep_stated_errors(statistics: dict[str, xr.Variable], velocity: xr.Dataset) -> dict[str, xr.Variable]:
+    """Return errors no smaller than a product states. Ground that was chosen for standing still scatters too little."""
+    errors = {}
+    for name in COMPONENTS:
+        for column, stated in ((f"{name}_error",) * 2, (f"{name}_shift_error", f"{name}_registration_error")):
+            if stated in velocity:
+                errors[column] = xr.Variable("mid_date", np.fmax(statistics[column].values, velocity[stated].values))
+    return errors
 
 
 def _subtract_shifts(
