@@ -31,8 +31,12 @@ def test_the_fastest_ice_is_named_only_if_it_is_faster_than_the_fastest_rock():
 
 def test_the_summary_and_the_methods_give_the_scatter_on_rock():
     mean = make_map(make_pairs(make_patches(25.0)))
-    assert summarize_rock(mean.attrs).endswith("m/yr, and its errors were widened to hold that")
-    assert "cells of stable ground, the mean map had a root mean square speed of 3" in og.methods(mean).text
+    patchy = make_map(make_pairs(make_patches(10.0) * (COLUMN % 40 < 8)))
+    assert summarize_rock(patchy.attrs).endswith("m/yr, and its errors were widened to hold that")
+    rms = float(np.sqrt((mean["v"].where(mean["still_ground"]) ** 2).mean()))
+    assert (
+        f"cells of stable ground, the mean map had a root mean square speed of {rms:.0f} m/yr" in og.methods(mean).text
+    )
     assert summarize_rock(make_map(make_pairs(0.1 * ICE)).attrs).endswith("within its errors")
 
 
