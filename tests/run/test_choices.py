@@ -14,7 +14,6 @@ import numpy as np
 import pandas as pd
 import pytest
 import rasterio
-import xarray as xr
 from shapely.geometry import box
 from typer.testing import CliRunner
 
@@ -314,8 +313,11 @@ def test_an_update_keeps_old_pairs_and_measures_a_surge(finished: Path, tmp_path
     write_images(folder / "images", [40], valley(900.0 * 130 / 40), offset=0.6)
     after = og.update(config_of(folder), progress=False).open_velocity()
     before = store.open_velocity(finished / "result" / run.VELOCITY)
-    # The ground is searched again, so the shifts may change: by under a hundredth of a pixel.
-    xr.testing.assert_allclose(after[["vx", "vy"]].sel(mid_date=before["mid_date"]), before[["vx", "vy"]], atol=3)
+    # Ground and map are found again, which may change the shifts a little, and reject a few other vectors.
+    old_pairs = after.sel(mid_date=before["mid_date"])
+    for name in ("vx", "vy"):
+        assert abs(old_pairs[name] - before[name]).max() < 0.2
+        assert (old_pairs[name].isnull() != before[name].isnull()).mean() < 0.002
     assert float(after["date_dt"][-1]) == 10
     assert speed_of(after.isel(mid_date=-1)) == pytest.approx(9000, rel=0.01)
     assert after["stable_shift_flag"].all()
