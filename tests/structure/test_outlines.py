@@ -21,6 +21,10 @@ BANDS = ["red", "nir", "swir16"]
 NO_ICE, CLEAN, DEBRIS, UNKNOWN = 0, 1, 2, 255
 ROCK, ICE, SNOW, CLOUD = (0.16, 0.22, 0.25), (0.4, 0.3, 0.04), (0.8, 0.7, 0.06), (0.7, 0.7, 0.45)
 SHADE, SHADED_SNOW, LAKE, HAZE = (0.04, 0.03, 0.01), (0.18, 0.12, 0.003), (0.16, 0.05, 0.01), (0.45, 0.4, 0.25)
+SHADED_ICE = (0.065, 0.05, 0.006)
+HAZY_SHADE = (0.07, 0.038, 0.003)
+HAZY_SHADE_BESIDE_SUNLIT_ROCK = (0.07, 0.055, 0.02)
+DARK_LAKE = (0.06, 0.033, 0.005)
 
 
 def iou(found, truth):
@@ -62,12 +66,25 @@ def read_pixel(cover):
         ([LAKE] * 3, 0, (UNKNOWN, "too_few_scenes shadow_or_water")),
         ([SHADED_SNOW] * 3, quality.WATER, (CLEAN, "")),
         ([SHADED_SNOW] * 4 + [SHADE] * 2, 0, (UNKNOWN, "shadow_or_water")),
+        ([SHADED_ICE] * 3, 0, (CLEAN, "")),
+        ([SHADED_ICE, ICE, ICE], quality.WATER, (CLEAN, "")),
+        ([HAZY_SHADE] * 3, 0, (UNKNOWN, "too_few_scenes shadow_or_water")),
+        ([HAZY_SHADE_BESIDE_SUNLIT_ROCK] * 3, 0, (UNKNOWN, "too_few_scenes shadow_or_water")),
+        ([SNOW] * 3 + [DARK_LAKE], 0, (UNKNOWN, "shadow_or_water")),
         ([(np.nan,) * 3] * 3, 0, (UNKNOWN, "no_data")),
         ([(60, 50, 20)] * 3, 0, (UNKNOWN, "not_reflectance")),
     ],
 )
 def test_what_a_pixel_is_taken_for(days, bits, expected):
     assert read_pixel(map_ice(make_cube(days, bits))) == expected
+
+
+@pytest.mark.parametrize(
+    ("sun", "names", "expected"), [(40, BANDS, CLEAN), (20, BANDS, UNKNOWN), (40, ["red", "swir16"], UNKNOWN)]
+)
+def test_deep_shade_is_ice_only_where_haze_can_be_ruled_out(sun, names, expected):
+    cube = make_cube([SHADED_ICE] * 3).assign_coords(sun_elevation=("time", [sun] * 3))
+    assert read_pixel(map_ice(cube.sel(band=names)))[0] == expected
 
 
 def test_one_overpass_in_three_tiles_is_one_day(caplog):
@@ -140,6 +157,34 @@ def test_polygons_are_split_by_the_inventory_and_keep_nunataks(tmp_path):
     assert set(table["source"]) == {"model-labelled"}
     table.to_file(tmp_path / "outlines.gpkg")
     np.testing.assert_allclose(draw_outlines(cover)["area"], [0.4775, 0.03], rtol=2e-3)
+
+
+def outline_with_gap(gap, has_inventory):
+    """The row of a square glacier of 1 km2, on a map where these pixels have no class."""
+    classes = np.zeros((300, 900), "u1")
+    classes[100:200, 50:150] = CLEAN
+    classes[gap] = UNKNOWN
+    grid = make_grid(classes.shape)
+    inventory = gpd.GeoDataFrame(geometry=[grid[100:200, 50:150].extent.geom], crs=32632) if has_inventory else None
+    return draw_outlines(
+        xr.Dataset({"ice": (("y", "x"), classes)}, og.grid.georeference(grid)), inventory=inventory
+    ).iloc[0]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_inventory", [False, True])
+def test_the_error_of_the_area_holds_hidden_ice_but_no_sea(has_inventory):
+    inside, across_border = np.s_[120:170, 70:120], np.s_[120:180, 120:180]
+    for gap in (inside, across_border):
+        glacier = outline_with_gap(gap, has_inventory)
+        assert 1 < glacier["area_error"] / (1 - glacier["area"]) < 1.2
+    clear = outline_with_gap(np.s_[:0], has_inventory)["area_error"]
+    far_away, filled = np.s_[:, 200:], np.s_[150:155, 100:105]
+    for gap in (far_away, filled):
+        assert outline_with_gap(gap, has_inventory)["area_error"] == clear
+    beside_sea = outline_with_gap(np.s_[:, 150:], has_inventory)
+    assert beside_sea["area_error"] - clear <= (0 if has_inventory else 0.05)
+    assert "may be larger" in beside_sea["note"]
 
 
 @pytest.fixture(scope="module")

@@ -82,6 +82,7 @@ class _Stack(NamedTuple):
     ids: list[str]
     gains: tuple[float, ...]
     """The factor that converts each scene's values to true reflectance."""
+    sun_elevations: tuple[float, ...]
     months: tuple[int, ...]
     swir_pixel: float
     """The pixel size of the shortwave band, or that of the cube if that is larger [m]."""
@@ -104,12 +105,13 @@ def map_ice(
 
     A pixel is clean ice if red over shortwave infrared exceeds `threshold` on nearly all of its clear days, so brief
     snow does not count. Lasting snow and lasting ice on water are mistaken for glacier ice. The map is model-labelled.
-    Experimental: it is scored on synthetic scenes only.
+    Experimental: clean ice is scored on one real massif, and debris on synthetic scenes only.
 
     Parameters
     ----------
     cube : xr.Dataset or xr.DataArray
-        Reflectances from `open_cube(items, ["red", "nir", "swir16"])`. Near infrared is optional; it finds some lakes.
+        Reflectances from `open_cube(items, ["red", "nir", "swir16"])`. Near infrared is optional; it finds some lakes,
+        and ice in deep shade.
     velocity : xr.Dataset or path, optional
         The result of `classify_motion`, or a velocity with errors, on any grid. Dark ground that moves and is joined to
         clean ice becomes debris-covered ice. The velocity, and the images that show this link, are read at once.
@@ -146,6 +148,8 @@ def map_ice(
     -----
     A debris tongue narrower than a chip is lost, and a nunatak narrower than a chip can pass for debris.
 
+    * Deep shade gets no class from a scene whose `sun_elevation` is under 30 degrees. In thick haze, shaded rock can
+      pass for ice.
     * A stack of many years shows about the smallest extent in that time.
     * Level 1 of Landsat 4 to 7 holds digital numbers, and is flagged `not_reflectance`: use Level 2.
     """
@@ -153,7 +157,9 @@ def map_ice(
     _check_arguments(threshold, quantile, min_scenes, tile)
     stack = _select_stack(cube, months)
     days = np.unique(stack.times.astype("datetime64[D]"), return_inverse=True)[1]
-    rules = ratio.Rules(float(threshold), float(quantile), int(min_scenes), tuple(days.tolist()), stack.gains)
+    rules = ratio.Rules(
+        float(threshold), float(quantile), int(min_scenes), tuple(days.tolist()), stack.gains, stack.sun_elevations
+    )
     notes = list(stack.notes)
     if (count := days.max() + 1) < min_scenes:
         notes.append(
@@ -262,8 +268,8 @@ def draw_outlines(
         A row for each glacier of the inventory on the grid, then one for each other body of ice, the largest first.
         `name`; `area` and `area_error` [km2], NaN where no ice was seen; `debris_share`, NaN for a map without motion;
         `open_share`, the part of the border beyond which the ground is unknown; `inventory_area` [km2], and the
-        `unknown_share` of that outline; `source`; `note`. The error is that of the border's position. It omits lasting
-        snow and stagnant ice. For a map without ice, the reason is logged and is in `attrs["note"]`.
+        `unknown_share` of that outline; `source`; `note`. For a map without ice, the reason is logged and is in
+        `attrs["note"]`.
 
     Raises
     ------
@@ -271,6 +277,13 @@ def draw_outlines(
         It is no map of `map_ice`, or an area is negative.
     MaskError
         The inventory cannot be read, or misses the grid.
+
+    Notes
+    -----
+    The area is that of the ice that was seen. Its error is that of the border's position, plus the ice that pixels
+    without a class may hide. For a glacier of the inventory, these are all such pixels within its outline. Otherwise,
+    a gap counts by the glacier's share of its rim, so a wide sea adds little, but so does a wide cloud over a tongue.
+    The error omits lasting snow, debris that was not found, and ice beyond the map's edge.
     """
     for name, value in (("min_area", min_area), ("max_hole", max_hole)):
         if not (isinstance(value, int | float | np.floating) and 0 <= value < math.inf):
@@ -299,7 +312,9 @@ def _select_stack(cube: xr.Dataset, months: Sequence[int] | None) -> _Stack:
     ground.assert_map(geobox)
     cube = cube.isel(band=_find_bands(cube))
     notes = (
-        [] if cube.sizes["band"] > 2 else [f"without near infrared, turbid lakes can pass for ice. Fix: {_OPEN_FIX}"]
+        []
+        if cube.sizes["band"] > 2
+        else [f"without near infrared, turbid lakes can pass for ice, and deep shade gets no class. Fix: {_OPEN_FIX}"]
     )
     latitude = get_transformer(str(geobox.crs), 4326).transform(*geobox.extent.centroid.coords[0])[1]
     if months is None and abs(latitude) < _TROPIC_DEGREES:
@@ -321,7 +336,9 @@ def _select_stack(cube: xr.Dataset, months: Sequence[int] | None) -> _Stack:
     stated_m = [sensor.swir_pixel_m for name, sensor in sensors().items() if name in _read_text(cube, "sensor")]
     swir_pixel = max([ground.pixel_size(geobox), *stated_m])
     maps = maps.assign_coords(grids.georeference(geobox))
-    return _Stack(maps, cube["time"].values, ids, _find_gains(cube, ids), chosen, swir_pixel, notes)
+    elevations = cube["sun_elevation"].values if "sun_elevation" in cube.variables else np.full(len(ids), np.nan)
+    gains = _find_gains(ids, elevations)
+    return _Stack(maps, cube["time"].values, ids, gains, tuple(elevations.tolist()), chosen, swir_pixel, notes)
 
 
 def _find_bands(cube: xr.Dataset) -> list[int]:
@@ -351,9 +368,8 @@ def _read_text(cube: xr.Dataset, name: str) -> NDArray[np.str_]:
     return cube[name].values.astype(str) if name in cube.variables else np.full(cube.sizes["time"], "")
 
 
-def _find_gains(cube: xr.Dataset, ids: list[str]) -> tuple[float, ...]:
+def _find_gains(ids: list[str], elevations: NDArray[np.float64]) -> tuple[float, ...]:
     """Return 1 / sin(elevation of the sun) for Level 1 of Landsat, whose reflectances lack that factor; else 1."""
-    elevations = cube["sun_elevation"].values if "sun_elevation" in cube.variables else np.full(len(ids), np.nan)
     return tuple(
         float(1 / np.sin(np.deg2rad(elevation))) if _LANDSAT_LEVEL_1.match(name) and elevation > 0 else 1.0
         for name, elevation in zip(ids, elevations, strict=True)

@@ -18,6 +18,8 @@ from .common import CLEAN, DEBRIS, NO_ICE, Labels, Mask
 SOURCE = "model-labelled"
 _STAIRCASE = np.pi / 4
 """The length of a line, in lengths of the edges of the pixels along it; the mean over all directions."""
+_SIDES = (np.s_[:-2, 1:-1], np.s_[2:, 1:-1], np.s_[1:-1, :-2], np.s_[1:-1, 2:])
+"""The four neighbours of each pixel, in a map that is padded by one."""
 _NOTED_SHARE = 0.05
 _LOST_SHARE = 0.25
 _UNITS = {"area": "km2", "area_error": "km2", "inventory_area": "km2"}
@@ -44,6 +46,12 @@ def outline_glaciers(
     debris_error = cover.attrs.get("chip", 0.0) / 4
     error_m2 = _STAIRCASE * pixel * np.hypot((border - debris_border) * clean_error, debris_border * debris_error)
     cells = common.sum_by_label(labels, labels > 0, count)
+    # Pixels without a class can only make the area too small, so they are added, not combined in quadrature.
+    is_gap = is_unknown & ~is_ice
+    unknown_cells = common.sum_by_label(given, is_gap, count)
+    hidden_cells = _estimate_hidden_ice(labels, cells, is_gap & (given == 0))
+    hidden_cells[: len(names)] = unknown_cells[: len(names)]
+    error_m2 += hidden_cells * pixel**2
     given_cells = common.sum_by_label(given, given > 0, count)
     given_areas = np.zeros(0) if inventory is None else common.measure_km2(inventory.geometry, geobox)
     debris_share = common.share(common.sum_by_label(labels, is_debris, count), cells)
@@ -54,7 +62,7 @@ def outline_glaciers(
         "debris_share": debris_share if "chip" in cover.attrs else np.full(count, np.nan),
         "open_share": common.share(open_border, border),
         "inventory_area": np.append(given_areas, np.full(count - len(names), np.nan)),
-        "unknown_share": common.share(common.sum_by_label(given, is_unknown & ~is_ice, count), given_cells),
+        "unknown_share": common.share(unknown_cells, given_cells),
         "source": pd.Series([SOURCE] * count, dtype=str),
     }
     table = gpd.GeoDataFrame(columns, geometry=gpd.GeoSeries(shapes, crs=str(geobox.crs)))
@@ -104,11 +112,29 @@ def _measure_borders(labels: Labels, count: int, is_debris: Mask, is_unknown: Ma
     """Count the edges of each glacier's pixels that face no ice: all, those of debris, and those facing the unknown."""
     is_free, is_open = (np.pad(mask, 1, constant_values=True) for mask in (labels == 0, is_unknown))
     edges = np.zeros((3, count), np.int64)
-    for beside in (np.s_[:-2, 1:-1], np.s_[2:, 1:-1], np.s_[1:-1, :-2], np.s_[1:-1, 2:]):
+    for beside in _SIDES:
         is_edge = (labels > 0) & is_free[beside]
         for k, where in enumerate((is_edge, is_edge & is_debris, is_edge & is_open[beside])):
             edges[k] += common.sum_by_label(labels, where, count)
     return edges
+
+
+def _estimate_hidden_ice(labels: Labels, cells: NDArray[np.int64], is_gap: Mask) -> NDArray[np.float64]:
+    """Estimate how many pixels of each glacier lie in the gaps beside it; `cells` counts those that were seen.
+
+    A glacier gets the share of a gap that it has of the gap's rim: all of one that it encloses. No gap counts as larger
+    than the glacier, since a sea or the land beyond a scene says nothing about its size.
+    """
+    gaps, gap_count = ndimage.label(is_gap)
+    padded_labels = np.pad(labels, 1)
+    padded_gap = np.pad(is_gap, 1)
+    # The gap and the glacier that meet at each edge of a rim; glacier 0 is bare ground, or the map's edge.
+    rims = [is_gap & ~padded_gap[beside] for beside in _SIDES]
+    gap = np.concatenate([gaps[rim] for rim in rims]) - 1
+    glacier = np.concatenate([padded_labels[beside][rim] for beside, rim in zip(_SIDES, rims, strict=True)])
+    size = np.minimum(common.sum_by_label(gaps, is_gap, gap_count)[gap], np.append(0, cells)[glacier])
+    rim_length = np.bincount(gap)[gap]
+    return np.bincount(glacier, size / rim_length, minlength=cells.size + 1)[1:].astype(np.float64)
 
 
 def _describe(row: Any, dark_share: float, *, has_inventory: bool, has_motion: bool) -> str:

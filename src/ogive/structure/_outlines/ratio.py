@@ -1,7 +1,8 @@
 """Clean ice in a window of all scenes: red over shortwave infrared, and its low quantile over time.
 
 Ice and snow are bright in red light and nearly black at 1.6 micrometres; rock, plants and cloud are not. Water and
-shadow are black there too, so their ratio says nothing, and they are sorted out first.
+shadow are black there too, so their ratio says nothing, and they are sorted out first. Near infrared tells shaded ice
+from them.
 """
 
 from typing import Any, NamedTuple
@@ -35,6 +36,12 @@ WARNINGS = WATER | MASK_OVERRULED
 DARK_RED, DARK_SWIR = 0.08, 0.04
 """Shadow and clear water lie below both reflectances. Dirty ice in the sun is brighter in red, forest and basalt in
 shortwave."""
+_SHADED_ICE_RED = 0.05
+"""Ice in shadow is brighter than this, and rock in shadow darker unless the air is hazy. Chosen on Huascarán."""
+_HAZE_NIR_OVER_RED = 0.6
+"""Haze that falls with the square of the wavelength has (0.66 / 0.85)**2. Clean air and water have less, ice more."""
+_LOW_SUN_DEGREES = 30.0
+"""Below this, sunlight crosses over twice the air, and haze can make any shadow as bright as shaded ice."""
 WATER_NIR_OVER_RED, WATER_NIR, WATER_SWIR = 0.5, 0.11, 0.05
 """Water absorbs near infrared, and ice keeps more than half. Very silty lakes fail this test, and pass for ice."""
 SNOW_RED, SNOW_SWIR, SNOW_RATIO = 0.3, 0.15, 4.0
@@ -57,6 +64,8 @@ class Rules(NamedTuple):
     min_scenes: int
     days: tuple[int, ...]
     gains: tuple[float, ...]
+    sun_elevations: tuple[float, ...]
+    """For each scene [degrees]; NaN if it is not known."""
 
 
 def map_clean_ice(image: NDArray[Any], mask: NDArray[Any], rules: Rules) -> dict[str, NDArray[Any]]:
@@ -66,8 +75,8 @@ def map_clean_ice(image: NDArray[Any], mask: NDArray[Any], rules: Rules) -> dict
     states = np.zeros(shape, np.uint8)
     ratios = np.zeros(shape, np.float32)
     is_raw = np.zeros(shape[1:], bool)
-    for bands, bits, day, gain in zip(image, mask, rules.days, rules.gains, strict=True):
-        state, ratio, has_numbers = _judge_scene(bands * np.float32(gain), bits)
+    for bands, bits, day, gain, sun in zip(image, mask, rules.days, rules.gains, rules.sun_elevations, strict=True):
+        state, ratio, has_numbers = _judge_scene(bands * np.float32(gain), bits, is_sun_low=sun < _LOW_SUN_DEGREES)
         ratios[day] = np.where(state > states[day], ratio, ratios[day])
         states[day] = np.maximum(state, states[day])
         is_raw |= has_numbers
@@ -101,7 +110,18 @@ def _rank(quantile: float, count: NDArray[Any]) -> NDArray[np.intp]:
     return np.asarray(np.floor(quantile * np.maximum(count - 1, 0) + 1e-9), np.intp)
 
 
-def _judge_scene(bands: NDArray[Any], bits: NDArray[Any]) -> tuple[NDArray[np.uint8], NDArray[Any], NDArray[np.bool_]]:
+def _is_shaded_ice(red: NDArray[Any], swir: NDArray[Any], nir: NDArray[Any]) -> NDArray[np.bool_]:
+    """Test whether dark pixels are ice.
+
+    Haze and silt add red but no shortwave, and so give shaded rock and lakes the ratio of ice. They add little near
+    infrared. So that band must show the ratio of snow, and be brighter than haze would make it.
+    """
+    return np.asarray((red >= _SHADED_ICE_RED) & (nir > SNOW_RATIO * swir) & (nir > _HAZE_NIR_OVER_RED * red))
+
+
+def _judge_scene(
+    bands: NDArray[Any], bits: NDArray[Any], *, is_sun_low: bool
+) -> tuple[NDArray[np.uint8], NDArray[Any], NDArray[np.bool_]]:
     """Return the state of each pixel of one scene, its ratio, and whether it holds digital numbers."""
     red, swir = bands[:2]
     has_numbers = (red > MAX_RED) | (swir > MAX_SWIR)
@@ -119,6 +139,8 @@ def _judge_scene(bands: NDArray[Any], bits: NDArray[Any]) -> tuple[NDArray[np.ui
         nir = bands[2]
         is_dim = (nir < WATER_NIR) & (nir < WATER_NIR_OVER_RED * red) & (swir < WATER_SWIR)
         is_water &= is_dim | np.isnan(nir)
+        if not is_sun_low:
+            is_dark &= ~_is_shaded_ice(red, swir, nir)
     is_cloud = is_masked | ((red > CLOUD_RED) & (swir > CLOUD_SWIR))
     tests = [is_unseen, is_masked & is_snow, is_cloud, is_water, is_dark, is_dim]
     state = np.select(tests, [_UNSEEN, _SNOW_UNDER_MASK, _CLOUDY, _WATER, _DARK, _DIM], _LIT)
