@@ -573,6 +573,28 @@ truth/hooker_dem_series:
   licence: 'data: unknown; repository: MIT'
   credit: Polar Geospatial Center and DigitalGlobe; the trend by CARST
 
+truth/ice_huascaran:
+  content: Four Landsat 5 scenes of Nevado Huascarán from 1987 to 2007, and a glacier inventory of 2018
+  source: junior0428/TallerMasterGIS_NDSI at ab1b047948e22bf2d2fe4346317a003c86a81389, INPUT
+  licence: 'images: public domain; outlines and repository: none stated'
+  credit: Landsat by USGS. The outlines appear to be from Peru's national inventory by INAIGEM (2018); the repository
+    does not name their authors
+  converted: Four bands were cut to one grid, and rounded to 1/4096. Each scene is a composite of eight days, and is
+    named by the first. The outlines were simplified by 2 m, and lost their attributes.
+  converter: huascaran
+
+truth/ice_points:
+  content: 17,659 labelled spectra of snow, ice, rock and water at Gulkana and South Cascade Glaciers
+  source: RaineyAbe/glacier-snow-cover-mapping at 1a553490d96ba64f0fa1923f75e459871dfac38b,
+    inputs-outputs/models_training_data
+  licence: MIT
+  credit: Labelled by Rainey Aberle and others, for "Automated snow cover detection on mountain glaciers using
+    space-borne imagery". Contains modified Copernicus Sentinel data, and Landsat data by USGS
+  converted: Three tables became one, with four bands of two sites, rounded to four places, and no incomplete or
+    repeated row. Judging by the values, Landsat lacked its offset of -0.2, which was added, and Level 1C has its
+    shortwave band in the column B12, which was taken.
+  converter: ice_points
+
 truth/jakobshavn_termini:
   content: Calving fronts of Jakobshavn Isbræ
   source: hannahpicton/jakobshavn_isbrae

@@ -233,3 +233,42 @@ def test_an_item_comes_back_from_its_display_in_a_notebook(sources, data):
     made = json.loads((convert("rema_item", sources) / "pgc_rema_strip_item.json").read_bytes())
     for key in ("id", "geometry", "properties", "assets"):
         assert made[key] == original[key]
+
+
+@pytest.mark.slow
+def test_the_checksum_of_outlines_sees_corners_and_projection_but_not_their_order(tmp_path):
+    def hash_outline(shape, crs=32718):
+        gpd.GeoSeries([shape], crs=crs).to_file(tmp_path / "a.gpkg")
+        return hash_content(tmp_path / "a.gpkg")
+
+    box = shapely.box(0, 0, 9, 9)
+    assert hash_outline(box) == hash_outline(box.reverse())
+    assert len({hash_outline(box), hash_outline(box, 32719), hash_outline(shapely.box(0, 0, 9, 8))}) == 3
+    (tmp_path / "a.gpkg").write_text("damaged")
+    with pytest.raises(OSError, match="no GeoPackage"):
+        hash_content(tmp_path / "a.gpkg")
+
+
+@pytest.mark.slow
+def test_the_bands_of_huascaran_are_joined_cut_and_named(sources):
+    grid = {"crs": "EPSG:32718", "transform": Affine(30, 0, 208_170, 0, -30, 8_997_930)}
+    for number in (1, 3, 4, 5):
+        write_raster(sources / f"19870712_B{number}.tif", np.pad(np.full((380, 410), number / 8), 1), **grid)
+    gpd.GeoSeries([shapely.box(0, 0, 90, 90)], crs=32718).to_file(sources / "inventory.shp")
+    with rasterio.open(convert("huascaran", sources) / "images/19870712.tif") as raster:
+        assert raster.descriptions == ("blue", "red", "nir", "swir16")
+        np.testing.assert_array_equal(8 * raster.read().min((1, 2)), [1, 3, 4, 5])
+
+
+def test_labelled_spectra_get_their_true_shortwave_band(sources):
+    rows = {"site_name": ["Gulkana", "Gulkana", "elsewhere"], "image_date": 20210615, "class": 3}
+    rows |= dict.fromkeys(["B2", "B4", "B8", "SR_B2", "SR_B4", "SR_B5"], 0.5) | {
+        "B11": 0.01,
+        "B12": 0.02,
+        "SR_B6": 0.23,
+    }
+    for product in ("Sentinel-2_SR", "Sentinel-2_TOA", "Landsat"):
+        pd.DataFrame(rows).to_csv(sources / f"{product}_training_data.csv")
+    points = pd.read_csv(convert("ice_points", sources) / "points.csv")
+    assert points["swir16"].tolist() == [0.01, 0.02, 0.03]
+    assert set(points["label"]) == {"ice"}

@@ -9,6 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from .fronts import convert_fronts
+from .ice import convert_huascaran, convert_ice_points
 from .kaskawulsh import convert_kaskawulsh
 from .outlets import convert_crane, convert_jakobshavn
 from .records import convert_cdse_items, convert_charts, convert_rema_item
@@ -21,6 +22,8 @@ CONVERTERS: dict[str, Callable[[Path, Path], None]] = {
     "charts": convert_charts,
     "crane": convert_crane,
     "fronts": convert_fronts,
+    "huascaran": convert_huascaran,
+    "ice_points": convert_ice_points,
     "jakobshavn": convert_jakobshavn,
     "kaskawulsh": convert_kaskawulsh,
     "lascar": partial(convert_sentinel2, LASCAR),

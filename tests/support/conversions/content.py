@@ -6,10 +6,13 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import geopandas as gpd
 import numpy as np
 import rasterio
+import shapely
 import xarray as xr
 from numpy.typing import NDArray
+from pyogrio.errors import DataSourceError
 from rasterio import warp
 
 _DECIMALS = 7
@@ -17,11 +20,12 @@ _DECIMALS = 7
 
 
 def hash_content(path: Path) -> str:
-    """Return the SHA-256 of the values and the georeferencing in a GeoTIFF, netCDF, GeoJSON, JSON or CSV file."""
+    """Return the SHA-256 of the values and the georeferencing in a raster, a cube, outlines, JSON or CSV."""
     listers = {
         ".tif": _list_raster,
         ".nc": _list_netcdf,
         ".geojson": _list_features,
+        ".gpkg": _list_geopackage,
         ".json": _list_json,
         ".csv": _list_rows,
     }
@@ -61,6 +65,16 @@ def _list_array(values: NDArray[Any]) -> Iterator[bytes]:
 def _list_features(path: Path) -> Iterator[bytes]:
     collection = json.loads(path.read_bytes(), parse_float=lambda text: round(float(text), _DECIMALS))
     yield _encode([collection.get("crs"), collection["features"]])
+
+
+def _list_geopackage(path: Path) -> Iterator[bytes]:
+    try:
+        table = gpd.read_file(path)
+    except DataSourceError as error:
+        raise OSError(f"{path} is no GeoPackage") from error
+    yield _encode([table.crs and table.crs.to_epsg(), table.drop(columns="geometry").to_dict("list")])
+    for shape in table.geometry.normalize():  # in one order of rings and corners
+        yield from _list_array(shapely.get_coordinates(shape).round(_DECIMALS))
 
 
 def _list_json(path: Path) -> Iterator[bytes]:
