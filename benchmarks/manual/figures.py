@@ -21,6 +21,7 @@ from typing import NamedTuple
 import ogive as og
 from benchmarks.default_runs import make_parser, runs_folder
 from benchmarks.manual import figures_parts as parts
+from benchmarks.manual.figures_outlines import measure_outlines
 from benchmarks.manual.figures_pages import PAGES, FiguresError, list_blocks, make_stamp, write_blocks
 from benchmarks.maps.winter import SETS
 from benchmarks.matching.real_pairs_methods import AutoRift
@@ -53,6 +54,7 @@ PARTS = {
     "winter": Part(parts.measure_winter, ("winter",), tuple(SETS.values())),
     "kinds": Part(parts.measure_kinds, ("readme-kinds",), (*_STAKES, *_OUTLETS, *SETS.values()), needs_autorift=True),
     "gnss": Part(parts.measure_gnss, ("gnss", "readme-gnss"), ("truth/kaskawulsh_gnss",)),
+    "outlines": Part(measure_outlines, ("outlines", "spectra"), ("truth/ice_huascaran", "truth/ice_points")),
     "errors": Part(parts.measure_errors, ("errors",), _PAIRS),
     "narrow": Part(parts.measure_narrow, ("narrow-widths", "narrow-cases"), _TEXTURES),
     "ranges": Part(parts.measure_ranges, ("range-cells", "range-widths"), ("outlines/rgi7_alps_montblanc",)),

@@ -3,7 +3,7 @@
     python -m benchmarks.structure.outlines [real] [range] [valley]
 
 `real` scores motion on Columbia and Kaskawulsh, and needs `OGIVE_DATA`. `range` and `valley` are synthetic, and match
-their own scenes. No real labelled scene with a shortwave band is scored.
+their own scenes. `labelled_ice.py` scores ice maps of real scenes.
 """
 
 import sys
