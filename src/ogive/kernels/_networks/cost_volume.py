@@ -24,6 +24,9 @@ BOXES = (1, 3)
 """Steps of Gauss and Newton are taken over so many cells on each side."""
 AROUND = 3
 """The network sees the field less its mean over this many cells on each side."""
+MAX_BEND = 0.25
+"""The field less its mean is shown up to this size, the most that synthetic glaciers have [px]. Real shear margins bend
+far more. The network has learned that such bends are errors, and would smooth them away against the images."""
 EVIDENCE = 8
 """Channels that are those of `_dense_flow.quality.evidence`."""
 SHARE = EVIDENCE + (2 * SHIFTS + 1) ** 2 - 1
@@ -49,6 +52,7 @@ def volume(one: Any, two: Any, flow: NDArray[np.float32], limit: np.float32, fal
     _cells(planes, one.planes, one.known, moved, out)
     _newton(out)
     _relative(flow, out[-2:])
+    out[-2:] = out[-2:].clip(-MAX_BEND, MAX_BEND)
     return out
 
 
