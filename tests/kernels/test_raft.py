@@ -147,8 +147,9 @@ def test_the_kernel_finds_what_the_network_finds_on_the_whole(shipped, twice) ->
     """Square by square, looked up on demand, without what is beyond reach: as PyTorch in one piece."""
     kernel, halo = twice, twice.halo()
     pair = flow_pair("glacier", 5, 2 * halo + 16)
-    one, two = (kernel.prepare(im.astype(F), np.ones(im.shape, bool)).levels[0] for im in (pair.image1, pair.image2))
-    cells, sigma, at = kernel._flow(one, two)
+    windows = [kernel.prepare(im.astype(F), np.ones(im.shape, bool)) for im in (pair.image1, pair.image2)]
+    cells, sigma, at = kernel._flow(*windows)
+    one, two = (window.levels[0] for window in windows)
     with torch.no_grad():
         truth, scale = (part[0].numpy() for part in shipped(image(one), image(two), kernel._card.passes)[-1])
     assert np.abs(truth).max() > 1

@@ -100,7 +100,8 @@ class HornSchunck(KernelBase):
         Gradients below this share of the local strength count less, those above all alike: 0.5; inf: gradients keep
         their strength, as in the paper.
     start : {"orientation", "ncc", "none"}
-        Where the first guess comes from.
+        Where the first guess comes from. "none" starts from no motion, which reaches one pixel of the coarsest level.
+        Ice that moves farther starts from orientation correlation.
     levels : int
         Pixel sizes 1, 2, 4 ...; more than one is for `start="none"`. The step must be a multiple of the largest.
     median : int
@@ -180,8 +181,7 @@ class HornSchunck(KernelBase):
         relaxed = sum(STEPS * n + 2 * n for n in pixels)
         top = pixels[-1]
         seen = 1 + STRENGTH + (top - 1) + self.search + BEYOND + 3 * top
-        started = self._starter.halo() + (FILL + 1) * self._starter.step if self.start != "none" else 0
-        reach = self.chip // 2 + self.median // 2 + relaxed + max(seen, started)
+        reach = self.chip // 2 + self.median // 2 + relaxed + max(seen, self._start_halo)
         return int(-(-reach // top) * top)
 
     def memory(self, cells: tuple[int, int], pairs: int = 1, bands: int = 1) -> Footprint:
@@ -195,7 +195,7 @@ class HornSchunck(KernelBase):
             prepare=(28 * bands * pyramid + 36) * n,
             match=68 * n + CHOSEN * cells[0] * cells[1],
         )
-        if self.start == "none":
+        if not self._correlates:
             return taken
         starter = self._starter
         inner = [(side - 2 * starter.halo()) // starter.step for side in (height, width)]
@@ -214,7 +214,7 @@ class HornSchunck(KernelBase):
             rise, known = slopes(planes, ok)
             levels.append(Level(planes, rise, known, can_sample(ok)))
         start = None
-        if self.start != "none":
+        if self._correlates:
             inner = tuple(slice(self._offset, n - self._offset) for n in valid.shape)
             # To a pixel: what one broad band would show is enough.
             start = self._starter.prepare(clean.reshape(-1, *valid.shape).mean(0)[inner], valid[inner])
@@ -272,11 +272,12 @@ class HornSchunck(KernelBase):
     def _first_guess(self, first: Prepared, second: Prepared) -> Planes:
         """Return the field to start from, at the coarsest level."""
         shape = first.levels[-1].known.shape
-        if self.start == "none":
+        if not self._correlates:
             return field.still(shape)
         starter: Any = self._starter
         vectors = starter.match(first.start, second.start)
         cells = field.fill_gaps(np.stack([vectors["dy"], vectors["dx"]]), FILL)
+        cells[:, np.hypot(*cells) < self._reach] = 0
         first_cell = self._offset + self._starter.halo()
         return np.asarray(field.spread(cells, first_cell, self._starter.step, self._coarsest, shape))
 
@@ -338,6 +339,21 @@ class HornSchunck(KernelBase):
         )
 
     @property
+    def _reach(self) -> int:
+        """Displacements below this start from no motion, and all others from a correlation [px]."""
+        return self._coarsest if self.start == "none" else 0
+
+    @property
+    def _correlates(self) -> bool:
+        """Whether any displacement within the search starts from a correlation."""
+        return self.search > self._reach
+
+    @property
+    def _start_halo(self) -> int:
+        """Pixels on each side that the first guess depends on."""
+        return self._starter.halo() + (FILL + 1) * self._starter.step if self._correlates else 0
+
+    @property
     def _starter(self) -> NCC | OrientationCorrelation:
         """The kernel of the start: on the widest grid that fits the cells."""
         step = max(n for n in range(1, START_STEP + 1) if self.step % n == 0)
@@ -380,8 +396,8 @@ class HornSchunckReference(HornSchunck):
     """The solver of Tlhomole et al. (2023), to compare with: a pyramid from no motion, a quadratic data term on plain
     Sobel gradients, a 9 px median.
 
-    Gradients are divided by their local strength where the paper has that of the tile, which would make seams;
-    parameters as in `HornSchunck`.
+    The pyramid follows 4 px, so ice that moves farther starts from a correlation. Gradients are divided by their local
+    strength where the paper has that of the tile, which would make seams; parameters as in `HornSchunck`.
 
     Examples
     --------

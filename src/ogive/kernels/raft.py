@@ -20,7 +20,7 @@ from ._memory import Footprint
 from ._networks.base import Learned
 from ._networks.raft_lookup import CELL, FARTHEST, lookup, pool, smooth_features
 from ._networks.weights import network, run_in_patches
-from .flow import STEPS, Level, Prepared
+from .flow import STEPS, HornSchunck, Prepared
 
 PATCH = 32
 """Networks are run on squares of so many cells."""
@@ -33,7 +33,18 @@ UNSURE, FILL = 1.0, 6
 most are, those up to so many cells away give the start."""
 RUNTIME = 110e6
 """Bytes of a session and its patches."""
+_REACH = 6
+"""The network follows so many pixels from no motion. On real ice it loses a quarter of the cells that move 6 to 8 px,
+and nearly all that move farther."""
 Planes = NDArray[np.float32]
+
+
+class _Solver(HornSchunck):
+    """The solver of `Raft`, whose first guess is no motion as far as the network reaches."""
+
+    @property
+    def _reach(self) -> int:
+        return _REACH
 
 
 @dataclass(frozen=True)
@@ -41,7 +52,7 @@ class Raft(Learned):
     """Dense flow by RAFT, a recurrent network on correlations of learned features, with an error for each vector.
 
     There to be compared with: `HornSchunck` and `FlowNet` are better and faster (docs/flow.md). Needs ONNX Runtime:
-    the extra `ogive[flow]`.
+    the extra `ogive[flow]`. The network follows 6 px from no motion. Ice that moves farther starts from a correlation.
 
     Parameters
     ----------
@@ -90,7 +101,7 @@ class Raft(Learned):
     min_correlation: float = 0.2
     _kind = "raft"
     _runs = "updates"
-    _start = "none"
+    _solver_class = _Solver
 
     def halo(self) -> int:
         """Return the pixels needed beyond the output cells, for quality tests, relaxation, updates and their input."""
@@ -113,7 +124,7 @@ class Raft(Learned):
         margin = self.halo() - solver.halo()
         if solver.blank(first, second):
             return solver.match(first.inner(margin), second.inner(margin))
-        flow, sigma, at = self._flow(first.levels[0], second.levels[0])
+        flow, sigma, at = self._flow(first, second)
         first = first.inner(margin)
         second = second.inner(margin)
         if self.finish:
@@ -124,13 +135,14 @@ class Raft(Learned):
         answers = solver.judged(first, second, flow)
         return judge.with_errors(answers, sigma, solver.halo(), self.step)
 
-    def _flow(self, one: Level, two: Level) -> tuple[Planes, Planes, int]:
+    def _flow(self, one: Prepared, two: Prepared) -> tuple[Planes, Planes, int]:
         """Return the cells' flow after all updates, each component's error, and the pixel where the first begins."""
         about = self._card
         limit = self._solver.limit()
         run: Any = network(about, "onnx")
         # 1. Features of both images, at half a cell, at cells and smoothed.
-        images = [_inner(np.concatenate([level.planes, level.known[None]]), EDGE) for level in (one, two)]
+        levels = (one.levels[0], two.levels[0])
+        images = [_inner(np.concatenate([level.planes, level.known[None]]), EDGE) for level in levels]
         (fine, state, context), (fine2, *_) = (_encode(run, image) for image in images)
         cells = pool(fine)
         cells2 = pool(fine2)
@@ -139,7 +151,8 @@ class Raft(Learned):
         state = _inner(state, first)
         context = _inner(context, first)
         # 2. Updates, each right on fewer cells than the one before.
-        flow = np.zeros((2, *state.shape[1:]), np.float32)
+        guess = self._solver._first_guess(one, two)
+        flow = judge.centres(guess, EDGE + CELL * (ENCODED + first), CELL, state.shape[1:]).clip(-limit, limit)
         answer = flow
         for _ in range(about.passes):
             first += BESIDE
@@ -156,8 +169,10 @@ class Raft(Learned):
 
     @property
     def _first(self) -> int:
-        """Cells of features that are looked up beyond the first flow."""
-        return -(-int(self._solver.limit() + FARTHEST) // CELL)
+        """Cells of features that lie beyond the first flow: it looks them up, and its first guess needs their pixels."""
+        looked_up = int(self._solver.limit() + FARTHEST)
+        guessed = self._solver._start_halo - EDGE - CELL * ENCODED
+        return -(-max(looked_up, guessed) // CELL)
 
 
 def _inner(planes: Planes, margin: int) -> Planes:

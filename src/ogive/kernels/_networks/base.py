@@ -26,8 +26,7 @@ class Learned(KernelBase):
     """The kernel whose weights this class takes, as their cards name it."""
     _runs: ClassVar[str] = "passes"
     """The word for the runs of the network in messages."""
-    _start: ClassVar[str] = "orientation"
-    """The field that the solver starts from, as in `HornSchunck`."""
+    _solver_class: ClassVar[type[HornSchunck]] = HornSchunck
 
     def __post_init__(self) -> None:
         read_fields(self)
@@ -61,6 +60,6 @@ class Learned(KernelBase):
     @property
     def _solver(self) -> HornSchunck:
         """The `HornSchunck` that supplies the features, the first field and the quality tests."""
-        return HornSchunck(
-            search=self.search, step=self.step, start=self._start, fill=self.fill, min_correlation=self.min_correlation
+        return self._solver_class(
+            search=self.search, step=self.step, fill=self.fill, min_correlation=self.min_correlation
         )

@@ -22,7 +22,7 @@ from ...core._storage import storage_of
 from ...core._storage._ledger import is_store
 from ...core._storage.paths import AnyPath, as_path, put_file, read_file
 from ...errors import PairError, ParameterError
-from ...kernels import Kernel, Multipass
+from ...kernels import KERNELS, Kernel, Multipass
 from ...track._common_ground import Bounds
 from ...track._scenes import Scenes
 from ...track.ladder import (
@@ -56,8 +56,6 @@ _MAX_FIXED_SEARCH_PX = 32
 cost of a correlation grows with the square of the range."""
 _UNKNOWN_PX_PER_DAY = 0.05
 """The motion for which a fixed search is sized if the survey has failed: 180 m/yr in pixels of 10 m."""
-_WIDENED_KERNELS = ("ncc", "speckle", "phase", "orientation", "hs_robust", "flow_net")
-"""The kernels that follow the ice as far as their `search`. The others start from no motion, and would lose it."""
 _SPEED_SAFETY_FACTOR = 1.5
 """Factor by which the search range exceeds the estimated displacement. It allows for faster seasons, and for a fast
 front that the survey's downsampled images do not resolve."""
@@ -220,7 +218,7 @@ def may_borrow(config: RunConfig) -> bool:
 
 def _may_widen_search(config: RunConfig) -> bool:
     """Return True if the kernel of the run file has one search range for all pairs, which is left to the run."""
-    return "search" not in config.kernel and config.kernel_name() in _WIDENED_KERNELS
+    return "search" not in config.kernel and hasattr(KERNELS.get(config.kernel_name()), "search")
 
 
 def choose(
