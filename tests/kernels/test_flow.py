@@ -244,6 +244,24 @@ def test_a_tile_with_its_halo_has_the_bits_of_the_whole(kernel) -> None:
     assert 0.3 < share_of_same_tiles(kernel, cells, 1.2, tiles) < 1
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("kernel", [HornSchunck(start="none", levels=2, search=12), *long(Raft(search=12))], ids=str)
+def test_ice_beyond_the_reach_from_no_motion_is_followed_in_any_tile(kernel) -> None:
+    image = np.random.default_rng(0).standard_normal((96, 96)).astype(F)
+    found = match(kernel, image, np.roll(image, 10, 1))
+    np.testing.assert_allclose(found["dx"][4:-4, 4:-4], 10, atol=0.1)
+    assert share_of_same_tiles(kernel, 12, 9.0, [((1, 2), 3), ((9, 0), 3)]) > 0.3
+
+
+@pytest.mark.slow
+def test_ice_within_that_reach_owes_nothing_to_the_correlation() -> None:
+    surface, (y, x) = fractal_scene(96, seed=4), np.mgrid[:96, :96].astype(float)
+    pair = surface(y, x), surface(y - 1.5, x)
+    plain, wide = (match(HornSchunckReference(search=search), *pair)["dy"][3:-3, 3:-3] for search in (4, 12))
+    np.testing.assert_allclose(plain, 1.5, atol=0.1)
+    np.testing.assert_array_equal(wide, plain)
+
+
 # --- glaciers ---
 
 

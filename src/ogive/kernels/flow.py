@@ -238,10 +238,14 @@ class HornSchunck(KernelBase):
 
     def field(self, first: Prepared, second: Prepared) -> Planes:
         """Return the displacements of all pixels (2, h + 2, w + 2), with a border of `_dense_flow.field.RIM` px."""
-        flow = self._first_guess(first, second)
+        flow = field.still(first.levels[-1].known.shape)
+        # Beyond the pyramid's reach, the correlation enters last: coarse levels would drag it back to standing relief.
+        start_level = 0 if self.start == "none" else self.levels - 1
         for k in range(self.levels - 1, -1, -1):
             if k < self.levels - 1:
                 flow = field.upsample(flow)
+            if k == start_level:
+                flow = self._start_fast_ice(first, second, flow, k)
             flow = self.relaxed(first.levels[k], second.levels[k], flow, k)
         if self.median:
             inner = slice(self._spare - self.median // 2, self.median // 2 - self._spare)
@@ -269,17 +273,16 @@ class HornSchunck(KernelBase):
             flow, before = solver.relax(flow, before, system, omegas[done : done + EVERY])
         return flow
 
-    def _first_guess(self, first: Prepared, second: Prepared) -> Planes:
-        """Return the field to start from, at the coarsest level."""
-        shape = first.levels[-1].known.shape
+    def _start_fast_ice(self, first: Prepared, second: Prepared, flow: Planes, k: int = 0) -> Planes:
+        """Return a field of level k with the displacements of a correlation, where these are at least `_reach`."""
         if not self._correlates:
-            return field.still(shape)
+            return flow
         starter: Any = self._starter
         vectors = starter.match(first.start, second.start)
         cells = field.fill_gaps(np.stack([vectors["dy"], vectors["dx"]]), FILL)
-        cells[:, np.hypot(*cells) < self._reach] = 0
         first_cell = self._offset + self._starter.halo()
-        return np.asarray(field.spread(cells, first_cell, self._starter.step, self._coarsest, shape))
+        guess = field.spread(cells, first_cell, self._starter.step, 2**k, first.levels[k].known.shape)
+        return np.where(np.hypot(*guess) * 2**k < self._reach, flow, guess)
 
     # --- judgement ---
 

@@ -151,7 +151,7 @@ class Raft(Learned):
         state = _inner(state, first)
         context = _inner(context, first)
         # 2. Updates, each right on fewer cells than the one before.
-        guess = self._solver._first_guess(one, two)
+        guess = self._solver._start_fast_ice(one, two, field.still(one.valid.shape))
         flow = judge.centres(guess, EDGE + CELL * (ENCODED + first), CELL, state.shape[1:]).clip(-limit, limit)
         answer = flow
         for _ in range(about.passes):
@@ -169,7 +169,7 @@ class Raft(Learned):
 
     @property
     def _first(self) -> int:
-        """Cells of features that lie beyond the first flow: it looks them up, and its first guess needs their pixels."""
+        """Cells of features beyond the first flow, for its lookups and for the correlation that starts it."""
         looked_up = int(self._solver.limit() + FARTHEST)
         guessed = self._solver._start_halo - EDGE - CELL * ENCODED
         return -(-max(looked_up, guessed) // CELL)
