@@ -14,6 +14,7 @@ import ogive as og
 from ogive import grid
 from ogive.clean._correlation import Correlation, read_correlation
 from ogive.clean._smoothing import add_smoothing_error, estimate_smoothing
+from ogive.invert import _mean_map
 
 SHAPE = (40, 24)
 WAVE = np.cos(2 * np.pi * np.arange(SHAPE[0]) / 20)[:, None] * np.ones(SHAPE)
@@ -151,3 +152,21 @@ def test_a_series_has_the_correlation_in_space_of_its_pairs() -> None:
     velocity, correlation = pairs(8, 100.0, 2.0).isel(y=[20], x=[9]), Correlation(320.0, 0.25, 1000.0)
     assert read_correlation(og.invert(velocity.assign_attrs(correlation.attributes())).attrs) == correlation
     assert read_correlation(og.invert(velocity).attrs) is None
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kernel", ["ncc", "hs_robust"])
+def test_a_map_shows_the_bias_that_its_patchy_pairs_hide(kernel, monkeypatch) -> None:
+    velocity = pairs(40, 100.0, 2.0, kernel)
+    velocity["vx"] = velocity["vx"].where(np.random.default_rng(0).random(velocity["vx"].shape) < 0.25)
+    mean = og.mean_map(velocity)
+    assert 1 < mean["vx_smoothing_error"][CREST].mean() / (100 * LOST) < 2.2
+    monkeypatch.setattr(_mean_map, "_MAX_STRIP_CELLS", 0)
+    xr.testing.assert_identical(og.mean_map(velocity), mean)
+
+
+@pytest.mark.slow
+def test_the_noise_of_a_map_hardly_passes_for_curved_flow() -> None:
+    still = (pairs(10, 0.0, 5.0, kernel) for kernel in ("ncc", "multipass"))
+    fixed, adaptive = (og.mean_map(velocity.assign(vx=velocity["vx"] - 300))["vx_error"] for velocity in still)
+    assert 1 <= (fixed / adaptive).mean() < 1.05

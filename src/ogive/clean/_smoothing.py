@@ -47,7 +47,10 @@ MAX_SECOND_DIFFERENCE_PX = 6.0
 MIN_JUMP_PX = 1.0
 """Minimum step [px] of a sharp margin, where a chip follows one side and takes no mean."""
 DENSE_KERNELS = ("hs_robust", "hs_reference", "flow_net", "raft")
-"""Kernels that follow every pixel, and take no mean over a chip."""
+"""Kernels that follow every pixel, and take no mean over a chip. Only their mean map has a smoothing error."""
+DENSE_WINDOW_PX = 40
+"""The width over which they average the flow: they start from a median of 5 x 5 cells of 8 px. The resolution that they
+state is typically 30 px on crevassed ice, and 43 px on a valley glacier."""
 
 _DIRECTIONS = ((0, 1), (1, 0), (1, 1), (1, -1))
 _WINDOW = tuple((down, right) for down in (-1, 0, 1) for right in (-1, 0, 1))
@@ -97,6 +100,19 @@ def add_smoothing_error(velocity: xr.Dataset) -> xr.Dataset:
         attrs = {"units": "meter/year", "grid_mapping": "mapping", "long_name": _ESTIMATE_LONG_NAME.format(name)}
         estimates[f"{name}_smoothing_estimate"] = xr.Variable(inputs.dims, fields[f"{name}_smoothing_estimate"], attrs)
     return add_part(velocity, SMOOTHING, parts).assign(estimates)
+
+
+def measure_window(velocity: xr.Dataset, cell: float) -> float:
+    """Return the width over which the kernel of some pairs averages the flow, in cells of `cell` metres.
+
+    It is 0 for an unknown kernel, and for `Multipass`, which deforms and narrows its chips where the flow is curved.
+    """
+    name = _kernel_name(velocity)
+    if name in (None, "multipass"):
+        return 0.0
+    scales = scales_of(velocity)
+    width = DENSE_WINDOW_PX * scales.pixel if name in DENSE_KERNELS else scales.min_chip * scales.cell
+    return round(width / cell, 1)
 
 
 def estimate_smoothing(field: Real, variance: Real, chip: Real, *, spacing: int, pixel: float) -> Smoothing:

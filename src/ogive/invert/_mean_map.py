@@ -15,6 +15,7 @@ from ..clean._error_parts import add_error_parts
 from ..clean._geometry import list_jumps, read_geometries
 from ..clean._pixel_sizes import split_by_pixel
 from ..clean._scales import scales_of
+from ..clean._smoothing import measure_window
 from ..clean._sunlight import is_sunlit
 from ..core import provenance
 from ..core._advice import advise
@@ -39,7 +40,7 @@ from ._map_tasks import fit_blocks
 from ._mean_fit.blocks import CellFitter, Layers
 from ._mean_fit.model import Fits, Indices, Mask
 from ._mean_fit.pairs import describe_pairs
-from ._mean_fit.passes import REACH_CELLS, Ground, PeriodErrors, Variables, estimate_map
+from ._mean_fit.passes import Ground, PeriodErrors, Variables, estimate_map
 from ._mean_fit.patterns import choose_rock_cells, estimate_patterns
 from ._mean_fit.period import restrict_to_period
 from ._mean_fit.shared import Sample, estimate_shared, renumber
@@ -267,6 +268,7 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
         paces=paces,
         period_errors=period_errors,
         has_paths=_can_correct_paths(velocity),
+        window=measure_window(velocity, scales.cell),
     )
     if in_columns:
         layers = _collect_layers(add_error_parts(columns, warn=False))
@@ -370,10 +372,10 @@ def _estimate_in_strips(layers: xr.Dataset, has_vector: Mask, fit: Callable[...,
     """Estimate the variables of the map in overlapping strips of rows, and join the strips; `fit` is `fit_blocks`."""
     height, width = ground.is_ice.shape
     outline = np.broadcast_to(ground.outline, (height, width))
-    n_rows = max(_MAX_STRIP_CELLS // width, REACH_CELLS)
+    n_rows = max(_MAX_STRIP_CELLS // width, ground.reach)
     strips = []
     for start in range(0, height, n_rows):
-        with_halo = slice(max(start - REACH_CELLS, 0), start + n_rows + REACH_CELLS)
+        with_halo = slice(max(start - ground.reach, 0), start + n_rows + ground.reach)
         fit_map = partial(fit, layers=layers.isel(y=with_halo), has_vector=has_vector[with_halo])
         maps = estimate_map(fit_map, ground._replace(is_ice=ground.is_ice[with_halo], outline=outline[with_halo]))
         n_above = start - with_halo.start

@@ -21,7 +21,7 @@ VARIABLES: dict[str, Variable] = {
     f"{name}_smoothing_error": window_variable("meter/year", f"part of {name}_error that the chip's smoothing causes")
     for name in ("vx", "vy")
 }
-_BIAS_PER_ESTIMATE = 1.5
+BIAS_PER_ESTIMATE = 1.5
 """The ratio of the true smoothing bias to the mean of its estimates. These are too small, because they come from
 neighbouring vectors that their chips have smoothed too."""
 _ESTIMATE_NOISE_RATIO = 0.6
@@ -121,7 +121,7 @@ def average_smoothing(
     detected_fraction, mean_error, mean_estimate = sums[1:] / weights
     # Noise is mistaken for curvature in some pairs: it counts from a third of their weight, and fully from two thirds.
     detected = mean_error * (3 * detected_fraction - 1).clip(0, 1)
-    hidden = _BIAS_PER_ESTIMATE * np.sqrt(
+    hidden = BIAS_PER_ESTIMATE * np.sqrt(
         np.maximum(mean_estimate**2 - _ESTIMATE_NOISE_RATIO**2 * squares / weights**2, 0)
     )
     return np.maximum(detected, hidden)

@@ -23,6 +23,7 @@ Read `reference` first: it has the equations in plain NumPy, and the tests hold 
     relief         the error from stuck pairs that may have passed as good
     conflicts      the error and the mark of a v that is far from the cell's shortest pairs
     neighbours     v of the cells in a window together, each tied to the adjacent ones
+    blur           the error from a kernel that averages the flow over a fixed window
 
     shared         x (`pace`) and b (`offsets`), from a fixed `sample` of cells
     other_years    the steps of the pace beside the own years, if scenes are borrowed
@@ -33,5 +34,5 @@ Read `reference` first: it has the equations in plain NumPy, and the tests hold 
 
 Which pairs are short depends on the cell: see `core._velocity.short_pairs`.
 
-A value depends on the sample, and on the pairs within `passes.REACH_CELLS`.
+A value depends on the sample, and on the pairs within `passes.Ground.reach`.
 """

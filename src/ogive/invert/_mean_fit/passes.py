@@ -16,6 +16,7 @@ from ...core._velocity.speed import speed
 from ...core.grid import YEAR_DAYS
 from .._pace.curve import Pace
 from . import cells
+from .blur import estimate_blur, measure_blur_reach
 from .cells import FittedCells
 from .conflicts import allow_for_conflict, measure_conflict
 from .gains import add_unseen_errors, has_paced_seasons, has_paced_years, pool_gains
@@ -116,6 +117,13 @@ class Ground(NamedTuple):
     """One for each pace; empty if the map is the mean of all the time that its pairs span."""
     has_paths: bool = False
     """True if each vector stands at the start of its path, and still lacks the correction for that."""
+    window: float = 0.0
+    """The width over which the kernel averages the flow [cells]; 0 if that is unknown, or adapts to the flow."""
+
+    @property
+    def reach(self) -> int:
+        """The distance within which the pairs affect a value or its error [cells]."""
+        return REACH_CELLS + measure_blur_reach(self.window)
 
 
 class FitMap(Protocol):
@@ -206,6 +214,8 @@ def estimate_map(fit_map: FitMap, ground: Ground) -> Variables:
     has_value = np.isfinite(pooled.smoothing_error) & has_support
     if ground.has_paths:
         pooled = _correct_paths(pooled, has_value, ground)
+    if ground.window:
+        pooled = _allow_for_blur(pooled, has_value, ground)
     variables = _collect_velocities(pooled, hidden, has_value, ground) | _collect_counts(fits, has_value)
     variables["flag"] = _collect_flags(fits, has_value)
     variables["quality"] = _collect_remarks(fits, hidden, conflict, has_value, outline, ground)
@@ -242,6 +252,16 @@ def _correct_paths(pooled: Pooled, has_value: Mask, ground: Ground) -> Pooled:
     vx, vy = move_to_start(flow.real, flow.imag, gradient.value, distance)
     error = np.abs(flow) * measure_path_error(gradient, distance)
     return pooled._replace(flow=vx + 1j * vy, smoothing_error=np.hypot(pooled.smoothing_error, error))
+
+
+def _allow_for_blur(pooled: Pooled, has_value: Mask, ground: Ground) -> Pooled:
+    """Raise the smoothing error that the pairs have shown to that which the map shows."""
+    flow = np.where(has_value, [pooled.flow.real, pooled.flow.imag], np.nan)
+    blur = estimate_blur(flow, _compute_variances(pooled, ground).local, ground.window)
+    errors = pooled.errors.copy()
+    for name, error in zip(("smoothing_error_x", "smoothing_error_y"), blur, strict=True):
+        errors[name] = np.maximum(errors[name], error)
+    return pooled._replace(errors=errors)
 
 
 def _shrink_noise(flow: Complex, variance: Float) -> Complex:

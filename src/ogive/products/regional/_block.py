@@ -1,7 +1,7 @@
 """One block of the mosaic, from the units that own its ice.
 
 Cells with the same owners are estimated together, from just these units' pairs, and draw only on each other. With a
-halo of `REACH_CELLS`, no value then depends on the block, or on a unit that does not own the cell.
+halo of `measure_halo`, no value then depends on the block, or on a unit that does not own the cell.
 """
 
 import json
@@ -19,6 +19,7 @@ from scipy import ndimage
 from ... import flags
 from ...clean._correlation import assume_correlation
 from ...clean._scales import scales_of
+from ...clean._smoothing import measure_window
 from ...core import grid as grids
 from ...core import ground
 from ...core._affine import apply_affine
@@ -62,9 +63,15 @@ _MAX_FIT_VECTORS = 1_000_000
 """The number of vectors that are estimated at once; each takes some 200 bytes."""
 
 
-def measure_context(grid: GeoBox) -> float:
+def measure_halo(output: str, units: Sequence[UnitState], grid: GeoBox) -> int:
+    """Return the cells that a block of these units needs on each side."""
+    matched = [unit for unit in units if unit.matches]
+    return _describe_ground(output, matched, grid, np.empty(0, np.bool_)).reach if matched else REACH_CELLS
+
+
+def measure_context(grid: GeoBox, halo: int) -> float:
     """Return the distance within which a block of this grid needs the outlines [m]."""
-    return _CONTEXT_M + REACH_CELLS * _measure_cell(grid)
+    return _CONTEXT_M + halo * _measure_cell(grid)
 
 
 def compute_block(
@@ -91,10 +98,11 @@ def compute_block(
     max_vectors : int
         The number of vectors that are held at once. It changes memory and speed, never the result.
     """
-    grid = grid.pad(REACH_CELLS)
+    halo = measure_halo(output, units, grid)
+    grid = grid.pad(halo)
     crs = str(grid.crs)
     shape = (int(grid.shape[0]), int(grid.shape[1]))
-    without_halo = np.s_[..., REACH_CELLS:-REACH_CELLS, REACH_CELLS:-REACH_CELLS]
+    without_halo = np.s_[..., halo:-halo, halo:-halo]
     is_in_block = np.zeros(shape, np.bool_)
     is_in_block[without_halo] = True
     axes = grids.coordinates(grid)
@@ -320,12 +328,15 @@ def describe_correlation(output: str, units: Sequence[UnitState], grid: GeoBox) 
 
 def _describe_ground(output: str, units: Sequence[UnitState], grid: GeoBox, is_ice: Mask) -> Ground:
     """Describe a map with the finest pixel and the widest chip of these units."""
-    scales = [scales_of(open_matches(output, unit.area.name, unit.matches).pairs) for unit in units]
+    pairs = [open_matches(output, unit.area.name, unit.matches).pairs for unit in units]
+    scales = [scales_of(of_unit) for of_unit in pairs]
     correlation = max(assume_correlation(of_unit, of_unit.cell) for of_unit in scales)
     pixel = min(of_unit.pixel for of_unit in scales)
     # Only the part of an error that neighbours do not have too is worth blurring the map for.
     sharing = 1 - correlation.share
-    return Ground(is_ice, _measure_cell(grid), pixel, correlation, sharing, has_paths=True)
+    cell = _measure_cell(grid)
+    window = max(measure_window(of_unit, cell) for of_unit in pairs)
+    return Ground(is_ice, cell, pixel, correlation, sharing, has_paths=True, window=window)
 
 
 def _measure_cell(grid: GeoBox) -> float:

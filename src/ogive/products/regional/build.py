@@ -22,8 +22,7 @@ from ...core._runtime.progress import begin_step
 from ...core._runtime.words import format_count
 from ...core._storage.objects import Storage
 from ...core._velocity.rock_check import RockCheck
-from ...invert._mean_fit.passes import REACH_CELLS
-from ._block import ON_ROCK, compute_block, describe_correlation, measure_context
+from ._block import ON_ROCK, compute_block, describe_correlation, measure_context, measure_halo
 from ._matches import UNITS
 from ._on_rock import check_unit
 from ._pyramid import renew_pyramid
@@ -41,7 +40,7 @@ from .ownership import UnitArea, find_owners
 
 Mask = NDArray[np.bool_]
 
-_METHOD = 8
+_METHOD = 9
 """The version of the estimates. It is raised with every change of them, so that an update computes all blocks again."""
 _LARGE_RADIUS_M = 20_000.0
 """An outline with a larger radius, such as an ice sheet, is projected once, and not for each of its blocks."""
@@ -283,7 +282,8 @@ def build_mosaic(
     """
     crs = str(grid.crs)
     units = sorted(units, key=lambda unit: unit.area.name)
-    distance = measure_context(grid)
+    halo_cells = measure_halo(output.name, units, grid)
+    distance = measure_context(grid, halo_cells)
     tiles = locate_outlines(outlines, grid, RIM_M)
     context = locate_outlines(outlines, grid, distance)
     attrs = {
@@ -301,7 +301,7 @@ def build_mosaic(
     covering = {}
     inputs = {}
     for tile, box in boxes.items():
-        halo = level.grid_of(tile).pad(REACH_CELLS).extent.geom
+        halo = level.grid_of(tile).pad(halo_cells).extent.geom
         covering[tile] = [units[k] for k in sorted(index.query(halo, "intersects"))]
         # Of a unit that owns only cells of the halo, just its area matters.
         areas = [unit.area for unit in _select_owners(covering[tile], halo, crs)]

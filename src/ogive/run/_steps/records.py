@@ -32,7 +32,7 @@ from ..config import ANALYSES, MAP, MATCHES, SERIES, VELOCITY, RunConfig
 
 _TEXT_COLUMNS = ("id", "name", "scene_id", "note")
 _DATE_COLUMNS = ("time", "date", "mid_date", "start", "end")
-_REVISIONS = {"elevation": "+2", "structure": "+1"}
+_REVISIONS = {"elevation": "+2", "structure": "+2"}
 """Revision of each analysis, which is appended to the version in its checksum. Raise it when results change within one
 version of ogive: an update then renews the stored results."""
 
