@@ -23,6 +23,7 @@ from ogive.run import summary
 from ogive.run._steps import sharing
 from ogive.run.script import script
 from ogive.run.update import update
+from ogive.store._run_place import read_scene
 from support.buckets import bucket_server
 from support.pods import HOME, pods
 from support.runs import answer_only, blank_pictures, plain_report
@@ -117,6 +118,7 @@ def test_a_bucket_gets_the_files_of_a_folder_and_another_machine_goes_on(bucket,
         patch.setattr(summary, "write", plain_report)
         here = og.measure(source="images", output="run", **more, **SETTINGS)
     assert_same(output, "run")
+    xr.testing.assert_identical(read_scene(here.open_map()), read_scene(there.open_map()))
     assert here.summary == there.summary
     drawn = {"map.png", "series.png", "pairs.csv", "methods.txt", "methods.tex", "references.bib"}
     assert set(list_files(output)) - drawn == set(list_files("run")) - drawn

@@ -238,6 +238,8 @@ def test_a_finished_run(finished: Path, world: World) -> None:
         "map.png",
         "series.png",
         "speed.tif",
+        "scene.tif",
+        "place.json",
         "glaciers.csv",
         "pairs.csv",
         "methods.txt",

@@ -11,6 +11,7 @@ import numpy as np
 import pandas as pd
 import pystac
 import xarray as xr
+from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from xarray.core import indexing
 
@@ -41,6 +42,7 @@ from ._pixel_sizes import mark_own_pixels
 from ._previews import read_usable_fractions
 from ._scene_labels import list_scene_labels, read_time
 from ._stack import Band, Scene, SceneStack, adapt_scenes
+from ._window_reader import Windows
 
 log = logging.getLogger("ogive")
 
@@ -259,6 +261,20 @@ def open_previews(
     return open_cube(
         items, band, grid=coarse, loader=with_overviews("odc"), resampling="nearest", sign=sign, cloud_mask=masked
     )
+
+
+def read_thumbnail(cube: xr.Dataset, position: int, max_side: int) -> tuple[NDArray[np.float32], GeoBox]:
+    """Read the first band of one scene with at most `max_side` pixels a side; return the pixels and their grid."""
+    full = grids.geobox_of(cube)
+    factor = math.ceil(max(full.shape) / max_side)
+    coarse = full.zoom_out(factor)
+    scenes = Windows(cube.variables["image"], cube.variables["mask"]).scenes()
+    if factor == 1 or scenes is None:
+        image = cube.variables["image"].isel(time=position, band=0, missing_dims="ignore")
+        return image[::factor, ::factor].values, coarse
+    adapted, _ = adapt_scenes([scenes[position]], coarse)
+    stack = SceneStack(adapted, coarse, "image", _choose_reader(with_overviews("odc")), "average")
+    return stack.read_window(adapted[0], 0, coarse), coarse
 
 
 def preview_scenes(

@@ -18,6 +18,7 @@ from ..core._storage.paths import AnyPath, as_path
 from ..core._velocity.corrections import drop_map
 from ..errors import ParameterError, command
 from ..store._ages import assert_same_age
+from ..store._run_place import write_place_name
 from ..track._image_faults import REPEATED_IMAGE
 from . import summary
 from ._advice import RUN_FILE
@@ -38,6 +39,7 @@ from ._steps.extent import ice_mask
 from ._steps.glaciers import find_area, list_glaciers, tabulate_glaciers
 from ._steps.mean import ensure_corrected, renew_map
 from ._steps.outlines import restore_outlines
+from ._steps.place import name_place
 from ._steps.series import plan_series
 from ._steps.sharing import restore_settings_files
 from ._steps.stable import stable_mask
@@ -169,6 +171,7 @@ def _report_stores(
         tables[CHECK_TABLE] = check.table
     glacier_table = None if glaciers is None else tabulate_glaciers(mean, glaciers)
     write_exports(output, mean, glacier_table)
+    write_place_name(output, name_place(config, mean, glaciers), mean)
 
     # 3. Further sections, and the page.
     chapters = _list_chapters(config, velocity, series)

@@ -20,6 +20,7 @@ from ..core._storage._ledger import is_store
 from ..core._storage.paths import AnyPath, as_path, delete_file, put_file
 from ..errors import StoreError, command
 from ..scenes._remote.kept import keep_searches
+from ..store._run_place import list_place_files
 from ..store._write import remove_if_different
 from ._advice import OUTPUT
 from ._analyses.steps import write_store
@@ -38,6 +39,7 @@ from ._steps.mean import write_map
 from ._steps.memory import explain_run, limit_threads
 from ._steps.outlines import withdraw_outlines
 from ._steps.overwrite import clear_results
+from ._steps.place import keep_scene
 from ._steps.series import leave_out_empty_columns, plan_series
 from ._steps.sharing import copy_settings_files
 from ._steps.stable import (
@@ -57,7 +59,7 @@ log = logging.getLogger("ogive")
 def match_pairs(prepared: PreparedRun, *, overwrite: bool = False, **options: Any) -> xr.Dataset:
     """Match the pairs of a prepared run, and open their store; the options are those of `write_velocity`.
 
-    The settings and masks that the run needs to resume are saved first.
+    The settings and masks that the run needs to resume are saved first, and a scene for its maps last.
     """
     config = prepared.config
     output = as_path(config.output)
@@ -95,7 +97,9 @@ def match_pairs(prepared: PreparedRun, *, overwrite: bool = False, **options: An
         log.warning(text, format_count(n_unreadable, "scene"), command("ogive", "status", path))
     save_config(config, output)
     save_left_out(prepared.left_out, output)
-    return label_stored_pairs(store.open_velocity(path), prepared.cube)
+    matches = store.open_velocity(path)
+    keep_scene(config, prepared.cube, matches)
+    return label_stored_pairs(matches, prepared.cube)
 
 
 def _save_decisions(prepared: PreparedRun, *, is_resumed: bool) -> None:
@@ -107,7 +111,8 @@ def _save_decisions(prepared: PreparedRun, *, is_resumed: bool) -> None:
     if not is_resumed:
         save_choices(prepared.choices, output)
         save_alignment(prepared.alignment or Alignment(), output)
-        delete_file(output / STABLE)
+        for name in (STABLE, *list_place_files(output)):
+            delete_file(output / name)
     if not is_resumed or has_lost_mask(output):  # the preparation has checked that the outlines reproduce a lost mask
         ice = rasterize_ice(prepared.config, prepared.cube) if prepared.choices.strips else None
         save_mask(ice, output / ICE)

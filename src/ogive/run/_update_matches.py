@@ -52,6 +52,7 @@ from ._steps.extension import Matcher, StoredMatches
 from ._steps.ice import Ice, load_mask, rasterize_ice, read_history, read_step, restore_ice
 from ._steps.memory import explain_run
 from ._steps.only_copy import assert_reproducible
+from ._steps.place import keep_scene
 from ._steps.scenes import make_image_grid, select_items
 from ._steps.sharing import compute_here, share_rasters
 from ._steps.stored_pairs import (
@@ -140,7 +141,10 @@ def update_matches(config: RunConfig, write_options: dict[str, Any]) -> UpdatedM
         warn_of_replaced(str(stored.path), SceneFiles.of_cube(cube).find_replaced(recorded_files))
     stored.extend(matcher, cube, lambda _: new_pairs, keep_begun=set(stored.begun) <= set(new_pairs))
     save_config(config, output)
-    return UpdatedMatches(label_stored_pairs(store.open_velocity(stored.path), cube), analyses)
+    matches = store.open_velocity(stored.path)
+    if new_pairs or not stored.is_complete:
+        keep_scene(config, cube, matches)
+    return UpdatedMatches(label_stored_pairs(matches, cube), analyses)
 
 
 def _make_matcher(

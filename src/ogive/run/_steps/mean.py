@@ -42,7 +42,9 @@ def write_map(
     """
     mean = estimate_run_map(config, velocity).assign_attrs({_INPUTS: _hash_inputs(config, velocity)})
     chunks = {axis: velocity["vx"].chunksizes.get(axis, (-1,))[0] for axis in ("y", "x")}
-    store.write(mean.chunk(chunks), as_path(config.output) / MAP, overwrite=True, resume=True, **options)
+    path = as_path(config.output) / MAP
+    store.write(mean.chunk(chunks), path, overwrite=True, resume=True, **options)
+    mean.encoding["source"] = storage_of(path).name  # as if opened, so that figures find the scene of the run
     return mean
 
 

@@ -90,7 +90,9 @@ class File:
 
 
 def _is_run_figure(path: Path) -> bool:
-    """Return True for a figure of a run that was made in the folder of its scenes."""
+    """Return True for a figure, or the scene for figures, of a run that was made in the folder of its scenes."""
+    if path.name == "scene.tif" and path.is_file():
+        return File(path).header_contains(b"a run of ogive")
     return path.suffix == ".png" and (path.parent / "run.json").exists()
 
 
