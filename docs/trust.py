@@ -109,7 +109,7 @@ def draw_map(speed: xr.Dataset, spot: Spot, top_speed: float, title: str) -> Fig
     left, bottom, right, top = spot.box
     speed = with_speed_error(speed)
     part = speed.sel(x=slice(left, right), y=slice(top, bottom))
-    figure = og.view.speed_map(part, limits=(0, top_speed), title=title)
+    figure = og.view.speed_map(part, limits=(0, top_speed), title=title, background=False)
     ax = figure.axes[0]
     ax.set(xticks=[], yticks=[], xlabel="", ylabel="")
     ax.set_title(title, fontsize=10)

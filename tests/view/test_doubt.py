@@ -209,8 +209,8 @@ def test_a_frame_of_an_animation_has_only_its_own_dots(tmp_path):
     np.testing.assert_array_equal(read_dotted(figure), masks[1])
 
 
-@pytest.mark.parametrize(("rows", "is_hatched"), [(0, False), (8, True), (20, False)])
-def test_the_map_of_a_run_hatches_seasonal_cells_among_annual_ones(tmp_path, monkeypatch, rows, is_hatched):
+@pytest.mark.parametrize(("rows", "is_marked"), [(0, False), (8, True), (20, False)])
+def test_the_map_of_a_run_dots_seasonal_cells_among_annual_ones(tmp_path, monkeypatch, rows, is_marked):
     seasonal = make_mask(20, slice(rows), slice(None))
     mean = make_map(50.0, make_mask(20, 15, 15)).assign(quality=(("y", "x"), seasonal.astype(np.uint8)))
     drawn = []
@@ -221,7 +221,28 @@ def test_the_map_of_a_run_hatches_seasonal_cells_among_annual_ones(tmp_path, mon
     assert find_dots(ax)
     assert "Dotted cells" in str(exhibit)
     assert "flow direction" in words
-    assert ("seasonal mean" in words) == ("hatching" in str(exhibit)) == (len(ax.images) == 2) == is_hatched
-    if is_hatched:
-        opacity = ax.images[-1].get_array()[..., 3]
-        np.testing.assert_array_equal(opacity.reshape(20, 50, 20, 50).any((1, 3)), seasonal)
+    assert ("seasonal mean" in "".join(words)) == ("mean of a season" in str(exhibit)) == is_marked
+    np.testing.assert_array_equal(read_dotted(drawn[0]), make_mask(20, 15, 15) | (seasonal & is_marked))
+    assert len(ax.images) == 1
+    assert len(words) == 2
+
+
+def read_coloured(figure):
+    return ~np.ma.getmaskarray(next(image for image in figure.axes[0].images if image.colorbar).get_array())
+
+
+@pytest.mark.slow
+def test_the_image_shows_on_still_ground_and_in_gaps_but_not_on_slow_or_doubtful_ice():
+    fast, doubtful, noisy_rock, slow, gap = (make_mask(20, slice(k, k + 4), slice(None)) for k in range(0, 20, 4))
+    mean = make_map(np.select([fast, gap], [100, np.nan], 0.1), doubtful | noisy_rock)
+    mean["still_ground"] = ("y", "x"), noisy_rock
+    image = np.random.default_rng(0).random((20, 20))
+    figure = view.speed_map(mean, background=image)
+    np.testing.assert_array_equal(read_coloured(figure), fast | doubtful)
+    np.testing.assert_array_equal(read_dotted(figure), doubtful)
+    assert not any(patch.get_hatch() for patch in figure.axes[0].patches)
+    outlined = view.speed_map(mean.assign(glacier=(("y", "x"), slow)), background=image)
+    np.testing.assert_array_equal(read_coloured(outlined), fast | slow)
+    assert "dotted" not in "".join(text.get_text() for text in outlined.legends[0].texts)
+    for everything in ({"background": False}, {"background": image, "opacity": 0.7}):
+        np.testing.assert_array_equal(read_coloured(view.speed_map(mean, **everything)), ~gap)

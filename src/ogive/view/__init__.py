@@ -1,8 +1,8 @@
 """Maps and time series as matplotlib figures; the only place that imports matplotlib.
 
-Every function returns a new `matplotlib.figure.Figure`, without pyplot's global state, so it can be called
-from a Dask worker, a thread or a server; `path=` saves it (PNG, PDF or SVG, by suffix). The functions are loaded on
-first use, so `import ogive` stays light.
+Every function returns a `matplotlib.figure.Figure`: that of `ax=`, or a new one. It uses none of pyplot's global state,
+so it can be called from a Dask worker, a thread or a server; `path=` saves it (PNG, PDF or SVG, by suffix). The
+functions are loaded on first use, so `import ogive` stays light.
 """
 
 from collections.abc import Callable

@@ -1,7 +1,7 @@
 """The mark of doubt on every map: dots on cells that keep their colour.
 
-A paler colour would read as a smaller value, and lines mark gaps and seasonal means. A dot is black with a white rim,
-so it shows on any colour. `draw_dots` is for figures, and `paint_dots` for the pictures of the explorer.
+A paler colour would read as a smaller value. `draw_dots` is for figures, where dots are dark on light colours and white
+on dark ones. `paint_dots` is for the pictures of the explorer, where a rim lets them survive any zoom.
 """
 
 from io import BytesIO
@@ -10,6 +10,8 @@ from typing import Any, NamedTuple
 import numpy as np
 from matplotlib.axes import Axes
 from matplotlib.collections import Collection, EllipseCollection
+from matplotlib.colors import to_rgba
+from matplotlib.image import AxesImage
 from matplotlib.patches import Patch
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
@@ -28,6 +30,10 @@ _DOTS_ACROSS = 90
 """Dots along the longer side of a map: 2 mm apart on a page, and 7 pixels in an animation."""
 _DOT_WIDTH, _RIM_WIDTH = 0.36, 0.56
 """Diameters as shares of the distance between dots. Three quarters of a cell keep its colour."""
+_PRINTED_WIDTH = 0.3
+"""The same for the dots of a figure, which have no rim."""
+_LUMA = (0.30, 0.59, 0.11)
+"""The shares of red, green and blue in the lightness of a colour."""
 _PICTURE_PX, _PITCH_PX = 900, 14
 """The longer side of a dotted picture, and the distance between its dots. The explorer shows it at about half size."""
 _ROUND_PX = 6
@@ -79,8 +85,8 @@ def place_dots(doubtful: NDArray[np.bool_], pitch: float) -> Dots:
     return Dots(rows * side + down[nearest] + 0.5, columns * side + right[nearest] + 0.5, np.sqrt(members.sum(1)))
 
 
-def draw_dots(ax: Axes, geobox: GeoBox, doubtful: NDArray[np.bool_], frame: GeoBox) -> None:
-    """Dot the doubtful cells (y, x) of a map that shows the part `frame` of its grid."""
+def draw_dots(ax: Axes, geobox: GeoBox, doubtful: NDArray[np.bool_], frame: GeoBox, image: AxesImage) -> None:
+    """Dot the doubtful cells (y, x) of the `image` of a map that shows the part `frame` of its grid."""
     if not doubtful.any():
         return
     dots = place_dots(doubtful, max(frame.shape) / _DOTS_ACROSS)
@@ -91,10 +97,11 @@ def draw_dots(ax: Axes, geobox: GeoBox, doubtful: NDArray[np.bool_], frame: GeoB
     # In map units, dots shrink with the page. As a raster, thousands of them do not swell a PDF or SVG.
     place: dict[str, Any] = {"units": "xy", "offsets": centres, "offset_transform": ax.transData}
     look: dict[str, Any] = {"linewidths": 0, "zorder": 2.5, "rasterized": True, "gid": _GID}
-    for colour, share in ((RIM, _RIM_WIDTH), (DOT, _DOT_WIDTH)):
-        diameters = share * dots.sides * min(cell_width, cell_height)
-        discs = EllipseCollection(diameters, diameters, 0, facecolors=colour, **place, **look)
-        ax.add_collection(discs, autolim=False)
+    values = np.asarray(image.get_array())[dots.rows.astype(int), dots.columns.astype(int)]
+    is_dark = image.to_rgba(values)[:, :3] @ _LUMA < 0.5
+    colours = np.where(is_dark[:, None], to_rgba(RIM), to_rgba(DOT))
+    diameters = _PRINTED_WIDTH * dots.sides * min(cell_width, cell_height)
+    ax.add_collection(EllipseCollection(diameters, diameters, 0, facecolors=colours, **place, **look), autolim=False)
 
 
 def find_dots(ax: Axes) -> list[Collection]:
@@ -108,7 +115,9 @@ def explain_dots(
     """Return the legend's entry for dots; with `share`, it says how many of the values have them."""
     part = 100 * doubtful.sum() / max(valid.sum(), 1)
     count = f" ({'< 1' if 0 < part < 1 else f'{part:.0f}'} % of values{of and f' on {of}'})" if share else ""
-    return Patch(fc=RIM, ec=DOT, lw=0.5, hatch="....", label=f"dotted: {meaning}{count}")
+    entry = Patch(fc="0.92", ec=DOT, lw=0, hatch="...", label=f"dotted: {meaning}{count}")
+    entry.set_hatch_linewidth(0.3)
+    return entry
 
 
 def encode_picture(

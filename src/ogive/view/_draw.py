@@ -17,6 +17,8 @@ from matplotlib.patches import Patch, Rectangle
 from matplotlib.ticker import FuncFormatter, LogLocator, NullLocator
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
+from rasterio.features import shapes as trace_shapes
+from rasterio.features import sieve
 
 from ..core import grid
 from ..core._advice import advise
@@ -24,14 +26,20 @@ from ..core._velocity import not_asked
 from ..errors import GridError
 from . import style
 from ._arrows import arrows_on, draw_arrows
+from ._colours import Colours, choose_colours
 from ._doubt import NOT_SIGNIFICANT, draw_dots, explain_dots
 from ._mosaic import GROUND, Remarks, draw_remarks
+from ._panels import Panels
 from ._setting import Setting, read_outlines
-from ._significance import UNCERTAIN, find_uncertain
+from ._significance import UNCERTAIN, find_significant, find_uncertain
 
+Doubts = Mapping[str, NDArray[np.bool_] | None]
+"""Cells to dot, by the legend's words for them."""
 _OPACITY_ON_ICE = 0.85
-"""The opacity of a clipped map over an image: crevasses show through, and the colours stay close to those of the
+"""The opacity of a map over an image: crevasses show through, and the colours stay close to those of the
 bar."""
+_SMALLEST_EDGED = 0.001
+"""Specks and holes below this share of a map get no line around them."""
 _IMAGE_GREY = "#c8c8c8"
 """The colour that stands for the background image in a legend."""
 
@@ -51,83 +59,132 @@ def value_figure(
     veiled: NDArray[np.bool_] | None = None,
     remarks: Remarks | None = None,
     setting: Setting | None = None,
+    doubts: Doubts | None = None,
 ) -> Figure:
     """Draw a map of any number with its colour bar, arrows where `vectors` show motion, and `veiled` cells dotted.
 
     `vectors` are `vx` and `vy`. With the `errors` of a speed, noise is dotted and gets no arrows. A `setting` replaces
-    `outlines` and `background`.
+    `outlines` and `background`. `doubts` are further cells to dot.
     """
     setting = setting or Setting(geobox, outlines=outlines, background=background)
     values = setting.clip_values(values)
-    valid = np.isfinite(values)
-    figure, ax = style.map_figure(setting.frame)
-    # Most of a mosaic is ground without ice, which is no gap.
-    entries: list[Any] = [] if remarks and setting.background is None else draw_ground(ax, geobox, valid, setting)
-    image = draw(ax, values, geobox, cmap=colours, norm=norm, alpha=choose_opacity(values, norm, setting))
-    colour_bar(figure, ax, image, label, values)
-    if remarks:
-        remarks = remarks if setting.inside is None else Remarks(*(mask & setting.inside for mask in remarks))
-        entries = draw_remarks(ax, geobox, remarks, valid, shares=not setting.for_print)
-    if veiled is not None:
-        entries.append(draw_doubt(ax, veiled, valid, setting, NOT_SIGNIFICANT))
-    if (uncertain := find_uncertain(values, errors, norm)) is not None and uncertain.any():
-        entries.append(draw_doubt(ax, uncertain, valid, setting, UNCERTAIN))
+    colouring = choose_colours(colours, norm, label, setting.cmap, setting.colorbar)
+    panel = Panels.for_map(setting.ax, setting.frame)
+    (ax,) = panel.axes
+    doubts = {NOT_SIGNIFICANT: veiled, **(doubts or {})}
+    image, entries = draw_values(ax, values, colouring, setting, errors=errors, remarks=remarks, doubts=doubts)
+    if colouring.has_bar:
+        colour_bar(panel.figure, ax, image, label, values)
     if vectors is not None:
-        arrows = arrows_on(geobox, *vectors, norm, errors=errors, setting=setting)
+        arrows = arrows_on(geobox, *vectors, colouring.norm, errors=errors, setting=setting)
         if arrows.x.size:
             entry = draw_arrows(ax, arrows, abs(geobox.resolution.x))
             entries += [] if setting.for_print else [entry]
-    finish_map(ax, geobox, title, entries, valid, setting)
-    return figure
+    finish_map(panel, geobox, title, entries, ~np.ma.getmaskarray(image.get_array()), setting)
+    return panel.figure
 
 
-def draw_doubt(
-    ax: Axes, doubtful: NDArray[np.bool_], valid: NDArray[np.bool_], setting: Setting, meaning: str
-) -> Patch:
-    """Dot the doubtful cells that have a value; return their entry in the legend."""
-    doubtful = doubtful & valid
-    draw_dots(ax, setting.geobox, doubtful, setting.frame)
+def draw_values(
+    ax: Axes,
+    values: NDArray[Any],
+    colours: Colours,
+    setting: Setting,
+    *,
+    errors: NDArray[Any] | None,
+    remarks: Remarks | None,
+    doubts: Doubts,
+) -> tuple[AxesImage, list[Any]]:
+    """Draw the ground, the values and their marks; return the image of the values, and the entries of the legend."""
+    geobox = setting.geobox
+    valid = np.isfinite(values)
+    uncertain = find_uncertain(values, errors, colours.norm)
+    is_bare = valid & _find_bare_ground(values, errors, uncertain, setting)
+    # Most of a mosaic is ground without ice, which is no gap.
+    entries: list[Any] = [] if remarks and setting.background is None else draw_ground(ax, valid, is_bare, setting)
+    opacity = choose_opacity(values, colours.norm, setting, hides_ground=errors is not None)
+    image = draw(ax, np.where(is_bare, np.nan, values), geobox, cmap=colours.cmap, norm=colours.norm, alpha=opacity)
+    if setting.background is not None and setting.outlines is None and not remarks:
+        _draw_edge(ax, valid & ~is_bare, geobox)
+    if remarks:
+        remarks = remarks if setting.inside is None else Remarks(*(mask & setting.inside for mask in remarks))
+        entries = draw_remarks(ax, geobox, remarks, valid, shares=not setting.for_print)
+    return image, entries + draw_doubt(ax, image, {UNCERTAIN: uncertain, **doubts}, valid & ~is_bare, setting)
+
+
+def _draw_edge(ax: Axes, is_coloured: NDArray[np.bool_], geobox: GeoBox) -> None:
+    """Draw a hairline around the larger coloured areas. In grey print, nothing else tells them from the image."""
+    if is_coloured.all() or not is_coloured.any():
+        return
+    areas = sieve(is_coloured.astype(np.uint8), max(1, int(_SMALLEST_EDGED * is_coloured.size)))
+    polygons = trace_shapes(areas, areas > 0, transform=geobox.affine)
+    rings = [ring for polygon, _ in polygons for ring in polygon["coordinates"]]
+    ax.add_collection(LineCollection(rings, colors="0.15", linewidths=0.3, zorder=3), autolim=False)
+
+
+def _find_bare_ground(
+    speed: NDArray[Any], errors: NDArray[Any] | None, uncertain: NDArray[np.bool_] | None, setting: Setting
+) -> NDArray[np.bool_]:
+    """Find the cells in which the image shows instead of a speed, because they are no ice and show no motion."""
+    is_clipped = setting.inside is not None and not setting.hides_not_asked
+    if uncertain is None or setting.background is None or setting.opacity is not None or is_clipped:
+        return np.zeros(speed.shape, np.bool_)
+    # Without outlines, any cell may be ice that is neither stable ground nor known to be slow.
+    unknown = uncertain if setting.rock is None else uncertain & ~setting.rock
+    may_be_ice = unknown if setting.ice is None else setting.ice
+    return ~may_be_ice & ~find_significant(speed, errors)
+
+
+def draw_doubt(ax: Axes, image: AxesImage, doubts: Doubts, valid: NDArray[np.bool_], setting: Setting) -> list[Patch]:
+    """Dot the doubtful cells that have a value; return one entry of the legend for them all, if there are any."""
+    drawn = {words: cells & valid for words, cells in doubts.items() if cells is not None and (cells & valid).any()}
+    if not drawn:
+        return []
+    doubtful = np.logical_or.reduce(list(drawn.values()))
+    draw_dots(ax, setting.geobox, doubtful, setting.frame, image)
+    meaning = (", or " if setting.ax is None else ",\nor ").join(drawn)
+    has_share = not setting.for_print
     if setting.ice is not None and (valid & setting.ice).any():
-        return explain_dots(meaning, doubtful & setting.ice, valid & setting.ice, share=not setting.for_print, of="ice")
-    return explain_dots(meaning, doubtful, valid, share=not setting.for_print)
+        return [explain_dots(meaning, doubtful & setting.ice, valid & setting.ice, share=has_share, of="ice")]
+    return [explain_dots(meaning, doubtful, valid, share=has_share)]
 
 
-def choose_opacity(values: NDArray[Any], norm: Normalize, setting: Setting) -> Any:
+def choose_opacity(values: NDArray[Any], norm: Normalize, setting: Setting, *, hides_ground: bool = False) -> Any:
     """Return the opacity of the colours: one number, one for each cell, or None for opaque ones."""
     if setting.opacity is not None or setting.background is None:
         return setting.opacity
-    if setting.inside is not None or float(norm.vmin or 0.0) < 0:
+    if hides_ground or setting.inside is not None or float(norm.vmin or 0.0) < 0:
         return _OPACITY_ON_ICE
     # The background shows through still ground, while moving ice keeps the colours of the bar.
     return np.interp(np.nan_to_num(np.ma.filled(norm(visible(values, norm)), 0.0)), (0.0, 0.5), (0.55, 0.95))
 
 
-def draw_ground(ax: Axes, geobox: GeoBox, valid: NDArray[np.bool_], setting: Setting) -> list[Patch]:
-    """Draw the ground where a map has no value; return its legend entry, unless a figure for print needs none."""
+def draw_ground(ax: Axes, valid: NDArray[np.bool_], is_bare: NDArray[np.bool_], setting: Setting) -> list[Patch]:
+    """Draw the ground under a map; return its legend entry, if it shows and needs one."""
     inside = setting.inside
-    image = setting.background
     gaps = ~valid if inside is None else ~valid[inside]
     label = f"no valid velocity ({percent(float(gaps.mean()))})"
     if setting.ice is not None and (ice := setting.ice if inside is None else setting.ice & inside).any():
         label = f"no valid velocity ({percent(float((~valid[ice]).mean()))} of the ice)"
+    if setting.background is not None:
+        assert_same_crs("background", setting.background, setting.geobox)
+        # Black ground would shift the colours above it away from the colour bar, and pass for fast ice in grey print.
+        draw_grey(ax, setting.background, pale=True, zorder=1)
+        reasons = [words for words, cells in (("no motion seen", is_bare), (label, gaps)) if cells.any()]
+        entry = Patch(fc=_IMAGE_GREY, label=f"image: {', or '.join(reasons)}")
+        return [entry] if reasons and not setting.for_print else []
+    label = "no data" if setting.for_print else label
     if inside is None:
-        entry = draw_invalid(ax, geobox, valid, image, label=label)
-    elif image is None:
+        entry = draw_invalid(ax, setting.geobox, valid, label=label)
+    else:
         ax.set_facecolor(GROUND)
         grey = np.where((inside & ~valid)[..., None], to_rgba(style.INVALID), 0.0)
-        ax.imshow(grey, extent=style.extent(geobox), interpolation="nearest", zorder=1)
+        ax.imshow(grey, extent=style.extent(setting.geobox), interpolation="nearest", zorder=1)
         entry = Patch(fc=style.INVALID, label=label)
-    else:
-        draw_grey(ax, image, zorder=1)
-        entry = Patch(fc=_IMAGE_GREY, label=f"{label}: the image shows")
-    if not setting.for_print:
-        return [entry]
-    entry.set_label("no data")
-    return [entry] if image is None and gaps.any() else []
+    return [entry] if gaps.any() else []
 
 
 def finish_map(
-    ax: Axes,
+    panel: Panels,
     geobox: GeoBox,
     title: str,
     entries: list[Any],
@@ -137,14 +194,16 @@ def finish_map(
     outline_colour: str = style.OUTLINE,
 ) -> None:
     """Draw outlines, title, legend, axes, scale bar and north arrow."""
+    (ax,) = panel.axes
     if setting.not_asked_share >= not_asked.MIN_SHARE and not setting.for_print:
         entries = [*entries, _explain_not_asked(setting)]
     if setting.outlines is not None:
         entry = draw_outlines(ax, geobox, setting.outlines, outline_colour)
         entries = entries if setting.for_print else [*entries, entry]
     ax.set_title(title, fontsize=10)
-    style.legend_below(cast(Figure, ax.figure), entries)
-    style.decorate(ax, setting.frame, valid[setting.window])
+    style.decorate(ax, setting.frame, valid[setting.window], is_panel=setting.ax is not None)
+    is_right, is_upper = style.emptiest_corner(valid[setting.window])  # of the scale bar
+    panel.add_legend(entries=entries, corner=f"{'lower' if is_upper else 'upper'} {'right' if is_right else 'left'}")
 
 
 def _explain_not_asked(setting: Setting) -> Patch:
@@ -181,21 +240,14 @@ def draw_grey(ax: Axes, image: xr.DataArray, *, pale: bool = False, zorder: int 
     ax.imshow(picture, extent=style.extent(geobox), interpolation="nearest", zorder=zorder)
 
 
-def draw_invalid(
-    ax: Axes, geobox: GeoBox, valid: NDArray[np.bool_], background: xr.DataArray | None = None, *, label: str = ""
-) -> Patch:
-    """Draw hatched ground, or the background image, where the map is transparent; return its entry in the legend."""
+def draw_invalid(ax: Axes, geobox: GeoBox, valid: NDArray[np.bool_], *, label: str = "") -> Patch:
+    """Draw hatched ground where the map is transparent; return its entry in the legend."""
     left, right, bottom, top = style.extent(geobox)
     ground = Rectangle((left, bottom), right - left, top - bottom, fc=style.INVALID, ec=style.INVALID_HATCH, lw=0)
     ground.set_hatch("////")
     ground.set_zorder(0)
     ax.add_patch(ground)
     label = label or f"no valid velocity ({percent(1 - float(valid.mean()))})"
-    if background is not None:
-        assert_same_crs("background", background, geobox)
-        # Black ground would shift the colours above it away from the colour bar.
-        draw_grey(ax, background, pale=True, zorder=1)
-        return Patch(fc=_IMAGE_GREY, label=f"{label}: grey background")
     return Patch(fc=style.INVALID, ec=style.INVALID_HATCH, hatch="////", lw=0, label=label)
 
 
@@ -218,7 +270,7 @@ def draw_outlines(ax: Axes, geobox: GeoBox, outlines: Any, colour: str = style.O
     edges = np.where(shapely.get_dimensions(shapes) == 2, shapely.boundary(shapes), shapes)
     rings = [ring for ring in shapely.get_parts(edges) if not ring.is_empty]
     lines = [shapely.get_coordinates(ring) for ring in rings]
-    ax.add_collection(LineCollection(lines, colors=colour, linewidths=0.9, zorder=5), autolim=False)
+    ax.add_collection(LineCollection(lines, colors=colour, linewidths=0.7, zorder=5), autolim=False)
     return Line2D([], [], color=colour, lw=1.2, label="outline")
 
 

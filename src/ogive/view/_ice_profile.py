@@ -14,9 +14,11 @@ from ..elevation._flux.resampling import sample_maps
 from ..errors import ParameterError
 from ..invert._apply_map import average_pairs
 from . import style
+from ._panels import Panels
 from ._profile import ProfileFigure, draw_speed, sample_speed
 from ._quantities import QUANTITIES, assert_quantity
 from ._titles import title_text
+from ._units import read_unit
 
 _ICE, _ROCK, _BED = "#cfe6f5", "#d9cfc0", "#6b4f2a"
 _SAMPLED = ("thickness", "thickness_error", "surface", "bed")
@@ -33,6 +35,8 @@ def ice_profile(
     title: str | None = None,
     width_mm: float | None = None,
     path: str | Path | None = None,
+    ax: Any = None,
+    units: str = "m/yr",
 ) -> ProfileFigure:
     """Plot speed along a line, and below it the surface and the bed with its error.
 
@@ -42,7 +46,7 @@ def ice_profile(
         Pairs, a series or a single map.
     thickness : xr.Dataset or path
         A thickness of `ogive.elevation`, on any grid. Without `surface` and `bed`, the depth of the ice is drawn.
-    line, when, spacing, title, width_mm, path
+    line, when, spacing, title, width_mm, path, ax, units
         As in `speed_profile`: a flow line, or a gate for a cross-section.
 
     Returns
@@ -57,6 +61,7 @@ def ice_profile(
         The line crosses no velocity or no thickness.
     """
     assert_quantity(thickness, QUANTITIES["thickness"], "thickness")
+    unit = read_unit(units)
     velocity = average_pairs(velocity, when)
     table, band, when = sample_speed(velocity, line, when, spacing)
     maps = thickness[[name for name in _SAMPLED if name in thickness]]
@@ -66,14 +71,15 @@ def ice_profile(
     if table["thickness"].isna().all():
         raise ParameterError("line", rule="must cross cells with a thickness", fix="compare it with thickness_map")
 
-    figure = cast(ProfileFigure, style.new_figure(7.0, 5.0, ProfileFigure))
+    panels = Panels(ax, width_mm, (7.0, 5.0), 2, kind=ProfileFigure, sharex=True, height_ratios=(2, 3))
+    figure = cast(ProfileFigure, panels.figure)
     figure.table = table
-    above, below = figure.subplots(2, sharex=True, height_ratios=(2, 3))
-    draw_speed(above, table, band)
+    above, below = panels.axes
+    draw_speed(above, table, band, unit)
     above.set_xlabel("")
     above.set_title(title_text(velocity, when, title), fontsize=10)
     _draw_section(below, table, str(thickness.attrs.get("vertical_datum", "unknown")))
-    style.legend_below(figure, below.get_legend_handles_labels()[0])
+    panels.add_legend(entries=below.get_legend_handles_labels()[0])
     style.save(figure, path, width_mm)
     return figure
 

@@ -128,7 +128,7 @@ def draw_remarks(
     labels = [label if shares else label.partition(" (")[0] for label in label_remarks(remarks, valid)]
     present = (remarks.mapped & ~valid, remarks.seasonal, remarks.incomplete)
     entries = zip(labels, faces, present, strict=True)
-    return [Patch(lw=0, label=label, **face) for label, face, mask in entries if shares or mask.any()]
+    return [Patch(lw=0, label=label, **face) for label, face, mask in entries if mask.any()]
 
 
 def find_seasonal(mean: xr.Dataset) -> NDArray[np.bool_] | None:
@@ -141,15 +141,9 @@ def find_seasonal(mean: xr.Dataset) -> NDArray[np.bool_] | None:
     return seasonal if 0 < seasonal.sum() < valid.sum() else None
 
 
-def draw_seasonal(figure: Figure, mean: xr.Dataset, shown: NDArray[np.bool_]) -> None:
-    """Hatch the cells of `find_seasonal` among those that the finished figure of a map shows."""
-    if (seasonal := find_seasonal(mean)) is None or not (seasonal := seasonal & shown).any():
-        return
-    remarks = Remarks(shown, seasonal, np.zeros_like(shown))
-    _lay_over(figure.axes[0], grid.geobox_of(mean), _paint_for_page(remarks, shown))
-    entries = figure.legends.pop().legend_handles if figure.legends else []
-    label = "part of the period only" if mean.attrs.get(ESTIMATOR) == MEAN_OF_WINDOWS else "seasonal mean"
-    style.legend_below(figure, [*entries, Patch(lw=0, label=label, **_SEASONAL_FACE)], 3)
+def label_seasonal(mean: xr.Dataset) -> str:
+    """Return the legend's words for the cells of `find_seasonal`."""
+    return "part of the period only" if mean.attrs.get(ESTIMATOR) == MEAN_OF_WINDOWS else "seasonal mean"
 
 
 def _paint_for_page(remarks: Remarks, valid: NDArray[np.bool_]) -> NDArray[np.uint8]:

@@ -1,5 +1,7 @@
 """The page of a figure: its canvas, its width in print, and its file."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from io import BytesIO
 from numbers import Real
 from os import PathLike
@@ -8,8 +10,9 @@ from threading import RLock
 from typing import Any, BinaryIO, cast
 
 import matplotlib as mpl
+from matplotlib.axes import Axes
 from matplotlib.backends.backend_agg import FigureCanvasAgg
-from matplotlib.figure import Figure
+from matplotlib.figure import Figure, SubFigure
 from matplotlib.quiver import Quiver
 from matplotlib.text import Text
 from matplotlib.transforms import Bbox
@@ -38,11 +41,21 @@ class ShownFigure(Figure):
 
     def savefig(self, fname: Any, **options: Any) -> None:
         """Save as matplotlib does; PDF and SVG get editable text and rasters at print resolution."""
-        if (options.get("format") or _suffix(fname)) not in _VECTOR_FORMATS:
+        suffix = options.get("format") or _suffix(fname)
+        if suffix in _VECTOR_FORMATS:
+            options.setdefault("dpi", PRINT_DPI)
+        with _keep_text_editable(suffix):
             super().savefig(fname, **options)
-            return
-        with _SETTINGS_LOCK, mpl.rc_context(_EDITABLE_TEXT):
-            super().savefig(fname, **{"dpi": PRINT_DPI, **options})
+
+
+@contextmanager
+def _keep_text_editable(suffix: str) -> Iterator[None]:
+    """Let matplotlib write text as text while it saves a vector format."""
+    if suffix not in _VECTOR_FORMATS:
+        yield
+        return
+    with _SETTINGS_LOCK, mpl.rc_context(_EDITABLE_TEXT):
+        yield
 
 
 def new_figure(width: float, height: float, kind: type[Figure] = ShownFigure) -> Figure:
@@ -56,9 +69,21 @@ def _suffix(path: Any) -> str:
     return Path(path).suffix.strip(".").lower() if isinstance(path, str | PathLike) else ""
 
 
-def is_for_print(path: Any, width_mm: float | None) -> bool:
-    """Test whether a figure is meant for a paper: it has a width, or is saved in a vector format."""
-    return width_mm is not None or _suffix(path) in _VECTOR_FORMATS
+def check_target(ax: Any, width_mm: float | None) -> None:
+    """Require that `ax` is a place to draw in, and that it comes without a width."""
+    if ax is None:
+        return
+    if not isinstance(ax, Axes | SubFigure | Figure):
+        fix = "pass one of figure.subplots(1, 2), or for several panels one of figure.subfigures(1, 2)"
+        raise ParameterError("ax", rule="must be one Axes or a subfigure", value=type(ax).__name__, fix=fix)
+    if width_mm is not None:
+        rule = "cannot be combined with ax, whose figure has a size already"
+        raise ParameterError("width_mm", rule=rule, value=width_mm, fix="set the figsize of your figure")
+
+
+def is_for_print(path: Any, width_mm: float | None, ax: Any = None) -> bool:
+    """Test whether a figure is meant for a paper: it is a panel, has a width, or is saved in a vector format."""
+    return ax is not None or width_mm is not None or _suffix(path) in _VECTOR_FORMATS
 
 
 def save(figure: Figure, path: str | Path | BinaryIO | None, width_mm: float | None = None) -> Figure:
@@ -81,7 +106,8 @@ def save(figure: Figure, path: str | Path | BinaryIO | None, width_mm: float | N
                 "path", rule="must name a picture", value=str(path), fix="end it in .png, .pdf or .svg"
             )
         memory = BytesIO()  # Pillow does not notice that the end of a JPEG found no room
-        figure.savefig(memory, format=suffix, **options)
+        with _keep_text_editable(suffix):
+            figure.savefig(memory, format=suffix, **options)
         with saving(path, is_figure=True) as draft:
             draft.write_bytes(memory.getbuffer())
     elif path is not None:
@@ -91,7 +117,7 @@ def save(figure: Figure, path: str | Path | BinaryIO | None, width_mm: float | N
     return figure
 
 
-def fit_legends(figure: Figure, width: float) -> None:
+def fit_legends(figure: Figure | SubFigure, width: float) -> None:
     """Give the legends below a figure fewer columns until they fit a width [inch]."""
     for legend in list(figure.legends):
         handles: list[Any] = list(legend.legend_handles)

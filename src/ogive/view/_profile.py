@@ -24,7 +24,9 @@ from ..invert._apply_map import average_pairs
 from ..products.flowline import sample_bilinear
 from . import style
 from ._band import draw_band
+from ._panels import Panels
 from ._titles import period_text, title_text
+from ._units import SpeedUnit, read_unit
 
 
 class ProfileFigure(style.ShownFigure):
@@ -56,6 +58,8 @@ def speed_profile(
     title: str | None = None,
     width_mm: float | None = None,
     path: str | Path | None = None,
+    ax: Any = None,
+    units: str = "m/yr",
 ) -> ProfileFigure:
     """Plot speed along a line, for example a flowline from the divide to the front.
 
@@ -70,13 +74,13 @@ def speed_profile(
         the components in time (1.4826 times the median absolute deviation), which holds noise *and* real change.
     spacing : float, optional
         Distance between samples [m on the ground]; default one pixel.
-    title, width_mm, path
+    title, width_mm, path, ax, units
         As in `speed_map`.
 
     Returns
     -------
     Figure
-        With the values as `figure.table`; `figure, table = speed_profile(...)` works, too. Columns:
+        With the values as `figure.table`; without `ax`, `figure, table = speed_profile(...)` works, too. Columns:
         `distance` [m on the ground]; `x`, `y` on the map; `vx`, `vy`, `v` and `v_error` or `v_spread` [meter/year].
 
     Raises
@@ -84,11 +88,14 @@ def speed_profile(
     ParameterError
         A line without length or outside the grid, a spacing that is not positive, `when` out of range.
     """
+    unit = read_unit(units)
     velocity = average_pairs(velocity, when)
     table, band, when = sample_speed(velocity, line, when, spacing)
-    figure = cast(ProfileFigure, style.new_figure(7.0, 3.4, ProfileFigure))
-    figure.table, ax = table, figure.add_subplot()
-    draw_speed(ax, table, band)
+    panel = Panels(ax, width_mm, (7.0, 3.4), kind=ProfileFigure)
+    (ax,) = panel.axes
+    figure = cast(ProfileFigure, panel.figure)
+    figure.table = table
+    draw_speed(ax, table, band, unit)
     ax.set_title(title_text(velocity, when, title), fontsize=10)
     style.save(figure, path, width_mm)
     return figure
@@ -132,17 +139,17 @@ def sample_speed(velocity: xr.Dataset, line: Any, when: Any, spacing: Any) -> tu
     return table, band, when
 
 
-def draw_speed(ax: Axes, table: pd.DataFrame, band: str) -> None:
+def draw_speed(ax: Axes, table: pd.DataFrame, band: str, unit: SpeedUnit) -> None:
     """Draw the speed of a profile, with the column `band` around it if the table has it."""
     km = table["distance"].to_numpy() / 1000
-    v = table["v"].to_numpy()
+    v = table["v"].to_numpy() * unit.factor
     if band in table:
         label = "1-sigma error" if band == "v_error" else "spread in time (1.48 MAD)"
-        draw_band(ax, km, v, table[band].to_numpy(), label=label, color=style.LINES[0], alpha=0.22)
+        draw_band(ax, km, v, table[band].to_numpy() * unit.factor, label=label, color=style.LINES[0], alpha=0.22)
     ax.plot(km, v, color=style.LINES[0], lw=1.4, label="speed")
     ax.set_xlim(km[0], km[-1])
     ax.set_ylim(bottom=0)
-    style.graph_axes(ax, "Distance along the line (km)", style.SPEED_LABEL)
+    style.graph_axes(ax, "Distance along the line (km)", unit.relabel(style.SPEED_LABEL))
     if band in table:
         ax.legend(fontsize=8, frameon=False)
 

@@ -21,11 +21,12 @@ from ..errors import ParameterError
 from ..products._layers import clip_mask
 from . import style
 from ._background import MOST_PIXELS
+from ._colours import choose_colours
 from ._doubt import NOT_SIGNIFICANT
 from ._draw import choose_opacity, colour_bar, draw, draw_doubt, draw_grey, finish_map, percent
 from ._mosaic import GROUND, PAGE_CELLS
 from ._one_date import select_date
-from ._page import is_for_print
+from ._panels import Panels
 from ._quantities import SHOWN, Cells, Quantity, assert_quantity, describe_period, find_caveat, read_cells
 from ._setting import Setting, read_setting
 
@@ -84,34 +85,39 @@ def draw_quantity(
             )
     page = xr.Dataset(coords=grid.georeference(cells.geobox), attrs=dataset.attrs)
     around = around | {"clip": None if inside is None else cells.ice}
-    setting = read_setting(page, for_print=is_for_print(path, width_mm), **around)
+    setting = read_setting(page, path=path, width_mm=width_mm, **around)
     is_other = not_asked.read_cells(dataset)
     share = is_other.mean(where=True if inside is None else dataset["inside"].values)
     setting = replace(setting, not_asked_share=float(share))
 
-    figure, ax = style.map_figure(setting.frame)
+    is_coloured = show != "flag" and not cells.classes
+    colours = None
+    if is_coloured and not is_bare:
+        norm = cells.norm(show, limits)
+        colours = choose_colours(cells.colours(show), norm, cells.label(show), setting.cmap, setting.colorbar)
+    panel = Panels.for_map(setting.ax, setting.frame)
+    (ax,) = panel.axes
     ax.set_facecolor(GROUND)
     values = setting.clip_values(cells.numbers(show))
     if setting.background is not None:
         draw_grey(ax, setting.background, pale=setting.inside is None and not is_bare, zorder=1)
-    is_coloured = show != "flag" and not cells.classes
-    if is_coloured and not is_bare:
-        norm = cells.norm(show, limits)
-        opacity = choose_opacity(values, norm, setting)
-        image = draw(ax, values, cells.geobox, cmap=cells.colours(show), norm=norm, alpha=opacity)
-        colour_bar(figure, ax, image, cells.label(show), values)
+    if colours is not None:
+        opacity = choose_opacity(values, colours.norm, setting)
+        image = draw(ax, values, cells.geobox, cmap=colours.cmap, norm=colours.norm, alpha=opacity)
+        if colours.has_bar:
+            colour_bar(panel.figure, ax, image, cells.label(show), values)
     painted = np.isnan(values) if is_coloured else np.ones(values.shape, bool)
     is_sheer = setting.background is not None and (is_bare or bool(cells.classes))
     states = cells if show == "flag" else cells.merge_classes()
     entries = _draw_states(ax, states, setting, painted, _OPACITY_OF_CLASSES if is_sheer else None)
-    if (doubtful := cells.find_doubtful(show)) is not None:
-        entries.append(draw_doubt(ax, doubtful, np.isfinite(values), setting, NOT_SIGNIFICANT))
+    if colours is not None and (doubtful := cells.find_doubtful(show)) is not None:
+        entries += draw_doubt(ax, image, {NOT_SIGNIFICANT: doubtful}, np.isfinite(values), setting)
     entries += marks.draw(ax, cells, setting) if marks else []
     text = _describe(cells, describe_period(dataset), setting, is_zoomed=window is not None) if title is None else title
     text = "\n".join(filter(None, (text, find_caveat(dataset))))
     # The usual red would vanish on thinning or stretching ice.
-    finish_map(ax, cells.geobox, text, entries, np.isfinite(values) & cells.ice, setting, outline_colour="black")
-    return style.save(figure, path, width_mm)
+    finish_map(panel, cells.geobox, text, entries, np.isfinite(values) & cells.ice, setting, outline_colour="black")
+    return style.save(panel.figure, path, width_mm)
 
 
 def _find_data(cells: Cells) -> dict[str, slice] | None:

@@ -16,11 +16,14 @@ from ..core import grid, provenance
 from ..core._advice import advise
 from ..core._velocity import not_asked
 from ..core._velocity.corrections import GLACIER
+from ..core._velocity.rock_check import STILL_GROUND
 from ..cube.masks import as_shapes
 from ..cube.places import read_places
 from ..errors import MaskError, ParameterError
 from ..products._layers import clip_mask
+from ..store._run_place import read_scene
 from ._background import read_background
+from ._page import check_target, is_for_print
 
 _MARGIN = 0.08
 """Ground around the ice of a clipped map, as a share of its longer side."""
@@ -44,6 +47,12 @@ class Setting:
     """The share of the map, or of its clip, that the run did not match."""
     hides_not_asked: bool = False
     """Whether those cells are left out of `inside`, so that the ground shows in them."""
+    ax: Any = None
+    cmap: Any = None
+    colorbar: Any = True
+    """These three are the arguments of `speed_map`."""
+    rock: NDArray[np.bool_] | None = None
+    """The stable ground on which a mean map was checked."""
 
     @property
     def window(self) -> tuple[slice, slice]:
@@ -75,17 +84,24 @@ def read_setting(
     outlines: Any,
     background: Any,
     opacity: Any,
-    for_print: bool,
+    path: Any = None,
+    width_mm: float | None = None,
+    ax: Any = None,
+    cmap: Any = None,
+    colorbar: Any = True,
     of_flags: bool = False,
+    opened: xr.Dataset | None = None,
 ) -> Setting:
     """Read the arguments of `speed_map` for the grid of a dataset.
 
     Without a clip, the cells that a run did not match are left out, as they are no gaps; but not from a map `of_flags`.
+    `opened` is the dataset as the user gave it. If it is of a run, the run's scene is the default background.
 
     Raises
     ------
     ParameterError, MaskError, GridError
     """
+    check_target(ax, width_mm)
     if opacity is not None and not (isinstance(opacity, Real) and 0 <= float(opacity) <= 1):
         raise ParameterError("opacity", rule="must be a number from 0 to 1", value=opacity, fix="write 0.7")
     geobox = grid.geobox_of(dataset)
@@ -94,7 +110,10 @@ def read_setting(
         background = xr.DataArray(background, grid.georeference(geobox), ("y", "x"))
     frame = Setting(geobox, inside).frame
     pixel = provenance.pixel_size(dataset)
-    image = None if background is None else read_background(background, frame, pixel=pixel)
+    if background is None:
+        image = None if opened is None else read_scene(opened)
+    else:
+        image = None if background is False else read_background(background, frame, pixel=pixel)
     opacity = None if opacity is None else float(opacity)
     shapes = as_shapes(outlines, dataset)
     is_other = not_asked.read_cells(dataset)
@@ -103,7 +122,9 @@ def read_setting(
     if is_hidden:
         inside = ~is_other
     ice = _find_ice(dataset, shapes, geobox)
-    return Setting(geobox, inside, shapes, image, opacity, for_print, ice, share, is_hidden)
+    for_print = is_for_print(path, width_mm, ax)
+    rock = dataset[STILL_GROUND].values == 1 if STILL_GROUND in dataset else None
+    return Setting(geobox, inside, shapes, image, opacity, for_print, ice, share, is_hidden, ax, cmap, colorbar, rock)
 
 
 def _find_ice(dataset: xr.Dataset, outlines: Any, geobox: GeoBox) -> NDArray[np.bool_] | None:

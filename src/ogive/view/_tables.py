@@ -9,7 +9,6 @@ import numpy as np
 import pandas as pd
 import xarray as xr
 from matplotlib.axes import Axes
-from matplotlib.figure import Figure
 
 from ..core._files import expand_home
 from ..core._inputs.untrusted import wrap_parse_errors
@@ -70,12 +69,6 @@ def choose_names(known: list[str], names: Sequence[str] | str | None, most: int,
     if not 0 < len(chosen) <= most:
         raise ParameterError("names", rule=f"must be 1 to {most} names", value=len(chosen), fix="draw several figures")
     return chosen, ""
-
-
-def add_legend(figure: Figure, columns: int) -> None:
-    """Draw one legend below the figure, in which every label is once."""
-    entries = {label: handle for ax in figure.axes for handle, label in zip(*ax.get_legend_handles_labels())}
-    style.legend_below(figure, entries.values(), columns)
 
 
 def to_days(dates: pd.Series) -> Any:

@@ -26,8 +26,11 @@ from ..validate import map_scores
 from . import maps as single
 from . import style
 from ._background import read_background
+from ._colours import choose_colours
 from ._draw import draw_invalid
+from ._panels import Panels
 from ._titles import period_text
+from ._units import read_unit
 
 _BOX = {"boxstyle": "round,pad=0.35", "fc": "white", "ec": "0.8", "alpha": 0.9}
 _MOST = 4
@@ -40,10 +43,13 @@ def comparison_map(
     *,
     stakes: pd.DataFrame | None = None,
     ice: Any = None,
-    limits: tuple[float, float] = (0.0, 50.0),
+    limits: tuple[float, float] | None = None,
     outlines: Any = None,
     width_mm: float | None = None,
     path: str | Path | None = None,
+    ax: Any = None,
+    cmap: Any = None,
+    units: str = "m/yr",
 ) -> Figure:
     """Draw the image with the stakes, and beside it the speed by each method, all with the same colours.
 
@@ -60,9 +66,9 @@ def comparison_map(
         With `name`, `x`, `y`, as of `validate.stake_table`.
     ice : outlines or mask, optional
         Only ice is shown and scored. Default: everything.
-    limits : (float, float)
-        Ends of the colours [meter/year].
-    outlines, width_mm, path
+    limits : (float, float), optional
+        Ends of the colours, in `units`. By default they suit the first map.
+    outlines, width_mm, path, ax, cmap, units
         As in `speed_map`.
 
     Raises
@@ -86,7 +92,6 @@ def comparison_map(
     maps = dict(zip(maps, match_lengths(maps, grid.geobox_of(next(iter(maps.values()))).crs), strict=True))
     shown = {name: map_at(velocity, ["vx", "vy", "v"]) for name, velocity in maps.items()}
     first = next(iter(shown.values()))
-    norm = style.speed_norm(np.zeros(1), "linear", limits)
     box = grid.geobox_of(first)
     image = read_background(image, box, "image", pixel=provenance.pixel_size(next(iter(maps.values()))))
     where = np.ones(box.shape, bool)
@@ -94,7 +99,12 @@ def comparison_map(
         where = np.asarray(map_at(ice.to_dataset(name="ice"), ["ice"])["ice"].values > 0)
     elif ice is not None:
         where = clip_mask(ice, next(iter(maps.values())))
-    figure, axes = _panels(box, 1 + len(maps))
+    unit = read_unit(units)
+    label = unit.relabel(style.SPEED_LABEL)
+    norm = unit.convert_norm(style.speed_norm(first["v"].values[where], "linear", limits), limits)
+    cmap = choose_colours(style.SPEED_COLOURS, norm, label, cmap, True).cmap
+    panels = Panels(ax, width_mm, _measure_page(box, 1 + len(maps)), 1, 1 + len(maps), sharex=True, sharey=True)
+    axes = panels.axes
     single.draw_grey(axes[0], image)
     axes[0].set_title("Image", fontsize=10)
     entries: list[Any] = _draw_stakes(axes[0], stakes)
@@ -102,16 +112,16 @@ def comparison_map(
     for ax, (name, velocity) in zip(axes[1:], shown.items(), strict=True):
         score = map_scores(first, velocity, where)  # refuses another grid
         not_asked.warn_of_share("comparison_map", f"the map {name!r}", not_asked.read_cells(maps[name])[where])
-        speed = np.where(where, velocity["v"].values, np.nan)
+        speed = np.where(where, velocity["v"].values * unit.factor, np.nan)
         speeds.append(speed)
         ground = draw_invalid(ax, box, np.isfinite(speed))
-        picture = single.draw(ax, speed, box, cmap=style.SPEED_COLOURS, norm=norm)
+        picture = single.draw(ax, speed, box, cmap=cmap, norm=norm)
         ax.set_title(single.title_text(maps[name], None, name), fontsize=10)
         if velocity is not first:
-            text = f"RMSE to {next(iter(maps))}: {score['rmse']:.2f} {style.SPEED_UNIT}"
+            text = f"RMSE to {next(iter(maps))}: {score['rmse'] * unit.factor:.{unit.digits}f} {unit.name}"
             ax.text(0.97, 0.97, text, transform=ax.transAxes, ha="right", va="top", fontsize=8, bbox=_BOX, zorder=8)
     ground.set_label("no ice, or no valid velocity")
-    single.colour_bar(figure, axes[-1], picture, style.SPEED_LABEL, np.stack(speeds))
+    single.colour_bar(panels.figure, axes[-1], picture, label, np.stack(speeds))
     entries.append(ground)
     if outlines is not None:
         entries += [single.draw_outlines(ax, box, outlines) for ax in axes][:1]
@@ -121,10 +131,10 @@ def comparison_map(
             ax.set_ylabel("")
             ax.set_xlabel(ax.get_xlabel().partition(",")[0], fontsize=9)
             ax.tick_params(labelleft=False)
-    style.legend_below(figure, entries)
+    panels.add_legend(entries=entries)
     if periods := _describe_periods(maps):
-        figure.suptitle(periods, fontsize=9)
-    return style.save(figure, path, width_mm)
+        panels.set_title(periods, 9)
+    return style.save(panels.figure, path, width_mm)
 
 
 def _describe_periods(maps: Mapping[str, xr.Dataset]) -> str:
@@ -135,12 +145,11 @@ def _describe_periods(maps: Mapping[str, xr.Dataset]) -> str:
     return "; ".join(f"{name}: {period}" for name, period in periods.items() if period)
 
 
-def _panels(box: GeoBox, count: int) -> tuple[Figure, list[Axes]]:
-    """Make axes side by side, as wide as a page allows."""
+def _measure_page(box: GeoBox, count: int) -> tuple[float, float]:
+    """Return the size of a page for so many maps side by side [inch]."""
     aspect = style.page_aspect(box)
     across = min(4.2, 14.0 / count, 6.5 / aspect)
-    figure = style.new_figure(count * across + 1.4, across * aspect + 1.3)
-    return figure, list(figure.subplots(1, count, sharex=True, sharey=True, squeeze=False)[0])
+    return count * across + 1.4, across * aspect + 1.3
 
 
 def _draw_stakes(ax: Axes, stakes: pd.DataFrame | None) -> list[Line2D]:

@@ -26,10 +26,12 @@ from ..errors import ParameterError
 from . import style
 from ._areas import MOST_PLACES
 from ._background import read_background
+from ._colours import Colours, choose_colours
 from ._draw import draw_grey, draw_outlines, finish_map
 from ._mosaic import GROUND
+from ._panels import Panels
 from ._setting import Setting
-from ._tables import add_legend, choose_names, escape, mark_partial, read_table, to_days
+from ._tables import choose_names, escape, mark_partial, read_table, to_days
 
 DATE_COLOURS = ListedColormap(mpl.colormaps["plasma"](np.linspace(0.3, 1, 180)))
 """The colours of dates: plasma without its dark end, which would vanish on water."""
@@ -51,6 +53,9 @@ def front_map(
     title: str | None = None,
     width_mm: float | None = None,
     path: str | Path | None = None,
+    ax: Any = None,
+    cmap: Any = None,
+    colorbar: Any = True,
 ) -> Figure:
     """Map calving fronts, or a rift, coloured by date.
 
@@ -60,7 +65,7 @@ def front_map(
         What `structure.find_fronts` or `structure.track_rift` gives, or any lines with a column `time`.
     centreline : line, optional
         Drawn in white.
-    outlines, background, title, width_mm, path
+    outlines, background, title, width_mm, path, ax, cmap, colorbar
         As in `speed_map`; of a cube, the background is the scene of the last line.
 
     Raises
@@ -80,12 +85,17 @@ def front_map(
         background = background.isel(
             time=np.abs(style.day_number(background["time"].values) - found["day"].max()).argmin()
         )
-    image = None if background is None else read_background(background, frame)
-    figure, ax = style.map_figure(frame)
+    image = None if background is None or background is False else read_background(background, frame)
+    first, last = found["day"].iloc[[0, -1]]
+    norm = Normalize(first, last) if last > first else Normalize(first - 1, last + 1)
+    colours = choose_colours(DATE_COLOURS, norm, "", cmap, colorbar)
+    setting = Setting(frame, outlines=outlines, ax=ax)
+    panels = Panels(ax, width_mm, style.measure_page(frame))
+    (ax,) = panels.axes
     ax.set_facecolor(GROUND)
     if image is not None:
         draw_grey(ax, image, zorder=1)
-    _draw_by_date(figure, ax, found)
+    _draw_by_date(panels.figure, ax, found, colours)
     entries = []
     if centreline is not None:
         entries.append(draw_outlines(ax, frame, centreline, "white"))
@@ -97,8 +107,8 @@ def front_map(
     is_used = np.zeros(frame.shape.yx, bool)
     columns, rows = apply_affine(~frame.affine, *shapely.get_coordinates(found.segmentize(frame.resolution.x)).T)
     is_used[rows.astype(int), columns.astype(int)] = True
-    finish_map(ax, frame, title, entries, is_used, Setting(frame, outlines=outlines))
-    return style.save(figure, path, width_mm)
+    finish_map(panels, frame, title, entries, is_used, setting)
+    return style.save(panels.figure, path, width_mm)
 
 
 @accepts_text
@@ -109,6 +119,7 @@ def plot_fronts(
     title: str | None = None,
     width_mm: float | None = None,
     path: str | Path | None = None,
+    ax: Any = None,
 ) -> Figure:
     """Plot the position of a calving front through time with its 1-sigma error, one panel for each glacier.
 
@@ -121,25 +132,23 @@ def plot_fronts(
         What `structure.front_positions` gives, or a CSV file of that.
     names : str or sequence of str, optional
         Up to twelve of the table's column `name`, if it has one. Default: the first.
-    title, width_mm, path
+    title, width_mm, path, ax
         As in `speed_map`.
     """
     table = _read_dated(positions, "positions", ["position"], "structure.front_positions")
     chosen, note = choose_names(list(table["name"].unique()), names, MOST_PLACES, "first")
-    figure = style.new_figure(7.5, 1.2 + 2.1 * len(chosen))
-    panels = figure.subplots(len(chosen), sharex=True, squeeze=False)[:, 0]
-    for ax, name in zip(panels, chosen, strict=True):
+    panels = Panels(ax, width_mm, (7.5, 1.2 + 2.1 * len(chosen)), len(chosen), sharex=True)
+    for ax, name in zip(panels.axes, chosen, strict=True):
         rows = table[table["name"] == name]
         _draw_series(ax, rows, "position", style.LINES[0], "position")
         if "cover" in rows:
             mark_partial(ax, rows["day"], rows["position"], rows["cover"], style.LINES[0])
         ax.set_title(name, fontsize=9, loc="left", parse_math=False)
         _finish_panel(ax, rows[["day", "position"]], "")
-    style.date_axis(panels[-1])
-    figure.supylabel("Position along the centreline (m)", fontsize=9)
-    figure.suptitle(f"Calving front{note}" if title is None else title, fontsize=10)
-    add_legend(figure, 3)
-    return style.save(figure, path, width_mm)
+    panels.label_series("Position along the centreline (m)")
+    panels.set_title(f"Calving front{note}" if title is None else title)
+    panels.add_legend(3)
+    return style.save(panels.figure, path, width_mm)
 
 
 @accepts_text
@@ -150,6 +159,7 @@ def plot_rift(
     title: str | None = None,
     width_mm: float | None = None,
     path: str | Path | None = None,
+    ax: Any = None,
 ) -> Figure:
     """Plot the length and the opening of a rift through time, with their 1-sigma errors; gaps as in `plot_fronts`.
 
@@ -159,21 +169,20 @@ def plot_rift(
         What `structure.track_rift` gives, or a GeoPackage or CSV file of that.
     names : str or sequence of str, optional
         Up to six of the table's column `name`, if it has one. Default: the first.
-    title, width_mm, path
+    title, width_mm, path, ax
         As in `speed_map`.
     """
     rifts = _read_dated(table, "table", ["length", "opening"], "structure.track_rift")
     chosen, note = choose_names(list(rifts["name"].unique()), names, len(style.LINES), "first")
-    figure = style.new_figure(7.5, 5.0)
-    panels = figure.subplots(2, sharex=True)
-    for ax, column in zip(panels, ("length", "opening"), strict=True):
+    panels = Panels(ax, width_mm, (7.5, 5.0), 2, sharex=True)
+    for ax, column in zip(panels.axes, ("length", "opening"), strict=True):
         for name, colour in zip(chosen, style.LINES, strict=False):
             _draw_series(ax, rifts[rifts["name"] == name], column, colour, escape(name) or "rift")
         _finish_panel(ax, rifts.loc[rifts["name"].isin(chosen), ["day", column]], f"{column.capitalize()} (m)")
-    style.date_axis(panels[-1])
-    figure.suptitle(f"Rift{note}" if title is None else title, fontsize=10)
-    add_legend(figure, 4)
-    return style.save(figure, path, width_mm)
+    style.date_axis(panels.axes[-1])
+    panels.set_title(f"Rift{note}" if title is None else title)
+    panels.add_legend(4)
+    return style.save(panels.figure, path, width_mm)
 
 
 def _read_dated(source: Any, name: str, numbers: list[str], made_by: str) -> Any:
@@ -203,7 +212,7 @@ def _make_frame(lines: gpd.GeoDataFrame) -> GeoBox:
     return GeoBox.from_bbox(box, lines.crs, shape=_FRAME_CELLS)
 
 
-def _draw_by_date(figure: Figure, ax: Axes, lines: gpd.GeoDataFrame) -> None:
+def _draw_by_date(figure: Figure, ax: Axes, lines: gpd.GeoDataFrame, colours: Colours) -> None:
     """Draw lines in the colours of their dates, with the colour bar. Of a rift, the earlier and shorter lie on top."""
     lines = lines.iloc[::-1] if "tip_x" in lines else lines
     shapes = lines.geometry.to_numpy()
@@ -215,12 +224,11 @@ def _draw_by_date(figure: Figure, ax: Axes, lines: gpd.GeoDataFrame) -> None:
     width = 1.6 if len(lines) < 30 else 0.7
     dates = np.unique(days)
     ax.add_collection(LineCollection(paths, colors="black", linewidths=width + 0.9, zorder=5), autolim=False)
-    norm = Normalize(dates[0], dates[-1]) if dates.size > 1 else Normalize(dates[0] - 1, dates[0] + 1)
     drawn = LineCollection(
-        paths, array=days[owners], cmap=DATE_COLOURS, norm=norm, linewidths=width, zorder=6, gid="lines"
+        paths, array=days[owners], cmap=colours.cmap, norm=colours.norm, linewidths=width, zorder=6, gid="lines"
     )
     ax.add_collection(drawn, autolim=False)
-    if dates.size > 1:
+    if dates.size > 1 and colours.has_bar:
         bar = style.add_colour_bar(figure, drawn, "", cax=ax.inset_axes((1.03, 0.0, 0.035, 1.0)))
         style.date_axis(bar.ax, "y")
         if dates.size <= _DATED_TICKS and np.diff(dates).min() > 0.04 * np.ptp(dates):

@@ -16,8 +16,9 @@ from ..core._runtime.words import format_count
 from ..errors import ParameterError
 from . import style
 from ._areas import MOST_PLACES
+from ._panels import Panels
 from ._quantities import QUANTITIES
-from ._tables import add_legend, choose_names, escape, mark_partial, read_table, to_days
+from ._tables import choose_names, escape, mark_partial, read_table, to_days
 
 _GAP, _SHARED = "0.92", "#c7e0ee"
 _DISCHARGE_LABEL = "Discharge (Gt/yr)"
@@ -28,7 +29,12 @@ _MOST_DATES = 25
 
 @accepts_text
 def plot_shifts(
-    aligned: Any, *, title: str | None = None, width_mm: float | None = None, path: str | Path | None = None
+    aligned: Any,
+    *,
+    title: str | None = None,
+    width_mm: float | None = None,
+    path: str | Path | None = None,
+    ax: Any = None,
 ) -> Figure:
     """Plot the shift of each DEM with its error, and the scatter on stable ground before and after it.
 
@@ -38,13 +44,13 @@ def plot_shifts(
     ----------
     aligned : xr.Dataset, DataFrame or path
         What `elevation.coregister` gives, its `shift_table`, or a CSV file of that. No DEM is read.
-    title, width_mm, path
+    title, width_mm, path, ax
         As in `speed_map`.
     """
     columns = ["time", *_DIRECTIONS, "nmad_before", "nmad_after", "is_aligned"]
     table = read_table(aligned, "aligned", columns, "elevation.coregister", elevation.shift_table)
-    figure = style.new_figure(7.5, 5.0)
-    above, below = figure.subplots(2, sharex=True)
+    panels = Panels(ax, width_mm, (7.5, 5.0), 2, sharex=True)
+    above, below = panels.axes
     position = np.arange(len(table))
     is_aligned = table["is_aligned"].to_numpy(bool)
     for k, (column, (direction, marker)) in enumerate(_DIRECTIONS.items()):
@@ -70,8 +76,8 @@ def plot_shifts(
     above.set_title(
         f"{is_aligned.sum()} of {format_count(len(table), 'DEM')} aligned" if title is None else title, fontsize=10
     )
-    add_legend(figure, 6)
-    return style.save(figure, path, width_mm)
+    panels.add_legend(6)
+    return style.save(panels.figure, path, width_mm)
 
 
 @accepts_text
@@ -82,6 +88,7 @@ def plot_bands(
     title: str | None = None,
     width_mm: float | None = None,
     path: str | Path | None = None,
+    ax: Any = None,
 ) -> Figure:
     """Plot elevation change or mass balance by elevation band, with its 1-sigma error, beside the area of each band.
 
@@ -91,7 +98,7 @@ def plot_bands(
         What `elevation.mean_change` or `mean_balance` gives with `band=`, or a CSV file of that.
     names : str or sequence of str, optional
         Up to six glaciers. Default: the largest.
-    title, width_mm, path
+    title, width_mm, path, ax
         As in `speed_map`.
 
     Raises
@@ -106,8 +113,8 @@ def plot_bands(
         raise ParameterError("table", rule="must have means by band", fix=f"pass what {made_by} gives")
     by_size = rows.groupby("name")["area"].sum().sort_values(ascending=False, kind="stable").index
     chosen, note = choose_names(list(by_size), names, len(style.LINES), "largest")
-    figure = style.new_figure(6.5, 4.4)
-    left, right = figure.subplots(1, 2, sharey=True, width_ratios=(3, 1))
+    panels = Panels(ax, width_mm, (6.5, 4.4), 1, 2, sharey=True, width_ratios=(3, 1))
+    left, right = panels.axes
     for name, colour in zip(chosen, style.LINES, strict=False):
         bands = rows[rows["name"] == name].sort_values("band_low")
         middle = (bands["band_low"] + bands["band_high"]) / 2
@@ -125,8 +132,8 @@ def plot_bands(
     style.graph_axes(right, "Area (km²);\nfilled: measured")
     right.xaxis.set_major_locator(MaxNLocator(3))
     left.set_title(f"{quantity.name} by elevation band{note}" if title is None else title, fontsize=10)
-    add_legend(figure, 3)
-    return style.save(figure, path, width_mm)
+    panels.add_legend(3)
+    return style.save(panels.figure, path, width_mm)
 
 
 @accepts_text
@@ -137,6 +144,7 @@ def plot_discharge(
     title: str | None = None,
     width_mm: float | None = None,
     path: str | Path | None = None,
+    ax: Any = None,
 ) -> Figure:
     """Plot discharge through time, one panel for each gate; of a single period, one bar for each gate.
 
@@ -149,7 +157,7 @@ def plot_discharge(
         What `elevation.discharge` gives, its `discharge_table`, or a CSV file of that.
     names : str or sequence of str, optional
         Up to twelve gates. Default: the first.
-    title, width_mm, path
+    title, width_mm, path, ax
         As in `speed_map`.
 
     Raises
@@ -161,25 +169,23 @@ def plot_discharge(
     table = read_table(result, "result", columns, "elevation.discharge", elevation.discharge_table)
     chosen, note = choose_names(list(table["name"].unique()), names, MOST_PLACES, "first")
     if "start" in table and table["start"].nunique() + table["end"].nunique() > 2:
-        figure = style.new_figure(7.5, 1.2 + 2.1 * len(chosen))
-        panels = figure.subplots(len(chosen), sharex=True, squeeze=False)[:, 0]
-        for ax, name in zip(panels, chosen, strict=True):
+        panels = Panels(ax, width_mm, (7.5, 1.2 + 2.1 * len(chosen)), len(chosen), sharex=True)
+        for ax, name in zip(panels.axes, chosen, strict=True):
             rows = table[table["name"] == name]
             _draw_series(ax, rows)
             ax.set_title(
                 ": ".join(filter(None, (name, _find_note(rows)))), fontsize=9, loc="left", parse_math=False, wrap=True
             )
-        style.date_axis(panels[-1])
-        figure.supylabel(_DISCHARGE_LABEL, fontsize=9)
+        panels.label_series(_DISCHARGE_LABEL)
     else:
-        figure = style.new_figure(6.5, 1.4 + 0.7 * len(chosen))
-        _draw_gates(figure.add_subplot(), table.drop_duplicates("name").set_index("name").loc[chosen])
+        panels = Panels(ax, width_mm, (6.5, 1.4 + 0.7 * len(chosen)))
+        _draw_gates(panels.axes[0], table.drop_duplicates("name").set_index("name").loc[chosen])
         if "start" in table:
             note = f", {str(table['start'].iloc[0])[:10]} to {str(table['end'].iloc[0])[:10]}{note}"
     if text := (note and f"Discharge{note}") if title is None else title:
-        figure.suptitle(text, fontsize=10)
-    add_legend(figure, 2)
-    return style.save(figure, path, width_mm)
+        panels.set_title(text)
+    panels.add_legend(2)
+    return style.save(panels.figure, path, width_mm)
 
 
 def _draw_series(ax: Axes, rows: pd.DataFrame) -> None:

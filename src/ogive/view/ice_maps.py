@@ -24,6 +24,9 @@ def dhdt_map(
     title: str | None = None,
     width_mm: float | None = None,
     path: str | Path | None = None,
+    ax: Any = None,
+    cmap: Any = None,
+    colorbar: Any = True,
 ) -> Figure:
     """Map elevation change: red for thinning, blue for thickening, and each gap in the colour of its reason.
 
@@ -39,7 +42,7 @@ def dhdt_map(
         The rate, its 1-sigma error, or the reasons for gaps and warnings.
     limits : (float, float), optional
         Ends of the colours [m/yr]. Default: symmetric about 0, holding 98 % of the values on the ice.
-    outlines, clip, background, opacity, title, width_mm, path
+    outlines, clip, background, opacity, title, width_mm, path, ax, cmap, colorbar
         As in `speed_map`.
 
     Raises
@@ -48,6 +51,7 @@ def dhdt_map(
         The dataset has no map `dhdt`, or `show` is unknown.
     """
     around = {"outlines": outlines, "clip": clip, "background": background, "opacity": opacity}
+    around |= {"ax": ax, "cmap": cmap, "colorbar": colorbar}
     return draw_quantity(rates, QUANTITIES["dhdt"], show, limits, title, width_mm, path, around, "rates")
 
 
@@ -64,6 +68,9 @@ def thickness_map(
     title: str | None = None,
     width_mm: float | None = None,
     path: str | Path | None = None,
+    ax: Any = None,
+    cmap: Any = None,
+    colorbar: Any = True,
 ) -> Figure:
     """Map ice thickness.
 
@@ -71,10 +78,11 @@ def thickness_map(
     ----------
     thickness : xr.Dataset or path
         What `elevation.read_thickness`, `thickness_from_bed` or `thickness_from_velocity` gives.
-    show, limits, outlines, clip, background, opacity, title, width_mm, path
+    show, limits, outlines, clip, background, opacity, title, width_mm, path, ax, cmap, colorbar
         As in `dhdt_map`; the colours start at 0 m.
     """
     around = {"outlines": outlines, "clip": clip, "background": background, "opacity": opacity}
+    around |= {"ax": ax, "cmap": cmap, "colorbar": colorbar}
     return draw_quantity(thickness, QUANTITIES["thickness"], show, limits, title, width_mm, path, around, "thickness")
 
 
@@ -91,6 +99,9 @@ def balance_map(
     title: str | None = None,
     width_mm: float | None = None,
     path: str | Path | None = None,
+    ax: Any = None,
+    cmap: Any = None,
+    colorbar: Any = True,
 ) -> Figure:
     """Map surface mass balance: red for ablation, blue for accumulation, dotted where it is not significant.
 
@@ -98,8 +109,9 @@ def balance_map(
     ----------
     balance : xr.Dataset or path
         What `elevation.mass_balance` gives. `layer_map(balance, "flux_divergence")` draws its other map.
-    show, limits, outlines, clip, background, opacity, title, width_mm, path
+    show, limits, outlines, clip, background, opacity, title, width_mm, path, ax, cmap, colorbar
         As in `dhdt_map`.
     """
     around = {"outlines": outlines, "clip": clip, "background": background, "opacity": opacity}
+    around |= {"ax": ax, "cmap": cmap, "colorbar": colorbar}
     return draw_quantity(balance, QUANTITIES["balance"], show, limits, title, width_mm, path, around, "balance")

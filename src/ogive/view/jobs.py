@@ -25,6 +25,7 @@ from ..core._storage.location import find_latest
 from ..errors import ParameterError
 from ..store import open_velocity
 from . import style
+from ._panels import Panels
 from .maps import draw, draw_reasons, reason_patches, reasons, time_text
 
 FAILED = "#D55E00"
@@ -33,7 +34,13 @@ _REASONS = 2
 """Reasons of failed blocks that are printed; the rest is counted."""
 
 
-def block_map(store: Any, *, title: str | None = None, path: str | Path | None = None) -> Figure:
+def block_map(
+    store: Any,
+    *,
+    title: str | None = None,
+    path: str | Path | None = None,
+    ax: Any = None,
+) -> Figure:
     """Map the progress of a store: the share of done blocks of every tile, and failed ones in orange with the reason.
 
     A tile is done when all its batches of pairs are.
@@ -46,6 +53,8 @@ def block_map(store: Any, *, title: str | None = None, path: str | Path | None =
         Default: how many blocks are done.
     path : path, optional
         Save the figure there.
+    ax
+        As in `speed_map`.
 
     Raises
     ------
@@ -65,7 +74,8 @@ def block_map(store: Any, *, title: str | None = None, path: str | Path | None =
     geobox = grid.geobox_of(open_velocity(shown, partial=True))
     left, _, _, top = style.extent(geobox)
     size = abs(geobox.resolution.x)
-    figure, ax = style.map_figure(geobox)
+    panels = Panels.for_map(ax, geobox)
+    (ax,) = panels.axes
     patches = []
     shares = []
     broken = []
@@ -85,10 +95,10 @@ def block_map(store: Any, *, title: str | None = None, path: str | Path | None =
     style.decorate(ax, geobox, np.ones((4, 3), np.bool_))
     kinds: dict[str, Any] = {"done": colormaps[_DONE](0.75), "to do": colormaps[_DONE](0.1)}
     kinds |= {"with failed blocks": FAILED} if failed else {}
-    style.legend_below(figure, [Patch(fc=colour, label=kind) for kind, colour in kinds.items()])
+    panels.add_legend(entries=[Patch(fc=colour, label=kind) for kind, colour in kinds.items()])
     for k, line in enumerate(reversed(failures(list(failed.values())))):
         ax.annotate(line, (0, 1), (0, 22 + 11 * k), "axes fraction", "offset points", fontsize=7, color=FAILED)
-    return style.save(figure, path)
+    return style.save(panels.figure, path)
 
 
 def failures(rows: list[dict[str, Any]]) -> list[str]:
@@ -124,7 +134,13 @@ def _share_in(ax: Axes, patch: Rectangle, share: float, bad: bool, count: int) -
 
 
 @standard_input()
-def tile_map(tile: xr.Dataset, *, title: str | None = None, path: str | Path | None = None) -> Figure:
+def tile_map(
+    tile: xr.Dataset,
+    *,
+    title: str | None = None,
+    path: str | Path | None = None,
+    ax: Any = None,
+) -> Figure:
     """Draw a trial of one tile: vectors on image 1, correlation, and why vectors are missing.
 
     Parameters
@@ -135,6 +151,8 @@ def tile_map(tile: xr.Dataset, *, title: str | None = None, path: str | Path | N
         Default: the dates, the share of valid vectors and their median speed.
     path : path, optional
         Save the figure there.
+    ax
+        As in `speed_map`.
 
     Raises
     ------
@@ -149,8 +167,9 @@ def tile_map(tile: xr.Dataset, *, title: str | None = None, path: str | Path | N
     frame = style.extent(grid.geobox_of(pair))
     speed = pair["v"].values
     valid = np.isfinite(speed)
-    figure = style.new_figure(7.8, 3.5)
-    axes = figure.subplots(1, 3)
+    title_height = 1.09 if ax is None else None
+    panels = Panels(ax, None, (7.8, 3.5), 1, 3)
+    figure, axes = panels.figure, panels.axes
     shown, geobox = reasons(tile)
     image = pair["image"].values  # in its own pixels, over the same ground
     draw(axes[0], image, geobox, norm=Normalize(*style.robust_limits(image)), cmap="gray")
@@ -170,8 +189,8 @@ def tile_map(tile: xr.Dataset, *, title: str | None = None, path: str | Path | N
         ax.set_yticks([])
     median = f", median speed {np.median(speed[valid]):.0f} {style.SPEED_UNIT}" if valid.any() else ""
     default = f"{time_text(tile, 0)}: {100 * valid.mean():.0f} % of {valid.size} vectors valid{median}"
-    figure.suptitle(default if title is None else title, fontsize=10, y=1.09)
-    return style.save(figure, path)
+    panels.set_title(default if title is None else title, y=title_height)
+    return style.save(panels.figure, path)
 
 
 def _draw_vectors(figure: Figure, ax: Axes, pair: xr.Dataset) -> None:

@@ -29,11 +29,12 @@ from . import maps, style
 from ._areas import change_limit, change_maps, change_title
 from ._doubt import DOT, encode_picture
 from ._mosaic import SEASONAL, find_remarks, find_seasonal, fit_to_page
-from ._page import is_for_print
 from ._quantities import QUANTITIES, SHOWN, find_quantity
 from ._quantity_map import draw_quantity
 from ._setting import read_setting
 from ._significance import UNCERTAIN, find_uncertain, read_errors
+from ._titles import name_place
+from ._units import PER_YEAR, read_unit
 from .maps import reason_entries, visible
 
 LAYERS = {
@@ -239,6 +240,10 @@ def layer_map(
     title: str | None = None,
     width_mm: float | None = None,
     path: str | Path | None = None,
+    ax: Any = None,
+    cmap: Any = None,
+    colorbar: Any = True,
+    units: str = "m/yr",
     **options: Any,
 ) -> Figure:
     """Map any layer: what the explorer shows, as a figure.
@@ -248,7 +253,7 @@ def layer_map(
     dataset, name, when, scale, limits
         As in `layer`; speed and flags are drawn by `speed_map` and `flag_map`. Of a result of `ogive.elevation`
         or `ogive.structure`, `name` is "value", "error", "flag" or that of a map, such as "flux_divergence" or "e2".
-    outlines, clip, background, opacity, title, width_mm, path
+    outlines, clip, background, opacity, title, width_mm, path, ax, cmap, colorbar, units
         As in `speed_map`.
     **options
         `arrows` of `speed_map`.
@@ -260,33 +265,39 @@ def layer_map(
     """
     if unknown := sorted(options.keys() - {"arrows"}):
         raise ParameterError(unknown[0], rule="is no argument of layer_map", fix="see help(ogive.view.layer_map)")
-    around = {"outlines": outlines, "clip": clip, "background": background, "opacity": opacity}
-    if (quantity := find_quantity(dataset)) is not None:
+    around = {"outlines": outlines, "clip": clip, "background": background, "opacity": opacity, "ax": ax}
+    colours = {"cmap": cmap, "colorbar": colorbar}
+    quantity = find_quantity(dataset)
+    unit = read_unit(units)
+    if unit != PER_YEAR and (quantity is not None or name in ("count", "flag")):
+        raise ParameterError("units", rule="apply only to maps of speed", value=repr(units), fix="leave it out")
+    if quantity is not None:
         names = [*SHOWN, *(variable for variable, other in QUANTITIES.items() if other.is_in(dataset))]
         if name not in names:
             raise ParameterError("name", rule=f"must be one of {', '.join(names)}", value=repr(name))
         quantity, show = (quantity, name) if name in SHOWN else (QUANTITIES[name], "value")
-        return draw_quantity(dataset, quantity, show, limits, title, width_mm, path, around, when=when)
+        return draw_quantity(dataset, quantity, show, limits, title, width_mm, path, around | colours, when=when)
     page: dict[str, Any] = {"when": when, "title": title, "width_mm": width_mm, "path": path, **around}
     if name == "speed":
-        return maps.speed_map(dataset, scale=scale, limits=limits, **page, **options)
+        return maps.speed_map(dataset, scale=scale, limits=limits, units=units, **page, **colours, **options)
     if name == "flag":
         return maps.flag_map(dataset, **page)
+    opened = dataset
     dataset = fit_to_page(dataset)
     shown = layer(dataset, name, when=when, scale=scale, limits=limits)
     text = maps.title_text(dataset, when, change_title(dataset) if name == "change" and title is None else title)
     remarks = find_remarks(dataset, when)
-    setting = read_setting(dataset, for_print=is_for_print(path, width_mm), **around)
+    setting = read_setting(dataset, path=path, width_mm=width_mm, opened=opened, **around, **colours)
     norm = (
         style.plain_norm(setting.clip_values(shown.values), limits, high=_HIGH[name]) if name in _HIGH else shown.norm
     )
     figure = maps.value_figure(
-        shown.values,
+        shown.values * unit.factor,
         shown.geobox,
         shown.colours,
-        norm,
-        shown.label,
-        text,
+        unit.convert_norm(norm, limits),
+        unit.relabel(shown.label),
+        name_place(text, opened) if title is None and ax is None else text,
         veiled=shown.veiled,
         remarks=remarks,
         setting=setting,

@@ -36,15 +36,16 @@ from ._draw import draw_places as draw_places
 from ._draw import finish_map, percent
 from ._draw import value_figure as value_figure
 from ._draw import visible as visible
-from ._mosaic import describe_cells, draw_seasonal, find_remarks, fit_to_page
-from ._page import is_for_print
+from ._mosaic import describe_cells, find_remarks, find_seasonal, fit_to_page, label_seasonal
+from ._panels import Panels
 from ._quantities import find_quantity
 from ._quantity_map import draw_quantity
 from ._setting import read_setting
 from ._significance import read_errors
-from ._titles import period_text
+from ._titles import name_place, period_text
 from ._titles import time_text as time_text
 from ._titles import title_text as title_text
+from ._units import SpeedUnit, read_unit
 
 _REASON_COLOURS = {
     flags.OUTSIDE: "#bbbbbb",
@@ -91,16 +92,20 @@ def speed_map(
     title: str | None = None,
     width_mm: float | None = None,
     path: str | Path | None = None,
+    ax: Any = None,
+    cmap: Any = None,
+    colorbar: Any = True,
+    units: str = "m/yr",
 ) -> Figure:
     """Map surface speed with flow directions.
 
-    Pixels without a velocity are hatched grey, or show the background image. The colour scale is linear or
-    logarithmic by the range of the data (see `style.speed_limits`); its ends are robust percentiles. The scale bar is
-    in map units; the north arrow points to true north. A large mosaic of a region is read from its pyramid.
+    The map of a run lies on one of its scenes, which shows where ice was not measured or ground stands still. Without
+    an image, gaps are hatched grey. The colour scale is linear or logarithmic by the range of the data (see
+    `style.speed_limits`). The north arrow points to true north. A large mosaic of a region is read from its pyramid.
 
     If the dataset has errors, colours and arrows follow the cells whose speed exceeds twice its error. Other cells
     keep their colour and are dotted, unless their error is small beside the colours: those are known to be slow.
-    Cells of a mean map that only one season saw are hatched.
+    Cells of a mean map that only one season saw are dotted too.
 
     Parameters
     ----------
@@ -113,7 +118,7 @@ def speed_map(
     scale : {"auto", "linear", "log"}
         The scale of the colours; auto decides by the range of the data.
     limits : (float, float), optional
-        Ends of the colours [meter/year]; the same limits make maps comparable.
+        Ends of the colours, in `units`; the same limits make maps comparable.
     arrows : bool
         Flow directions, all of one length, where the motion is significant and neighbouring vectors agree.
     outlines : vector file, GeoDataFrame or geometry, optional
@@ -122,19 +127,28 @@ def speed_map(
         Show only the cells inside, and cut the map to them with a margin.
     background : raster file, xr.DataArray or cube, optional
         The image under the map, in any coordinate system; of a cube, the median of up to five scenes.
+        Default: the scene that the run has kept. False for none.
     opacity : float, optional
-        The opacity of the colours, 0 to 1. By default the background shows through slightly, and more through still
-        ground.
+        The opacity of all colours, 0 to 1. By default ice is nearly opaque, and still ground has no colour.
     title : str, optional
-        Default: the period shown; "" for none. A line says so where pairs are not corrected by stable ground.
+        Default: the glacier and the period; "" for none. A line says so where pairs lack stable ground.
     width_mm : float, optional
         Width in print. A figure with a width, or saved as PDF or SVG, has no statistics or hints in its legend.
     path : path, optional
         Save the figure there, as PNG, PDF or SVG by the suffix.
+    ax : Axes or SubFigure, optional
+        Draw there, as for print, instead of on a new figure. A function that draws several panels needs a subfigure.
+    cmap : str or Colormap, optional
+        Any colour map of matplotlib.
+    colorbar : bool or Axes
+        False draws no colour bar. Pass the axes of another map to share its bar: this map takes its colours and limits.
+    units : {"m/yr", "m/a", "m/day", "m/d"}
+        The unit in which speeds are shown, and in which `limits` are given.
 
     Returns
     -------
     Figure
+        With `ax`, the whole figure that holds it.
 
     Raises
     ------
@@ -156,8 +170,10 @@ def speed_map(
     >>> speed_map(one, title="Test").axes[0].get_title()
     'Test'
     """
+    unit = read_unit(units)
     if arrows:
         check_directions(velocity)
+    opened = velocity
     velocity = fit_to_page(average_pairs(velocity, when))
     maps = map_at(velocity, ["vx", "vy", "v"], when=when, adjust_pairs=True)
     setting = read_setting(
@@ -166,23 +182,30 @@ def speed_map(
         outlines=outlines,
         background=background,
         opacity=opacity,
-        for_print=is_for_print(path, width_mm),
+        path=path,
+        width_mm=width_mm,
+        ax=ax,
+        cmap=cmap,
+        colorbar=colorbar,
+        opened=opened,
     )
     speed = setting.clip_values(maps["v"].values)
     errors = read_errors(velocity, when)
+    text = title_text(velocity, when, title)
+    seasonal = find_seasonal(velocity)
     figure = value_figure(
-        speed,
+        speed * unit.factor,
         grid.geobox_of(maps),
         style.SPEED_COLOURS,
-        style.speed_norm(speed, scale, limits, errors),
-        style.SPEED_LABEL,
-        title_text(velocity, when, title),
-        vectors=(maps["vx"].values, maps["vy"].values) if arrows else None,
-        errors=errors,
+        unit.convert_norm(style.speed_norm(speed, scale, limits, errors), limits),
+        unit.relabel(style.SPEED_LABEL),
+        name_place(text, opened) if title is None and ax is None else text,
+        vectors=(maps["vx"].values * unit.factor, maps["vy"].values * unit.factor) if arrows else None,
+        errors=None if errors is None else errors * unit.factor,
         remarks=find_remarks(velocity, when),
         setting=setting,
+        doubts={} if seasonal is None else {label_seasonal(velocity): seasonal},
     )
-    draw_seasonal(figure, velocity, np.isfinite(speed))
     return style.save(figure, path, width_mm)
 
 
@@ -198,6 +221,7 @@ def flag_map(
     title: str | None = None,
     width_mm: float | None = None,
     path: str | Path | None = None,
+    ax: Any = None,
 ) -> Figure:
     """Map why pixels are missing: one colour for each reason, its share of the map in the legend.
 
@@ -210,7 +234,7 @@ def flag_map(
         velocity or series with `flag`, or a map of `ogive.elevation`.
     when : int or str, optional
         As in `speed_map`; None: the reason found most often at each pixel.
-    outlines, clip, background, opacity, title, width_mm, path
+    outlines, clip, background, opacity, title, width_mm, path, ax
         As in `speed_map`.
 
     Raises
@@ -219,7 +243,7 @@ def flag_map(
         The dataset has no flags, or `when` is out of range.
     """
     if (quantity := find_quantity(dataset)) is not None:
-        around = {"outlines": outlines, "clip": clip, "background": background, "opacity": opacity}
+        around = {"outlines": outlines, "clip": clip, "background": background, "opacity": opacity, "ax": ax}
         return draw_quantity(dataset, quantity, "flag", None, title, width_mm, path, around, when=when)
     dataset = fit_to_page(dataset)
     shown, geobox = reasons(dataset, when)
@@ -229,12 +253,15 @@ def flag_map(
         outlines=outlines,
         background=background,
         opacity=opacity,
-        for_print=is_for_print(path, width_mm),
+        path=path,
+        width_mm=width_mm,
+        ax=ax,
         of_flags=True,
     )
-    figure, ax = style.map_figure(setting.frame)
+    panel = Panels.for_map(ax, setting.frame)
+    (ax,) = panel.axes
     draw_reasons(ax, setting.clip_values(shown), geobox)
-    ax.images[0].set_alpha(opacity)
+    ax.images[-1].set_alpha(opacity)
     if setting.background is not None:
         draw_grey(ax, setting.background, zorder=1)
     entries = reason_patches(shown if setting.inside is None else shown[setting.inside], shares=not setting.for_print)
@@ -242,8 +269,8 @@ def flag_map(
     if when is None and time_dimension(dataset) is not None:
         default = default.replace("median", "most frequent state")
     text = title_text(dataset, when, default if title is None else title)
-    finish_map(ax, geobox, text, entries, np.zeros(shown.shape, bool), setting)
-    return style.save(figure, path, width_mm)
+    finish_map(panel, geobox, text, entries, np.zeros(shown.shape, bool), setting)
+    return style.save(panel.figure, path, width_mm)
 
 
 @standard_input(directions="unused")
@@ -262,6 +289,11 @@ def difference_map(
     title: str | None = None,
     width_mm: float | None = None,
     path: str | Path | None = None,
+    limits: tuple[float, float] | None = None,
+    ax: Any = None,
+    cmap: Any = None,
+    colorbar: Any = True,
+    units: str = "m/yr",
 ) -> Figure:
     """Map the change between two periods with its significance, or `first` minus `second`.
 
@@ -278,7 +310,7 @@ def difference_map(
         As in `speed_map`, in both.
     before, after : year, month or period, optional
         Draw `areas.change` of `first` between them: after minus before, dotted where it is not significant.
-    outlines, clip, background, opacity, title, width_mm, path
+    outlines, clip, background, opacity, title, width_mm, path, limits, ax, cmap, colorbar, units
         As in `speed_map`.
 
     Raises
@@ -290,6 +322,8 @@ def difference_map(
     """
     if variable not in ("v", "vx", "vy"):
         raise ParameterError("variable", rule="must be v, vx or vy", value=variable)
+    unit = read_unit(units)
+    opened = first
     name = "speed" if variable == "v" else variable
     if variable != "v":
         check_directions(first, "first")
@@ -310,11 +344,16 @@ def difference_map(
         outlines=outlines,
         background=background,
         opacity=opacity,
-        for_print=is_for_print(path, width_mm),
+        path=path,
+        width_mm=width_mm,
+        ax=ax,
+        cmap=cmap,
+        colorbar=colorbar,
+        opened=opened,
     )
     if second is None:
         change, veiled = change_maps(first, variable)
-        values = setting.clip_values(change[f"d{variable}"].values)
+        values = setting.clip_values(change[f"d{variable}"].values) * unit.factor
         what = "Change"
         limit = change_limit(values, veiled)
         text = title_text(first, None, change_title(first) if title is None else title)
@@ -323,13 +362,14 @@ def difference_map(
         second = fit_to_page(average_pairs(second, when), average=False)
         first, second = match_lengths({"first": first, "second": second}, setting.geobox.crs)
         one, other = (map_at(dataset, [variable], when=when) for dataset in (first, second))
-        values = setting.clip_values(subtract_maps(one, other, variable))
+        values = setting.clip_values(subtract_maps(one, other, variable)) * unit.factor
         veiled = None
         what = "Difference"
         limit = difference_limit(values)
-        text = _difference_title(first, second, when, title, None if setting.for_print else values)
-    label = f"{what} of {name} ({style.SPEED_UNIT})"
-    norm = Normalize(-limit, limit)
+        text = _difference_title(first, second, when, title, None if setting.for_print else values, unit)
+    text = name_place(text, opened) if title is None and ax is None else text
+    label = f"{what} of {name} ({unit.name})"
+    norm = style.plain_norm(values, (-limit, limit) if limits is None else limits)
     figure = value_figure(
         values, setting.geobox, style.DIFFERENCE_COLOURS, norm, label, text, veiled=veiled, setting=setting
     )
@@ -337,7 +377,12 @@ def difference_map(
 
 
 def _difference_title(
-    first: xr.Dataset, second: xr.Dataset, when: int | None, title: str | None, difference: NDArray[Any] | None
+    first: xr.Dataset,
+    second: xr.Dataset,
+    when: int | None,
+    title: str | None,
+    difference: NDArray[Any] | None,
+    unit: SpeedUnit,
 ) -> str:
     """Return the periods of both maps, the statistics of a `difference`, and warnings."""
     periods = [period_text(dataset, when) for dataset in (first, second)]
@@ -346,7 +391,7 @@ def _difference_title(
         valid = difference[np.isfinite(difference)]
         middle = float(np.median(valid)) if valid.size else np.nan
         spread = float(nmad(valid, quick_median)) if valid.size else np.nan
-        lines.append(f"median {middle:+.3g} {style.SPEED_UNIT}, NMAD {spread:.3g} {style.SPEED_UNIT}, n = {valid.size}")
+        lines.append(f"median {middle:+.3g} {unit.name}, NMAD {spread:.3g} {unit.name}, n = {valid.size}")
     for which, dataset in (("first", first), ("second", second)):
         if label := provenance.correction(dataset, when).label:
             lines.append(f"{which}: {label}")

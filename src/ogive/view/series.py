@@ -31,11 +31,15 @@ from ..errors import ParameterError
 from . import style
 from ._areas import MOST_PLACES, is_area_mean, places_of
 from ._band import draw_band
+from ._panels import Panels
 from ._profile import speed_profile as speed_profile
+from ._units import read_unit
 
 _TRUTH, _STAKE = "#D55E00", "black"
 _TICK_HEIGHT = 0.02
 """The middle of the ticks at the dates of the images, as a share of the panel's height."""
+_HEADROOM = 1.08
+"""The top of a panel over its highest speed."""
 _NEAR_DAYS = 30.0
 """A series resolves about a month. Further from an image, its shape comes from the model and not from the pairs."""
 
@@ -52,6 +56,8 @@ def plot_series(
     title: str | None = None,
     width_mm: float | None = None,
     path: str | Path | None = None,
+    ax: Any = None,
+    units: str = "m/yr",
 ) -> Figure:
     """Plot speed through time at points or of areas: the series with its 1- and 2-sigma bands, and what lies behind it.
 
@@ -82,7 +88,7 @@ def plot_series(
         All points in one panel.
     title : str, optional
         Above all panels. "" also drops the name of a single place.
-    width_mm, path
+    width_mm, path, ax, units
         As in `speed_map`.
 
     Raises
@@ -90,41 +96,46 @@ def plot_series(
     ParameterError
         No source, no point, a point outside the grid of the first source, stakes without the columns.
     """
+    unit = read_unit(units)
     sources = _read_sources(series, pairs, truth, stakes)
     first = next(iter(sources.values()))
     points, places = _read_places(sources, pairs, points)
     _warn_of_areas(places)
     if places and isinstance(truth, xr.Dataset):
         raise ParameterError("truth", rule="of areas must be series by name", fix="pass {'name': pandas.Series}")
-    panels = {"": list(points)} if together else {name: [name] for name in points}
-    figure = style.new_figure(7.5, (3.4 if together else 0.9 + 2.1 * len(panels)))
-    axes = figure.subplots(len(panels), 1, sharex=True, squeeze=False)[:, 0]
-    for ax, (heading, names) in zip(axes, panels.items()):
+    groups = {"": list(points)} if together else {name: [name] for name in points}
+    panels = Panels(ax, width_mm, (7.5, 3.4 if together else 0.9 + 2.1 * len(groups)), len(groups), sharex=True)
+    for ax, (heading, names) in zip(panels.axes, groups.items()):
+        # What the user has drawn before stays in view.
+        tops = [ax.get_ylim()[1] / _HEADROOM] if ax.has_data() else []
         cells = {name: points[name] for name in names if name not in places}
-        tops = _draw_means(ax, list(sources), {name: places[name] for name in names if name in places}, len(cells))
-        tops += _draw_sources(ax, sources, cells, len(names)) if cells else []
+        means = {name: places[name] for name in names if name in places}
+        tops += _draw_means(ax, list(sources), means, len(cells), unit.factor)
+        tops += _draw_sources(ax, sources, cells, len(names), unit.factor) if cells else []
         for name in names:
             if pairs is not None and name in cells:
                 place = grid.points_on({name: points[name]}, grid.geobox_of(first), grid.geobox_of(pairs))
-                tops.append(_draw_pairs(ax, pairs, name, place[name]))
+                tops.append(_draw_pairs(ax, pairs, name, place[name], factor=unit.factor))
             true_speed = _truth_at(truth, name, points[name])
             if true_speed is not None:
+                true_speed = true_speed * unit.factor
                 dates = style.day_number(true_speed.index)
                 ax.plot(dates, true_speed.to_numpy(), color=_TRUTH, lw=1.2, ls="--", label="truth", zorder=4)
                 tops.append(float(true_speed.max()))
             if stakes is not None:
-                tops.append(_draw_stakes(ax, stakes[stakes["name"] == name]))
+                tops.append(_draw_stakes(ax, stakes[stakes["name"] == name], unit.factor))
         finite = [t for t in tops if np.isfinite(t)]
-        ax.set_ylim(0, 1.08 * max(finite) if finite and max(finite) > 0 else 1.0)
-        ax.set_title("" if title == "" and len(panels) == 1 else heading, fontsize=9, loc="left", parse_math=False)
+        ax.set_ylim(0, _HEADROOM * max(finite) if finite and max(finite) > 0 else 1.0)
+        ax.set_title("" if title == "" and len(groups) == 1 else heading, fontsize=9, loc="left", parse_math=False)
         style.graph_axes(ax)
     labels = {name: provenance.correction(source).label for name, source in sources.items()}
     notes = [f"{name}: {label}" if len(labels) > 1 else label for name, label in labels.items() if label]
-    axes[0].set_title("; ".join(notes), fontsize=9, loc="right", parse_math=False)
-    style.finish_panels(figure, axes, columns=6)
+    panels.axes[0].set_title("; ".join(notes), fontsize=9, loc="right", parse_math=False)
+    panels.label_series(unit.relabel(style.SPEED_LABEL))
+    panels.add_legend(6)
     if title:
-        figure.suptitle(title, fontsize=10)
-    return style.save(figure, path, width_mm)
+        panels.set_title(title)
+    return style.save(panels.figure, path, width_mm)
 
 
 def _warn_of_areas(places: Mapping[str, list[xr.Dataset | None]]) -> None:
@@ -185,7 +196,7 @@ def _read_places(
 
 
 def _draw_sources(
-    ax: Axes, sources: Mapping[str, xr.Dataset], points: Mapping[str, tuple[float, float]], count: int
+    ax: Axes, sources: Mapping[str, xr.Dataset], points: Mapping[str, tuple[float, float]], count: int, factor: float
 ) -> list[float]:
     """Draw all sources at all points in a panel of `count` places; return the highest speeds to show."""
     home = grid.geobox_of(next(iter(sources.values())))
@@ -211,11 +222,13 @@ def _draw_sources(
                     raise
                 continue  # sources need not cover each other
             if "mid_date" in dataset.dims:
-                tops.append(_draw_pairs(ax, dataset, name, place[name], errors=True, **kind))
+                tops.append(_draw_pairs(ax, dataset, name, place[name], errors=True, factor=factor, **kind))
                 dates = [dataset[f"acquisition_date_img{k}"].values for k in (1, 2)]
                 spans.append(style.day_number(np.stack(dates)))
             else:
-                tops.append(_draw_series(ax, dataset.isel(y=row, x=column).compute(), alone=alone, **kind))
+                tops.append(
+                    _draw_series(ax, dataset.isel(y=row, x=column).compute(), alone=alone, factor=factor, **kind)
+                )
                 spans.append(style.window_edges(dataset, "time").T)
     ends = [(np.min(low), np.max(high)) for low, high in spans]
     ax.set_xlim(min(low for low, _ in ends), max(high for _, high in ends))
@@ -223,7 +236,7 @@ def _draw_sources(
 
 
 def _draw_means(
-    ax: Axes, sources: list[str], places: Mapping[str, list[xr.Dataset | None]], points: int
+    ax: Axes, sources: list[str], places: Mapping[str, list[xr.Dataset | None]], points: int, factor: float
 ) -> list[float]:
     """Draw the means of areas, as `_draw_sources` draws points.
 
@@ -248,10 +261,10 @@ def _draw_means(
                 kind = {"colour": colour, "label": (", ".join(words) or "mean speed").replace("$", r"\$")}
             speed = mean.drop_vars(["vx", "vy"])  # the mean speed is not that of the mean vector
             if "mid_date" in mean.dims:
-                tops.append(_draw_bars(ax, speed, errors=bool(kind), **kind))
+                tops.append(_draw_bars(ax, speed, errors=bool(kind), factor=factor, **kind))
                 ax.autoscale_view()
             else:
-                tops.append(_draw_series(ax, speed, alone=alone, **kind))
+                tops.append(_draw_series(ax, speed, alone=alone, factor=factor, **kind))
     return tops
 
 
@@ -270,17 +283,23 @@ def find_far_windows(edges: NDArray[np.float64], images: NDArray[np.float64]) ->
 
 
 def _draw_series(
-    ax: Axes, cell: xr.Dataset, *, colour: str = style.LINES[0], label: str = "series", alone: bool = True
+    ax: Axes,
+    cell: xr.Dataset,
+    *,
+    colour: str = style.LINES[0],
+    label: str = "series",
+    alone: bool = True,
+    factor: float = 1.0,
 ) -> float:
-    """Draw line, bands and shaded gaps; return the highest speed that the axis must show."""
+    """Draw line, bands and shaded gaps; return the highest speed to show. `factor` converts to the figure's unit."""
     v = np.hypot(cell["vx"].values, cell["vy"].values) if "vx" in cell else cell["v"].values
     if "flag" in cell:
         v = np.where(flags.invalid(cell["flag"].values), np.nan, v)
-    v = v.astype(np.float64)
+    v = v.astype(np.float64) * factor
     time = style.day_number(cell["time"].values)
     top = v
     if "v_error" in cell:
-        error = cell["v_error"].values.astype(np.float64)
+        error = cell["v_error"].values.astype(np.float64) * factor
         for sigma, alpha in ((2, 0.15), (1, 0.25)) if alone else ((1, 0.2),):
             band = f"{sigma}-sigma band" if alone else None
             draw_band(ax, time, v, sigma * error, label=band, color=colour, alpha=alpha, zorder=3)
@@ -314,18 +333,22 @@ def _draw_pairs(
     colour: str = "0.35",
     label: str = "pairs",
     errors: bool = False,
+    factor: float,
 ) -> float:
     """Draw a bar from date 1 to date 2 for each valid pair, with its error if wanted."""
     (row,), (column,) = locate(pairs, {name: point})
     wanted = [n for n in ("vx", "vy", "flag", "acquisition_date_img1", "acquisition_date_img2") if n in pairs.variables]
     bars = [n for n in ("v_error", "vx_error", "vy_error", "vx_error_px", "vy_error_px") if errors and n in pairs]
     cell = pairs[[*wanted, *bars]].isel(y=row, x=column).compute()
-    return _draw_bars(ax, cell, colour=colour, label=label, errors=bool(bars))
+    return _draw_bars(ax, cell, colour=colour, label=label, errors=bool(bars), factor=factor)
 
 
-def _draw_bars(ax: Axes, cell: xr.Dataset, *, colour: str = "0.35", label: str = "pairs", errors: bool) -> float:
+def _draw_bars(
+    ax: Axes, cell: xr.Dataset, *, colour: str = "0.35", label: str = "pairs", errors: bool, factor: float
+) -> float:
     """Draw the pairs of one cell or place; return the highest speed that the axis must show."""
     v = (np.hypot(cell["vx"].values, cell["vy"].values) if "vx" in cell else cell["v"].values).astype(np.float64)
+    v *= factor
     valid = np.isfinite(v) & (~flags.invalid(cell["flag"].values) if "flag" in cell else True)
     if not valid.any():
         return np.nan
@@ -334,7 +357,7 @@ def _draw_bars(ax: Axes, cell: xr.Dataset, *, colour: str = "0.35", label: str =
     alpha = float(np.clip(12 / valid.sum() ** 0.6, 0.08, 0.6))
     ax.add_collection(LineCollection(lines, colors=colour, linewidths=0.6, alpha=alpha, zorder=2, label=label))
     if errors:
-        error = with_speed_error(cell)["v_error"].values[valid].astype(np.float64)
+        error = with_speed_error(cell)["v_error"].values[valid].astype(np.float64) * factor
         middle = (start + stop) / 2
         upright = [[(m, max(s - e, 0)), (m, s + e)] for m, s, e in zip(middle, v[valid], error) if np.isfinite(e)]
         ax.add_collection(LineCollection(upright, colors=colour, linewidths=0.5, alpha=alpha, zorder=2))
@@ -353,13 +376,13 @@ def _truth_at(
     return pd.Series(np.hypot(cell["vx"].values, cell["vy"].values), index=pd.DatetimeIndex(cell["time"].values))
 
 
-def _draw_stakes(ax: Axes, stakes: pd.DataFrame) -> float:
+def _draw_stakes(ax: Axes, stakes: pd.DataFrame, factor: float) -> float:
     if stakes.empty:
         return np.nan
     start, stop = map(style.day_number, parse_date_columns([stakes["t1"], stakes["t2"]], [], "stakes", ParameterError))
-    parts = [stakes[c].to_numpy(np.float64) for c in (("v",) if "v" in stakes else ("vx", "vy"))]
+    parts = [stakes[c].to_numpy(np.float64) * factor for c in (("v",) if "v" in stakes else ("vx", "vy"))]
     v = np.hypot(*parts) if len(parts) == 2 else parts[0]
-    error = stakes["v_error"].to_numpy(np.float64) if "v_error" in stakes else None
+    error = stakes["v_error"].to_numpy(np.float64) * factor if "v_error" in stakes else None
     middle = (start + stop) / 2
     half = (stop - start) / 2
     kind: dict[str, Any] = {"fmt": "none", "ecolor": _STAKE, "elinewidth": 1.5, "capsize": 2.0, "zorder": 6}
@@ -374,6 +397,7 @@ def pair_network(
     title: str | None = None,
     width_mm: float | None = None,
     path: str | Path | None = None,
+    ax: Any = None,
 ) -> Figure:
     """Draw the pairs in time: one bar from date 1 to date 2 for each, a tick for each scene.
 
@@ -386,7 +410,7 @@ def pair_network(
         Table of pairs (`t1`, `t2`), or a velocity.
     title : str, optional
         Default: number of scenes, pairs and networks.
-    width_mm, path
+    width_mm, path, ax
         As in `speed_map`.
 
     Raises
@@ -409,8 +433,8 @@ def pair_network(
     days = (dates[1] - dates[0]) / np.timedelta64(1, "D")
     row = np.empty(count)
     row[np.lexsort((days, dates[0]))] = np.arange(1, count + 1)
-    figure = style.new_figure(7.5, float(np.clip(1.6 + 0.12 * count, 2.6, 4.0)))
-    ax = figure.add_subplot()
+    panel = Panels(ax, width_mm, (7.5, float(np.clip(1.6 + 0.12 * count, 2.6, 4.0))))
+    (ax,) = panel.axes
     x = style.day_number(dates)
     bars = LineCollection(
         [[(x[0, i], row[i]), (x[1, i], row[i])] for i in range(count)],
@@ -427,10 +451,10 @@ def pair_network(
     style.date_axis(ax)
     ax.set_ylabel("Pair, by date of image 1", fontsize=9)
     ax.set_yticks([t for t in MaxNLocator(5, integer=True).tick_values(1, count) if 1 <= t <= count])
-    style.add_colour_bar(figure, bars, "Separation (days)", ax=ax, pad=0.02)
+    style.add_colour_bar(panel.figure, bars, "Separation (days)", cax=ax.inset_axes((1.02, 0.0, 0.025, 1.0)))
     plural = "network" if networks == 1 else "separate networks"
     ax.set_title(
         title if title is not None else f"{scenes.size} scenes, {format_count(count, 'pair')}, {networks} {plural}",
         fontsize=10,
     )
-    return style.save(figure, path, width_mm)
+    return style.save(panel.figure, path, width_mm)

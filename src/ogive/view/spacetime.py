@@ -17,9 +17,12 @@ from ..cube.places import read_line
 from ..errors import ParameterError
 from ..products.flowline import along
 from . import maps, style
+from ._colours import choose_colours
 from ._page import is_for_print
+from ._panels import Panels
 from ._profile import read_spacing
 from ._titles import period_text
+from ._units import read_unit
 from .style import edges_of
 
 
@@ -35,6 +38,10 @@ def hovmoller(
     title: str | None = None,
     width_mm: float | None = None,
     path: str | Path | None = None,
+    ax: Any = None,
+    cmap: Any = None,
+    colorbar: Any = True,
+    units: str = "m/yr",
 ) -> Figure:
     """Plot distance along a line across, time upwards, speed in colour; grey where nothing valid was measured.
 
@@ -50,7 +57,7 @@ def hovmoller(
         As in `speed_map`; of anomalies the limits are symmetric and linear.
     spacing : float, optional
         Distance between samples [m]; default one cell.
-    title, width_mm, path
+    title, width_mm, path, ax, cmap, colorbar, units
         As in `speed_map`.
 
     Raises
@@ -58,6 +65,7 @@ def hovmoller(
     ParameterError
         As in `along`; no valid speed on the line.
     """
+    unit = read_unit(units)
     geobox = grid.geobox_of(velocity)
     curve, start = read_line(line, geobox)
     table = along(velocity, curve, spacing=read_spacing(spacing, geobox))
@@ -79,8 +87,12 @@ def hovmoller(
     else:
         norm = style.speed_norm(speed, scale, limits)
         colours = style.SPEED_COLOURS
-    figure = style.new_figure(7.5, 4.2)
-    ax = figure.add_subplot()
+    speed *= unit.factor
+    label = f"{'Change of speed' if anomaly else 'Surface speed'} ({unit.name})"
+    cmap, norm, has_bar = choose_colours(colours, unit.convert_norm(norm, limits), label, cmap, colorbar)
+    hint = ", 0 at the place" if start < 0 and not is_for_print(path, width_mm, ax) else ""
+    panel = Panels(ax, width_mm, (7.5, 4.2))
+    (ax,) = panel.axes
     ax.set_facecolor(style.INVALID)
     across = edges_of(table["distance"].values / 1000)
     for low, high, rows in _runs(table, time):
@@ -89,21 +101,18 @@ def hovmoller(
             np.append(low, high[-1:]),
             np.ma.masked_invalid(speed[rows]),
             norm=norm,
-            cmap=colours,
+            cmap=cmap,
             rasterized=True,
         )
-    ax.set_xlabel(
-        "Distance along the line (km)" + (", 0 at the place" if start < 0 and not is_for_print(path, width_mm) else ""),
-        fontsize=9,
-    )
+    ax.set_xlabel(f"Distance along the line (km){hint}", fontsize=9)
     ax.yaxis_date()
     style.date_axis(ax, "y")
-    what = "Change of speed" if anomaly else "Surface speed"
-    maps.colour_bar(figure, ax, mesh, f"{what} ({style.SPEED_UNIT})", speed)
+    if has_bar:
+        maps.colour_bar(panel.figure, ax, mesh, label, speed)
     default = "Speed through time" if not anomaly else "Difference from the median of each place"
     default += f", {period_text(velocity)}"
     ax.set_title(maps.title_text(velocity, None, default if title is None else title), fontsize=10)
-    return style.save(figure, path, width_mm)
+    return style.save(panel.figure, path, width_mm)
 
 
 def _runs(table: xr.Dataset, time: str) -> list[tuple[NDArray[np.float64], NDArray[np.float64], slice]]:

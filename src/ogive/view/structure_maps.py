@@ -62,6 +62,9 @@ def strain_map(
     title: str | None = None,
     width_mm: float | None = None,
     path: str | Path | None = None,
+    ax: Any = None,
+    cmap: Any = None,
+    colorbar: Any = True,
 ) -> Figure:
     """Map a strain rate: red for stretching, blue for compression, dotted where it is not significant.
 
@@ -78,7 +81,7 @@ def strain_map(
     when : int or str, optional
         Position in time, or a date, month, year or period. Of several dates, the one with the fewest gaps is shown,
         among up to eight that are spread evenly.
-    show, limits, outlines, clip, background, opacity, title, width_mm, path
+    show, limits, outlines, clip, background, opacity, title, width_mm, path, ax, cmap, colorbar
         As in `dhdt_map`.
 
     Raises
@@ -99,6 +102,7 @@ def strain_map(
     strain = select_date(strain, variable, when)
     marks = _make_marks(strain, fractures, crosses=bool(crosses) and show == "value")
     around = {"outlines": outlines, "clip": clip, "background": background, "opacity": opacity}
+    around |= {"ax": ax, "cmap": cmap, "colorbar": colorbar}
     return draw_quantity(strain, quantity, show, limits, title, width_mm, path, around, "strain", marks=marks)
 
 
@@ -118,6 +122,9 @@ def crevassing_map(
     title: str | None = None,
     width_mm: float | None = None,
     path: str | Path | None = None,
+    ax: Any = None,
+    cmap: Any = None,
+    colorbar: Any = True,
 ) -> Figure:
     """Map where the ice should break; with `fractures`, also where it does.
 
@@ -127,7 +134,7 @@ def crevassing_map(
         What `structure.crevassing` gives.
     variable : {"crevassing", "stress", "stress_upstream"}
         Only the stress has an error to show.
-    fractures, when, show, limits, outlines, clip, background, opacity, title, width_mm, path
+    fractures, when, show, limits, outlines, clip, background, opacity, title, width_mm, path, ax, cmap, colorbar
         As in `strain_map`.
     """
     quantity = _choose_quantity(variable, "crevassing")
@@ -135,6 +142,7 @@ def crevassing_map(
     crevassing = select_date(crevassing, variable, when)
     marks = _make_marks(crevassing, fractures, crosses=False)
     around = {"outlines": outlines, "clip": clip, "background": background, "opacity": opacity}
+    around |= {"ax": ax, "cmap": cmap, "colorbar": colorbar}
     return draw_quantity(crevassing, quantity, show, limits, title, width_mm, path, around, "crevassing", marks=marks)
 
 
@@ -150,6 +158,9 @@ def fracture_map(
     title: str | None = None,
     width_mm: float | None = None,
     path: str | Path | None = None,
+    ax: Any = None,
+    cmap: Any = None,
+    colorbar: Any = True,
 ) -> Figure:
     """Map fractures: in red over the image, or without one their probability.
 
@@ -164,7 +175,7 @@ def fracture_map(
         What `structure.fractures` gives.
     background : raster file, xr.DataArray or cube, optional
         The image. Of a cube, the scene of the date shown.
-    when, show, outlines, clip, title, width_mm, path
+    when, show, outlines, clip, title, width_mm, path, ax, cmap, colorbar
         As in `strain_map`.
     """
     quantity = QUANTITIES["fracture"]
@@ -187,9 +198,10 @@ def fracture_map(
         ax.imshow(tint * is_rough[..., None], extent=style.extent(cells.geobox), interpolation="nearest", zorder=3)
         return [entry, Patch(fc=_ROUGH, label="too rough to tell")]
 
-    marks = Marks(mark, alone=True) if background is not None and show == "value" else None
+    marks = Marks(mark, alone=True) if background is not None and background is not False and show == "value" else None
     quantity = quantity._replace(name="Fractures") if marks else quantity
     around = {"outlines": outlines, "clip": clip, "background": background, "opacity": None}
+    around |= {"ax": ax, "cmap": cmap, "colorbar": colorbar}
     return draw_quantity(fractures, quantity, show, None, title, width_mm, path, around, "fractures", marks=marks)
 
 
@@ -205,6 +217,7 @@ def ice_cover_map(
     title: str | None = None,
     width_mm: float | None = None,
     path: str | Path | None = None,
+    ax: Any = None,
 ) -> Figure:
     """Map the classes of ice cover, or of motion, with each gap in the colour of its reason.
 
@@ -214,11 +227,11 @@ def ice_cover_map(
         What `structure.map_ice` or `structure.classify_motion` gives.
     show : {"value", "flag"}
         The classes, or the reasons for gaps and warnings.
-    outlines, clip, background, opacity, title, width_mm, path
+    outlines, clip, background, opacity, title, width_mm, path, ax
         As in `speed_map`; the outlines may be those of an inventory or of `structure.draw_outlines`.
     """
     is_motion = isinstance(classes, xr.Dataset) and "motion" in classes and not QUANTITIES["ice"].is_in(classes)
-    around = {"outlines": outlines, "clip": clip, "background": background, "opacity": opacity}
+    around = {"outlines": outlines, "clip": clip, "background": background, "opacity": opacity, "ax": ax}
     quantity = QUANTITIES["motion" if is_motion else "ice"]
     return draw_quantity(classes, quantity, show, None, title, width_mm, path, around, "classes")
 

@@ -17,7 +17,7 @@ from matplotlib.cm import ScalarMappable
 from matplotlib.colorbar import Colorbar
 from matplotlib.colors import LogNorm, Normalize
 from matplotlib.dates import AutoDateLocator, ConciseDateFormatter, date2num
-from matplotlib.figure import Figure
+from matplotlib.figure import Figure, SubFigure
 from matplotlib.patches import FancyBboxPatch, Polygon, Rectangle
 from matplotlib.ticker import FuncFormatter, MaxNLocator
 from numpy.typing import NDArray
@@ -344,11 +344,16 @@ def page_aspect(geobox: GeoBox) -> float:
     return min(max(height * abs(geobox.resolution.y) / (width * abs(geobox.resolution.x)), 0.3), 2.2)
 
 
-def map_figure(geobox: GeoBox) -> tuple[Figure, Axes]:
-    """Make a figure whose page has the proportions of the map, and its axes."""
+def measure_page(geobox: GeoBox) -> tuple[float, float]:
+    """Return the size of a page that has the proportions of the map [inch]."""
     aspect = page_aspect(geobox)
     across = 6.6 if aspect < 1.3 else 8.6 / aspect
-    figure = new_figure(across + 1.5, across * aspect + 1.3)
+    return across + 1.5, across * aspect + 1.3
+
+
+def map_figure(geobox: GeoBox) -> tuple[Figure, Axes]:
+    """Make a figure whose page has the proportions of the map, and its axes."""
+    figure = new_figure(*measure_page(geobox))
     return figure, figure.add_subplot()
 
 
@@ -360,7 +365,7 @@ def graph_axes(ax: Axes, x: str = "", y: str = "") -> None:
     ax.grid(color="0.9", lw=0.6)
 
 
-def legend_below(figure: Figure, entries: Iterable[Any], columns: int = 4) -> None:
+def legend_below(figure: Figure | SubFigure, entries: Iterable[Any], columns: int = 4) -> None:
     """Draw one legend for the whole page, under it."""
     handles = list(entries)
     if not handles:
@@ -383,6 +388,7 @@ def add_colour_bar(figure: Figure, shown: ScalarMappable, label: str, size: int 
     """Add a colour bar with its label, its ticks one size smaller; `place` as of `Figure.colorbar`."""
     bar = figure.colorbar(shown, **place)
     bar.set_label(label, fontsize=size)
+    bar.ax.set_gid(label)
     bar.ax.tick_params(labelsize=size - 1)
     return bar
 
@@ -393,11 +399,12 @@ def extent(geobox: GeoBox) -> tuple[float, float, float, float]:
     return box.left, box.right, box.bottom, box.top
 
 
-def decorate(ax: Axes, geobox: GeoBox, valid: NDArray[np.bool_] | None) -> None:
+def decorate(ax: Axes, geobox: GeoBox, valid: NDArray[np.bool_] | None, *, is_panel: bool = False) -> None:
     """Draw kilometre ticks, named coordinate system; with `valid`, scale bar and north arrow where least of it is.
 
     Maps in feet get ticks in thousands of them, grids in degrees ticks in degrees and no scale bar. Pictures without
-    a georeference get neither a coordinate system nor a north arrow.
+    a georeference get neither a coordinate system nor a north arrow. A panel of the user's figure gets fewer ticks,
+    and leaves the coordinate system to the caption.
     """
     crs = pyproj.CRS.from_user_input(str(geobox.crs))
     unit = crs.axis_info[0].unit_name
@@ -408,18 +415,18 @@ def decorate(ax: Axes, geobox: GeoBox, valid: NDArray[np.bool_] | None) -> None:
     ax.set_aspect("equal")
     longest = max(right - left, top - bottom)
     for axis, size in ((ax.xaxis, right - left), (ax.yaxis, top - bottom)):
-        locator = MaxNLocator(max(2, round(7 * size / longest)), steps=[1, 2, 5, 10])
+        locator = MaxNLocator(max(2, round((4 if is_panel else 7) * size / longest)), steps=[1, 2, 5, 10])
         ticks = locator.tick_values(0, size)
         axis.set_major_locator(locator)
         if crs.is_projected:
             axis.set_major_formatter(kilometre_formatter(float(ticks[1] - ticks[0])))
     utm = crs.utm_zone is not None
-    system = "" if ground.is_picture_grid(geobox) else f", {crs_text(geobox)}"
+    system = "" if is_panel or ground.is_picture_grid(geobox) else f", {crs_text(geobox)}"
     ax.set_xlabel(f"{'Easting' if utm else 'x'} ({named}){system}", fontsize=9)
     ax.set_ylabel(f"{'Northing' if utm else 'y'} ({named})", fontsize=9)
     ax.tick_params(labelsize=8)
     if valid is not None and crs.is_projected:
-        _furniture(ax, geobox, emptiest_corner(valid))
+        _furniture(ax, geobox, emptiest_corner(valid), 1.5 if is_panel else 1.0)
 
 
 def kilometre_formatter(step: float) -> FuncFormatter:
@@ -434,14 +441,14 @@ def kilometre_formatter(step: float) -> FuncFormatter:
     return FuncFormatter(lambda value, _: f"{value / 1000:.{decimals}f}".replace("-", "−"))
 
 
-def _furniture(ax: Axes, geobox: GeoBox, corner: tuple[int, int]) -> None:
+def _furniture(ax: Axes, geobox: GeoBox, corner: tuple[int, int], size: float) -> None:
     """Scale bar and north arrow in one box. In map units: they stay right when the figure is resized or cropped."""
     metres = ground.metres_per_unit(geobox, ground.TRUE)
     left, right, bottom, top = extent(geobox)
     width = right - left
     height = top - bottom
     unit = max(0.035 * min(width, height), 0.022 * max(width, height))
-    unit = min(unit, 0.08 * min(width, height))
+    unit = min(size * unit, 0.08 * min(width, height))
     length = scale_bar_length(metres * min(width, 1.6 * height))
     bar = length / metres
     has_north = not ground.is_picture_grid(geobox)

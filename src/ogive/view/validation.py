@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 import pandas as pd
@@ -23,6 +24,8 @@ from ..errors import ParameterError
 from ..validate import summary
 from ..validate._scores import WIDTH_95
 from . import style
+from ._panels import Panels
+from ._units import SpeedUnit, read_unit
 from .series import _draw_series
 
 _INSIDE = style.LINES[0]
@@ -30,15 +33,23 @@ _OUTSIDE = style.LINES[1]
 _UNKNOWN = "0.45"
 _STAKE = "black"
 _MOST_PANELS = 20
+_SPEEDS = ("measured", "measured_error", "modelled", "modelled_error", "difference", "sigma")
 
 
 def stakes_scatter(
-    table: pd.DataFrame, *, title: str | None = None, width_mm: float | None = None, path: str | Path | None = None
+    table: pd.DataFrame,
+    *,
+    title: str | None = None,
+    width_mm: float | None = None,
+    path: str | Path | None = None,
+    ax: Any = None,
+    units: str = "m/yr",
 ) -> Figure:
     """Plot modelled against measured speed with 95 % error bars, and whether the errors are honest.
 
     The second panel, drawn where errors are known, compares the differences in units of their sigma with the normal
     distribution: a wider histogram means errors too small, a narrower one errors too large, a shifted one a bias.
+    If `ax` is one Axes, it gets only the first panel.
 
     Parameters
     ----------
@@ -46,7 +57,7 @@ def stakes_scatter(
         The result of `ogive.validate.stakes`; rows without a difference are left out.
     title : str, optional
         Default: how many of the rows are shown.
-    width_mm, path
+    width_mm, path, ax, units
         As in `speed_map`.
 
     Raises
@@ -54,21 +65,23 @@ def stakes_scatter(
     ParameterError
         No row has a difference.
     """
-    _assert_table(table)
+    unit = read_unit(units)
+    table = _read_table(table, unit)
     score = summary(table)
     if not score["count"]:
         raise ParameterError("table", rule="needs at least one difference", value=0, fix="see its column reason")
     shown = table[np.isfinite(table["difference"])]
     z = (shown["difference"] / shown["sigma"]).to_numpy(np.float64)
-    honest = bool(np.isfinite(z).any())
-    figure = style.new_figure(9.4 if honest else 5.6, 4.9)
-    axes = figure.subplots(1, 2 if honest else 1, width_ratios=[1.35, 1] if honest else None, squeeze=False)[0]
-    _draw_scatter(axes[0], shown, z)
+    honest = bool(np.isfinite(z).any()) and not isinstance(ax, Axes)
+    widths = [1.35, 1] if honest else [1]
+    panels = Panels(ax, width_mm, (9.4 if honest else 5.6, 4.9), 1, len(widths), width_ratios=widths)
+    axes = panels.axes
+    _draw_scatter(axes[0], shown, z, unit)
     lines = [
         f"n = {score['count']:.0f}",
-        f"bias {score['bias']:+.2f} {style.SPEED_UNIT} (images minus stakes)",
-        f"RMSE {score['rmse']:.2f} {style.SPEED_UNIT}",
-        f"NMAD {score['nmad']:.2f} {style.SPEED_UNIT}",
+        f"bias {score['bias']:+.{unit.digits}f} {unit.name} (images minus stakes)",
+        f"RMSE {score['rmse']:.{unit.digits}f} {unit.name}",
+        f"NMAD {score['nmad']:.{unit.digits}f} {unit.name}",
     ]
     if np.isfinite(score["r"]):
         lines.append(f"r = {score['r']:.3f}")
@@ -78,18 +91,18 @@ def stakes_scatter(
     if honest:
         _draw_honesty(axes[1], z[np.isfinite(z)], score)
     left_out = f", {score['rows'] - score['count']:.0f} without a velocity" if score["count"] < score["rows"] else ""
-    figure.suptitle(
-        title if title is not None else f"{format_count(int(score['count']), 'measurement')}{left_out}", fontsize=10
-    )
-    return style.save(figure, path, width_mm)
+    panels.set_title(title if title is not None else f"{format_count(int(score['count']), 'measurement')}{left_out}")
+    return style.save(panels.figure, path, width_mm)
 
 
-def _assert_table(table: pd.DataFrame) -> None:
+def _read_table(table: pd.DataFrame, unit: SpeedUnit) -> pd.DataFrame:
+    """Return a comparison with stakes in the unit of the figure."""
     if not {"measured", "modelled", "difference", "sigma"} <= set(getattr(table, "columns", ())):
         raise ParameterError("table", rule="must compare a velocity with stakes", fix="pass what validate.stakes gives")
+    return table.assign(**{name: table[name] * unit.factor for name in _SPEEDS if name in table})
 
 
-def _draw_scatter(ax: Axes, shown: pd.DataFrame, z: NDArray[np.float64]) -> None:
+def _draw_scatter(ax: Axes, shown: pd.DataFrame, z: NDArray[np.float64], unit: SpeedUnit) -> None:
     """Draw points with their 95 % bars on equal axes, over the line of agreement."""
     measured, modelled = (shown[name].to_numpy(np.float64) for name in ("measured", "modelled"))
     bars = [WIDTH_95 * np.nan_to_num(shown[f"{name}_error"].to_numpy(np.float64)) for name in ("measured", "modelled")]
@@ -136,7 +149,7 @@ def _draw_scatter(ax: Axes, shown: pd.DataFrame, z: NDArray[np.float64]) -> None
     ax.set_xlim(low, high)
     ax.set_ylim(low, high)
     ax.set_aspect("equal")
-    style.graph_axes(ax, f"Measured speed ({style.SPEED_UNIT})", f"Modelled speed ({style.SPEED_UNIT})")
+    style.graph_axes(ax, f"Measured speed ({unit.name})", f"Modelled speed ({unit.name})")
     ax.set_axisbelow(True)
     ax.legend(loc="lower right", fontsize=8, framealpha=0.9, edgecolor="0.8")
 
@@ -169,6 +182,8 @@ def stakes_series(
     names: Sequence[str] | None = None,
     width_mm: float | None = None,
     path: str | Path | None = None,
+    ax: Any = None,
+    units: str = "m/yr",
 ) -> Figure:
     """Plot speed through time at each stake: the series with error bands, and measurements over their intervals.
 
@@ -183,7 +198,7 @@ def stakes_series(
         is known; the modelled speed of the same interval is the coloured bar, with its 95 % box.
     names : sequence of str, optional
         Which stakes, in this order; default all that lie on the grid.
-    width_mm, path
+    width_mm, path, ax, units
         As in `speed_map`.
 
     Raises
@@ -192,7 +207,8 @@ def stakes_series(
         No stake on the grid, an unknown name, more than 20 panels.
     """
     series = convert_to_ground(series)
-    _assert_table(table)
+    unit = read_unit(units)
+    table = _read_table(table, unit)
     usable = table[np.isfinite(table["modelled"]) | np.isfinite(table["measured"])]
     usable = usable[~table["reason"].isin(["off the grid", "no position", "no date", "t2 is not later than t1"])]
     wanted = list(dict.fromkeys(usable["name"])) if names is None else list(names)
@@ -203,11 +219,11 @@ def stakes_series(
     middle = usable.groupby("name")[["x", "y"]].median()
     points = {name: (float(middle.loc[name, "x"]), float(middle.loc[name, "y"])) for name in wanted}
     not_asked.warn_of_points("stakes_series", series, points)
-    figure = style.new_figure(7.5, 0.9 + 2.2 * len(wanted))
-    axes = figure.subplots(len(wanted), 1, sharex=True, squeeze=False)[:, 0]
-    for ax, name, row, column in zip(axes, wanted, *locate(series, points)):
+    panels = Panels(ax, width_mm, (7.5, 0.9 + 2.2 * len(wanted)), len(wanted), sharex=True)
+    for ax, name, row, column in zip(panels.axes, wanted, *locate(series, points)):
         stake = usable[usable["name"] == name]
         cell = series.isel(y=row, x=column).compute()
+        cell = cell.assign({key: cell[key] * unit.factor for key in ("vx", "vy", "v_error") if key in cell})
         _draw_series(ax, cell)
         ends = [
             *_draw_bars(ax, stake, "modelled", style.LINES[1], 3.2, "modelled over the same interval, 95 % box"),
@@ -215,8 +231,9 @@ def stakes_series(
         ]
         _frame(ax, cell, ends)
         ax.set_title(name, fontsize=9, loc="left")
-    style.finish_panels(figure, axes, columns=3)
-    return style.save(figure, path, width_mm)
+    panels.label_series(unit.relabel(style.SPEED_LABEL))
+    panels.add_legend(3)
+    return style.save(panels.figure, path, width_mm)
 
 
 def _draw_bars(ax: Axes, stake: pd.DataFrame, kind: str, colour: str, width: float, label: str) -> list[float]:

@@ -16,6 +16,7 @@ from ...core import grid as grids
 from ...core import ground
 from ...core._files import expand_home
 from ...errors import ParameterError
+from ...store._run_place import read_scene
 from ..config import RunConfig
 
 MOST_PIXELS = 1600
@@ -29,7 +30,8 @@ def read_run_background(config: RunConfig, grid: xr.Dataset) -> tuple[xr.DataArr
     """Return the image or hillshade under the maps of a run, and a sentence that names it; None and "" without one."""
     raster = config.background or config.stable.dem
     if not raster:
-        return None, ""
+        scene = read_scene(grid)
+        return scene, "" if scene is None else f"Background: the scene of {scene.attrs['date']}."
     image = background(raster, grid)
     name = Path(raster).name
     if raster == config.stable.dem or is_dem(raster):

@@ -46,11 +46,10 @@ def speed_map(
     if "flag" in mean and (mean["flag"] == flags.NOT_ASKED).any():
         sentences.append("Away from the glacier, only squares of rock were matched.")
     if find_dots(figure.axes[0]):
-        sentences.append("Dotted cells are too uncertain to show motion, whatever their colour.")
-        see.append(guide.SNOW)
-    if find_seasonal(mean) is not None:
-        sentences.append("Black hatching marks the mean of a season, not of the year.")
-        see.append(guide.WINTER)
+        is_seasonal = find_seasonal(mean) is not None
+        or_seasonal = ", or are the mean of a season and not of the year" if is_seasonal else ""
+        sentences.append(f"Dotted cells are too uncertain to show motion{or_seasonal}.")
+        see += [guide.SNOW, guide.WINTER] if is_seasonal else [guide.SNOW]
     sentences.append("Shadows and melting snow can look like flow, and may have no mark.")
     see += [guide.SHADOW, guide.MARGIN]
     maps.draw_places(figure.axes[0], points, config.profile)

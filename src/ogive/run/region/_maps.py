@@ -129,7 +129,7 @@ def draw_speed(shown: RangeMap, title: str, subtitle: str) -> Figure:
         maps.colour_bar(figure, ax, image, style.SPEED_LABEL, shown.speed)
         uncertain = find_uncertain(shown.speed, shown.error, norm)
         if uncertain is not None and uncertain.any():
-            draw_dots(ax, shown.grid, uncertain, shown.grid)
+            draw_dots(ax, shown.grid, uncertain, shown.grid, image)
             entries.append(explain_dots(UNCERTAIN, uncertain, valid))
     style.legend_below(figure, entries)
     return figure
