@@ -1,12 +1,14 @@
 """The study of Rhone Glacier runs as written on the published images, and finds what its text says."""
 
 import re
+import runpy
 
 import geopandas as gpd
 import numpy as np
 import pytest
 import rasterio
 
+import ogive as og
 from support import ROOT
 from support.rhone import NEEDS_DATA, PUBLISHED, run_study
 
@@ -89,3 +91,12 @@ def test_the_files_for_the_paper_and_for_qgis() -> None:
     on_trunk = arrows.cx[-1400:-800, 5_161_500:5_161_900]
     assert 60 < on_trunk["v"].median() < 80
     assert 210 < on_trunk["direction"].median() < 240
+
+
+@pytest.mark.slow
+def test_the_figure_of_the_gallery_has_four_panels_and_its_maps_lie_on_the_scene() -> None:
+    folder = run_study().folder
+    first, second, change, series = runpy.run_path(str(ROOT / "docs/gallery.py"))["run_page"](folder).axes
+    assert [len(ax.images) for ax in (first, second, change, series)] == [2, 2, 2, 0]
+    assert first.images[1].norm is second.images[1].norm
+    assert og.view.speed_map(folder / "rhone-run").axes[0].get_title().startswith("Rhone")

@@ -80,7 +80,7 @@ def value_figure(
         if arrows.x.size:
             entry = draw_arrows(ax, arrows, abs(geobox.resolution.x))
             entries += [] if setting.for_print else [entry]
-    finish_map(panel, geobox, title, entries, ~np.ma.getmaskarray(image.get_array()), setting)
+    finish_map(panel, geobox, title, entries, np.isfinite(np.asarray(image.get_array())), setting)
     return panel.figure
 
 
@@ -202,8 +202,7 @@ def finish_map(
         entries = entries if setting.for_print else [*entries, entry]
     ax.set_title(title, fontsize=10)
     style.decorate(ax, setting.frame, valid[setting.window], is_panel=setting.ax is not None)
-    is_right, is_upper = style.emptiest_corner(valid[setting.window])  # of the scale bar
-    panel.add_legend(entries=entries, corner=f"{'lower' if is_upper else 'upper'} {'right' if is_right else 'left'}")
+    panel.add_legend(entries=entries)
 
 
 def _explain_not_asked(setting: Setting) -> Patch:

@@ -1,18 +1,21 @@
 """Where a function draws: on a page of its own, or in the user's axes or subfigure."""
 
 from collections.abc import Iterable
-from typing import Any, cast
+from typing import Any
 
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure, SubFigure
+from matplotlib.transforms import ScaledTranslation
 from odc.geo.geobox import GeoBox
 
 from ..errors import ParameterError
 from . import style
 from ._page import ShownFigure, check_target, fit_legends
 
-_INSIDE: dict[str, Any] = {"fontsize": 7, "framealpha": 0.85, "edgecolor": "none", "handlelength": 1.5}
-"""The look of a legend within the user's axes."""
+_LOOK: dict[str, Any] = {"fontsize": 7, "framealpha": 0.85, "edgecolor": "none", "handlelength": 1.5}
+"""The look of a legend of the user's axes."""
+_LABELS_INCHES = 0.36
+"""The height of the ticks and the label under a map."""
 
 
 class Panels:
@@ -62,7 +65,7 @@ class Panels:
     @property
     def figure(self) -> Figure:
         """The whole figure, also if the panels lie in a subfigure."""
-        return cast(Figure, self.axes[0].figure.figure)
+        return self.axes[0].figure.figure
 
     def set_title(self, text: str, size: int = 10, **place: Any) -> None:
         """Set the title of all panels. In the user's axes it replaces the panel's own heading."""
@@ -79,8 +82,8 @@ class Panels:
         else:
             self._page.supylabel(quantity, fontsize=9)
 
-    def add_legend(self, columns: int = 4, entries: Iterable[Any] | None = None, *, corner: str = "best") -> None:
-        """Add one legend: under the page, or in a `corner` of the user's axes. By default it has each label once."""
+    def add_legend(self, columns: int = 4, entries: Iterable[Any] | None = None) -> None:
+        """Add one legend: under the page, or to the user's axes. By default it has each label once."""
         if entries is None:
             by_label = {label: handle for ax in self.axes for handle, label in zip(*ax.get_legend_handles_labels())}
             entries = by_label.values()
@@ -90,6 +93,16 @@ class Panels:
             if isinstance(self._page, SubFigure):
                 fit_legends(self._page, self._page.bbox.width / self.figure.dpi)
         elif handles:
-            legend = self.axes[0].legend(handles=handles, loc=corner, ncols=1 + (len(handles) > 4), **_INSIDE)
-            legend.set_zorder(11)
-            legend.set_in_layout(False)
+            _add_own_legend(self.axes[0], handles)
+
+
+def _add_own_legend(ax: Axes, handles: list[Any]) -> None:
+    """Give axes a legend: within a graph, but under the labels of a map, where it hides no ice."""
+    columns = 1 + (len(handles) > 4)
+    if ax.get_aspect() == "auto":
+        ax.legend(handles=handles, ncols=columns, loc="best", **_LOOK).set_in_layout(False)
+        return
+    below = ax.transAxes + ScaledTranslation(0, -_LABELS_INCHES, ax.figure.dpi_scale_trans)
+    ax.legend(
+        handles=handles, ncols=columns, loc="upper center", bbox_to_anchor=(0.5, 0), bbox_transform=below, **_LOOK
+    )
