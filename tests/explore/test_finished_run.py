@@ -11,6 +11,7 @@ from matplotlib.figure import Figure
 import ogive as og
 from ogive.explore._explorer import Explorer
 from ogive.explore._widgets.areas import Picture
+from ogive.run._points import choose_points
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import World, make_world
 from support.runs import plain_report
@@ -88,6 +89,23 @@ def test_a_run_of_an_online_archive_names_its_scenes_without_a_search(
         assert str(matches["image_id1"].values[0]) in listed.value
     assert world.items[0].id not in listed.value
     assert searches == []
+
+
+def find_first_point(source: Path) -> tuple[float, float]:
+    look = og.view.explore(source).steps["look"]
+    look.map.size = (600, 400)
+    look._on_move()
+    return look.last[1]
+
+
+def test_a_run_opens_on_the_point_of_its_report(folder: Path) -> None:
+    config, _, series = og.run.open_results(folder)
+    assert find_first_point(folder) == choose_points(config, og.open_velocity(folder / "map.zarr"), series)["A"]
+
+
+def test_a_run_without_a_mean_map_opens_on_fast_ice(folder: Path, tmp_path: Path) -> None:
+    x, y = find_first_point(shutil.copytree(folder, tmp_path / "result", ignore=shutil.ignore_patterns("map.zarr*")))
+    assert og.open_velocity(folder / "map.zarr")["v"].sel(x=x, y=y, method="nearest") > SPEC.speed / 2
 
 
 def test_a_place_is_given_in_degrees_too(world: World, folder: Path) -> None:

@@ -122,7 +122,7 @@ def test_the_report_shows_them_and_the_errors(result: run.RunResult) -> None:
 
 
 @pytest.mark.long
-def test_errors_that_fail_their_check_lead_the_report(
+def test_errors_that_fail_their_check_get_a_warning(
     result: run.RunResult, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     output = shutil.copytree(result.report.parent, tmp_path / "result")
@@ -135,8 +135,10 @@ def test_errors_that_fail_their_check_lead_the_report(
     with caplog.at_level(logging.WARNING, "ogive"):
         printed = " ".join(invoke("report", output).stdout.split())
     assert "Take care: the errors of single pairs are too small" in printed
-    assert "errors are too small" in caplog.text
-    assert "<strong>Warning.</strong> Motion across the flow" in (output / "report.html").read_text()
+    assert "errors are too small" not in caplog.text, "a command says it once, in its answer"
+    page = (output / "report.html").read_text()
+    assert "<strong>Warning.</strong> The errors of single pairs are too small" in page
+    assert page.count("Motion across the flow") == 1
 
 
 @pytest.mark.long

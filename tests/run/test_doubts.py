@@ -48,6 +48,7 @@ def test_yearly_scenes_of_an_icefall_give_a_lower_bound(tmp_path):
     assert note in result.summary["Take care"]
     page = result.report.read_text(encoding="utf-8")
     assert 'href="#a-stuck-icefall"' in page.partition(note)[2].partition("</p>")[0]
+    assert page.index(result.summary["Speed"]) < page.index("<img") < page.index(note)
     assert result.summary["Speed"].startswith("at least ")
     methods = og.methods(result).text
     assert "median velocity of stable ground was subtracted" in methods

@@ -16,11 +16,12 @@ from ogive.invert._coarse_pairs import COARSE_STUCK
 from ogive.invert._mean_fit.passes import Remark
 from ogive.run import _guide as guide
 from ogive.run import result
+from ogive.run._answer import _describe_period
 from ogive.run._html import doubts
 from ogive.run.config import RunConfig
 from ogive.run.region._report import write_report
-from ogive.run.report import Chapter, _render_page
-from support import ROOT
+from ogive.run.report import Chapter, Exhibit, _render_page
+from support import ROOT, browser
 from support.region_outputs import make_glaciers, make_grid, make_mosaic, make_units
 
 CONFIG = RunConfig.model_validate({"search": {"source": "images"}})
@@ -33,7 +34,7 @@ WARNINGS = {
     result.SQUARE_CHIPS: guide.MARGIN,
     result.STANDING_RELIEF: guide.ICEFALL,
     result.CALVING: guide.MELANGE,
-    result.FAILED_CHECK: guide.ERRORS,
+    guide.CONTRADICTED: guide.OUTLET,
 }
 
 
@@ -53,7 +54,7 @@ def assert_no_dead_link(page):
 
 def make_mean(**first_cell):
     """A mean map of four cells, of which the first has the given values."""
-    cells = {"v": 50.0, "flag": 0, "quality": 0, "stuck_count": 0, "months": 0b111010000, COARSE_STUCK: 0}
+    cells = {"v": 50.0, "count": 9, "flag": 0, "quality": 0, "stuck_count": 0, "months": 0b111010000, COARSE_STUCK: 0}
     maps = {name: np.full((2, 2), value) for name, value in cells.items()}
     for name, value in first_cell.items():
         maps[name][0, 0] = value
@@ -92,6 +93,46 @@ def test_a_doubt_about_cells_has_a_link_and_the_page_no_other_section(cell, word
     assert page.count("<h3") == 1
     shown = html.unescape(re.sub(r"</?code>", "`", page))
     assert all(text in shown for text in section.paragraphs.values())
+
+
+@pytest.mark.parametrize(("on_rock", "words"), [(None, "speed above, too"), (object(), "not for the map or the speed")])
+def test_a_failed_check_says_briefly_whether_it_concerns_the_answer(monkeypatch, on_rock, words):
+    monkeypatch.setattr(doubts, "read_check", lambda _: on_rock)
+    (warning,) = doubts.list_warnings(make_mean(), make_mean(), {result.FAILED_CHECK: "A long text. " * 50}, [])
+    assert words in warning.text
+    assert len(warning.text.split()) < 40
+    assert warning.section is guide.ERRORS
+
+
+def test_answer_and_coverage_give_the_same_shares_of_seasonal_cells():
+    mean = make_mean(quality=Remark.SEASONAL | Remark.SOME_YEARS)
+    mean["quality"][0, 1] = Remark.SOME_YEARS
+    mean["v"][1, 1] = np.nan
+    for text in (_describe_period(mean, np.ones((2, 2), bool)), doubts.summarize_map(CONFIG, mean)):
+        assert re.search(r"50 % of the area[^%]*leave out months", text)
+        assert re.search(r"25 % of the area[^%]*one season", text)
+
+
+def test_one_pair_is_not_called_the_shortest_pairs():
+    mean = make_mean(quality=Remark.CONTRADICTED)
+    assert "the shortest pairs contradict" in doubts.summarize_map(CONFIG, mean)
+    mean["count"][:] = 1
+    assert "single vectors differ" in doubts.summarize_map(CONFIG, mean)
+
+
+@pytest.mark.slow
+def test_warnings_follow_answer_and_map_and_their_links_unfold_the_guide(tmp_path):
+    alerts = [("Warning", guide.Doubt("It may calve.", guide.MELANGE))]
+    page = _render_page(
+        "Run", [], [], provenance={}, answer={"Speed": "9 m/yr"}, lead=Exhibit("Map", b""), alerts=alerts
+    )
+    assert page.index("9 m/yr") < page.index("Figure 1. Map") < page.index("It may calve")
+    path = tmp_path / "report.html"
+    path.write_text(page, encoding="utf-8")
+    with browser.watched(path.as_uri(), timeout=30) as seen:
+        assert not seen.page.locator("#melange").is_visible()
+        seen.page.locator(".alert a").click()
+        seen.page.locator("#melange").wait_for()
 
 
 def test_a_page_without_a_doubt_has_no_guide():

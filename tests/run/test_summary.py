@@ -94,6 +94,9 @@ def test_tables_count_what_is_there(moving, tmp_path, monkeypatch) -> None:
     # Above some hundred pairs, the page has a row for each year.
     monkeypatch.setattr(summary, "MOST_PAIRS", 2)
     page = summary.write(tmp_path, RunConfig(), velocity, corrected, None, found).read_text()
+    assert "scene.tif" not in page
+    (tmp_path / "scene.tif").touch()
+    assert "scene.tif" in summary._list_files(tmp_path, [], has_series=False)
     assert "Pairs by year" in page
     assert ">2021</td>" in page
     assert base64.b64encode((tmp_path / "map.png").read_bytes()).decode() in page

@@ -14,9 +14,9 @@ from odc.geo.xr import xr_coords
 import ogive as og
 from ogive import flags, run
 from ogive.invert._mean_fit.passes import Remark
-from ogive.run import summary
 from ogive.run._answer import _describe_trunk
 from ogive.run._html.ice import describe_melange
+from ogive.run._points import choose_points, find_fast_cell
 from ogive.run._trunk import measure_trunk
 from ogive.run.config import RunConfig
 from ogive.run.update import update
@@ -49,7 +49,6 @@ def mean():
     by_zone = {
         "v": [100.0, 8000, 14000],
         "v_error": [10.0, 400, 900],
-        "n_pairs": [100, 30, 10],
         "count": [100, 30, 10],
         "flag": np.zeros(3, np.uint16),
         "quality": np.zeros(3, np.uint8),
@@ -59,12 +58,17 @@ def mean():
     return xr.Dataset(layers, xr_coords(CELLS), period)
 
 
+def make_series(mean, n_windows=12):
+    """A series of 38 windows. Each cell has values in the first `n_windows`."""
+    return xr.Dataset({"vx": mean["v"].where(xr.DataArray(np.arange(38), dims="time") < n_windows)})
+
+
 def test_a_named_outlet_is_stated_and_drawn_at_its_trunk(mean):
     trunk = measure_trunk(NAMED, mean)
     assert _describe_trunk(trunk) == "8000 ± 400 m/yr on the trunk at 69.113° N 49.465° W"
     assert "unchecked" not in describe_melange(NAMED, mean, CELLS.extent.geom, trunk)
-    for series in (mean, None):
-        assert summary._choose_points(NAMED, mean, series, trunk) == {"Trunk": trunk.position}
+    for series in (make_series(mean), None):
+        assert choose_points(NAMED, mean, series) == {"Trunk": trunk.position}
 
 
 @pytest.mark.parametrize(
@@ -84,7 +88,7 @@ def test_a_trunk_without_a_good_value_has_no_speed(mean, name, value, reason):
     assert np.isnan(trunk.v)
     assert reason in _describe_trunk(trunk)
     assert "m/yr" not in _describe_trunk(trunk)
-    assert "Trunk" not in summary._choose_points(NAMED, mean, mean, trunk)
+    assert "Trunk" not in choose_points(NAMED, mean, make_series(mean))
 
 
 def test_a_trunk_beside_the_images_is_not_read_at_their_edge(mean):
@@ -104,8 +108,22 @@ def test_only_a_fast_map_warns_of_melange(mean):
 
 
 def test_the_series_of_any_other_area_is_on_fast_ice_that_often_matches(mean):
-    x, y = summary._choose_points(UNNAMED, mean, mean, None)["A"]
-    assert mean["v"].sel(x=x, y=y) == 8000
+    for series in (make_series(mean, mean["count"] // 3), None):
+        x, y = choose_points(UNNAMED, mean, series)["A"]
+        assert mean["v"].sel(x=x, y=y) == 8000
+
+
+def test_windows_choose_the_point_and_pairs_do_not(mean):
+    """As on Fiescher Glacier: all pairs of the icefall lie in one summer, and slow ice has every window."""
+    mean["v"][5, 15] = 5000
+    mean["count"][5, 15] = 7
+    n_windows = xr.where(mean["v"] > 100, 3, 38)
+    n_windows[5, 15] = 17
+    assert choose_points(UNNAMED, mean, make_series(mean, n_windows)) == {"A": (mean["x"][15], mean["y"][5])}
+
+
+def test_on_still_ground_the_point_has_the_most_windows():
+    assert find_fast_cell(np.ones((2, 2)), np.ones((2, 2)), np.array([[1, 2], [9, 3]])) == (1, 0)
 
 
 def test_only_the_box_of_an_outlet_means_it():

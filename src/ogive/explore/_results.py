@@ -5,18 +5,22 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from ..core._affine import apply_affine
 from ..core._inputs.text import decode_text
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._inputs.urls import is_http, is_url
 from ..core._storage import storage_of
 from ..core._storage.paths import AnyPath, as_path
-from ..errors import ParameterError
+from ..errors import OgiveError, ParameterError
 from ..products._levels import has_pyramid
 from ..products.regional.layout import MOSAIC
-from ..run import MAP, MATCHES, SERIES, VELOCITY
+from ..run import MAP, MATCHES, SERIES, VELOCITY, open_results
+from ..run._points import choose_points, find_fast_cell
 from ..run._steps.sharing import restore_settings_files
 from ..run.config import RunConfig, validate_config
 from ..scenes._places.files import names_file
+from ..store import open_velocity
+from ..view.layers import Layer
 
 _SETTINGS = "run.json"
 _STORES = {"matches": MATCHES, "velocity": VELOCITY, "mean": MAP, "series": SERIES}
@@ -93,6 +97,18 @@ def config_in(folder: AnyPath) -> RunConfig:
     with wrap_parse_errors(str(path), ParameterError):
         saved = json.loads(decode_text(path.read_bytes(), str(path)))
         return restore_settings_files(validate_config({**saved, "output": str(folder)}, str(path)))
+
+
+def choose_first_point(store: Any, shown: Layer) -> tuple[float, float]:
+    """Return x and y of the first point in the report of a store's run; without one, of a fast cell of the map."""
+    folder = run_of(store)
+    if folder is not None:
+        with suppress(OgiveError):  # the run is unfinished or has no mean map, or its outlines have moved
+            config, _, series = open_results(folder)
+            points = choose_points(config, open_velocity(folder / MAP).compute(), series)
+            return next(iter(points.values()))
+    row, column = find_fast_cell(shown.values, shown.errors)
+    return apply_affine(shown.geobox.affine, column + 0.5, row + 0.5)
 
 
 def outlines_of(config: RunConfig) -> str | None:

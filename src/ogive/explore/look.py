@@ -23,7 +23,6 @@ from matplotlib.colors import LogNorm
 from odc.geo.geobox import GeoBox
 
 from ..core import grid
-from ..core._affine import apply_affine
 from ..core._dates import parse_timestamp
 from ..core._storage.paths import AnyPath, reading
 from ..core._velocity.median_map import map_at
@@ -35,7 +34,6 @@ from ..run import find
 from ..scenes._places.features import read_features
 from ..scenes.sensors import cloud_cover
 from ..view import maps, style
-from ..view._significance import find_significant
 from ..view.layers import Layer, difference, layer
 from . import _bookmark, _results
 from ._further import FurtherLayer, FurtherMap
@@ -287,7 +285,7 @@ class Look(Places):
     def _on_move(self) -> None:
         """Update the view after the map has moved.
 
-        The first time, chart a place on fast ice: only now, so that the map comes first.
+        The first time, chart the point of the report: only now, so that the map comes first.
         """
         self.sharpen()
         self._fit_chart()
@@ -296,12 +294,7 @@ class Look(Places):
         if not self._greeted and self.map.size is not None and shown is not None:
             self._greeted = True
             if not self.points and not self.notice.text and shown.valid.any():
-                # Not the fastest cell, which may be an outlier.
-                moving = find_significant(shown.values, shown.errors)
-                values = np.where(moving, shown.values, np.nan) if moving.any() else shown.values
-                distance = abs(values - np.nanpercentile(values, 95))
-                row, column = divmod(int(np.nanargmin(distance)), distance.shape[1])
-                self.session.point = apply_affine(shown.geobox.affine, column + 0.5, row + 0.5)
+                self.session.point = _results.choose_first_point(self.source and self.source.path, shown)
 
     @show_errors
     def open_report(self) -> None:

@@ -32,8 +32,10 @@ from ._change import SpeedHistory, describe_change, read_histories
 from ._fastest import SIGMAS, measure_fastest
 from ._paper.data import name_sensor
 from ._paper.phrases import join
+from ._steps.glaciers import find_area, list_glaciers
 from ._steps.period import describe_borrowed
 from ._trunk import Trunk
+from .config import RunConfig
 from .report import format_value
 
 _MIN_MOVING_CELLS = 25
@@ -175,7 +177,7 @@ def summarize(
     rows = {
         "Place": name_and_location or "Pictures without a georeference",
         "Images": f"{name_sensors(sensors)}: {format_count(raw.sizes['mid_date'], 'pair')} of {scenes}",
-        "Period": _describe_period(mean, inside),
+        "Period": _describe_period(mean, inside, what),
         "Speed": headline,
         "Change": describe_change(histories) if _has_motion(speed) else "",
         "Measured": f"{format_percent(speed.cover)} of the {what} ({format_value(speed.area / 1e6, digits=2)} km²)",
@@ -185,7 +187,7 @@ def summarize(
     is_contradicted = inside & (mean["quality"].values & Remark.CONTRADICTED != 0)
     if is_contradicted.any():
         percent = format_percent(is_contradicted.sum() / inside.sum())
-        clause = f"the shortest pairs contradict the map on {percent} of the {what}"
+        clause = f"{name_contradiction(mean)} on {percent} of the {what}"
         if mean["v_error"].values[is_contradicted].sum() > _GRAVE_CONTRADICTION * np.nansum(mean["v"].values[inside]):
             speed = speed._replace(contradiction=clause)
         else:
@@ -244,6 +246,22 @@ def _choose_place(area: BaseGeometry, glaciers: gpd.GeoDataFrame | None) -> Base
     if glaciers is None:
         return area
     return keep_polygons(shapely.intersection(glaciers.union_all(), area))
+
+
+def mask_place(config: RunConfig, mean: xr.Dataset) -> tuple[NDArray[np.bool_], str]:
+    """Return the cells (y, x) that the summary describes, and its word for them: "ice" or "area"."""
+    geobox = grid.geobox_of(mean)
+    area = find_area(config, mean)
+    glaciers = list_glaciers(config, mean, area)
+    polygon = gpd.GeoSeries([_choose_place(area, glaciers)], crs=str(geobox.crs))
+    return masks.rasterize(polygon, geobox), "area" if glaciers is None else "ice"
+
+
+def name_contradiction(mean: xr.Dataset) -> str:
+    """Say what the mark `contradicted` means. With one pair, only its neighbours can have pulled a cell away."""
+    if mean["count"].max() <= 1:
+        return "single vectors differ from the smoothed map"
+    return "the shortest pairs contradict the map"
 
 
 def describe_speed(speed: Speed, *, has_outlines: bool) -> str:
@@ -370,16 +388,16 @@ def _label_glacier(name: str, glacier_id: str) -> str:
     return name or glacier_id
 
 
-def _describe_period(mean: xr.Dataset, inside: NDArray[np.bool_]) -> str:
+def _describe_period(mean: xr.Dataset, inside: NDArray[np.bool_], what: str = "area") -> str:
     """State the period of the map, and the shares of the cells `inside` that were measured in only a part of it."""
     first = mean.attrs["time_coverage_start"][:10]
     last = mean.attrs["time_coverage_end"][:10]
-    quality = mean["quality"].values[inside & np.isfinite(mean["v"].values)]
+    quality = np.where(np.isfinite(mean["v"].values), mean["quality"].values, 0)[inside]
     is_seasonal = (quality & Remark.SEASONAL) != 0
-    has_gaps = ((quality & Remark.SOME_YEARS) != 0) & ~is_seasonal
+    has_gaps = (quality & Remark.SOME_YEARS) != 0
     clauses = [f"{first} to {last}"]
+    if has_gaps.sum() > _MIN_GAP_SHARE * np.isfinite(mean["v"].values[inside]).sum():
+        clauses.append(f"on {format_percent(has_gaps.mean())} of the {what}, the pairs leave out months")
     if is_seasonal.any() and (pd.Timestamp(last) - pd.Timestamp(first)).days > _SEASON_DAYS:
-        clauses.append(f"{format_percent(is_seasonal.mean())} of the map shows the speed of one season only")
-    if has_gaps.sum() > _MIN_GAP_SHARE * has_gaps.size:
-        clauses.append(f"on {format_percent(has_gaps.mean())} of the map, the pairs leave out months")
+        clauses.append(f"{format_percent(is_seasonal.mean())} of the {what} shows the speed of one season only")
     return "; ".join(clauses)

@@ -7,6 +7,8 @@ the same text, and adds the pictures. Backticks mark code, as in Markdown.
 from typing import NamedTuple
 
 TITLE = "Can I trust this map?"
+CONTRADICTED = "Contradicted map"
+"""Key of `RunResult.notes` for a map that its shortest pairs contradict on a large part of the flow."""
 
 
 class Section(NamedTuple):
@@ -68,7 +70,7 @@ MARGIN = Section(
     "A false margin",
     looks="The edge is faster than the ice beside it: melting snow patches seem to move. Narrow ice can read too slow "
     "instead, because rock is matched with it.",
-    flags="Nothing reliable. A fast patch may be hatched or dotted, but can also look measured.",
+    flags="Nothing reliable. A fast patch may be dotted, but can also look measured.",
     remedy="Distrust any speed that rises towards the edge. Give current outlines in `stable.ice`, and draw profiles "
     "along the centre.",
 )
@@ -77,7 +79,7 @@ WINTER = Section(
     looks="A series runs smoothly through months that no image saw. Long pairs give only the mean of these months. "
     "Without them, the map shows a summer speed.",
     flags="Dashes in a series, or `flag` 8192, `gap_in_time`. In the map, `quality` bit 1, `seasonal`, "
-    "which is hatched unless all cells have it. Bit 64, `some_years`, marks missing months.",
+    "which is dotted unless all cells have it. Bit 64, `some_years`, marks missing months.",
     remedy="Read no trend or peak from a dashed line. Compare years by the same months: `og.areas.change_table`.",
 )
 MELANGE = Section(
@@ -85,7 +87,7 @@ MELANGE = Section(
     looks="The flow goes on past the calving front. Packed icebergs match well, and can outrun the glacier.",
     flags="No flag, until the front is known; then `beyond_calving_front`. A run warns if it is fast and has no "
     "outlines, or if the RGI says that its glacier calves.",
-    remedy="Look at an image. Give the glacier in `stable.ice`, and the water in `stable.water`.",
+    remedy="Look at an image. Give the glacier in `stable.ice`, and the water in `stable.water`, even after a run.",
 )
 BEND = Section(
     "A striped bend",

@@ -25,6 +25,7 @@ from ._advice import RUN_FILE
 from ._analyses.steps import report_analyses
 from ._answer import list_histories, summarize, tabulate_speed
 from ._display import Receiver, get_receiver, is_answer_printed
+from ._guide import CONTRADICTED
 from ._html import reasons
 from ._html.doubts import summarize_map
 from ._html.ice import CALVING_ADVICE, MELANGE_ADVICE, describe_calving, describe_ice, describe_melange
@@ -64,10 +65,6 @@ log = logging.getLogger("ogive")
 _MAX_LOADED_BYTES = 2**25
 """Velocity cubes up to this total size are loaded into memory once. For them, building the report's dozens of Dask
 graphs would take longer than the computation."""
-_STANDING_RELIEF = (
-    "Standing relief is bumps that stay in place while the ice flows through them, as in an icefall. Long pairs match "
-    "the bumps, and read zero. In the map's variable quality, the bit maybe_stuck marks these cells."
-)
 
 
 @accepts_text
@@ -129,7 +126,7 @@ def _report_stores(
     # 1. The speed, the notes, and the check of the errors.
     area = find_area(config, mean)
     glaciers = list_glaciers(config, mean, area)
-    trunk = measure_trunk(config, mean) if glaciers is None else None
+    trunk = measure_trunk(config, mean)
     histories = list_histories(mean, series, area, glaciers)
     rows, speed = summarize(raw, mean, series, area, glaciers, trunk, histories)
     matched = find_matched_cells(raw)
@@ -139,7 +136,9 @@ def _report_stores(
     notes[MEAN_MAP] = summarize_map(config, mean)
     notes = {topic: RUN_FILE.translate(text) for topic, text in notes.items()}
     if speed.stuck:
-        notes[STANDING_RELIEF] = f"{speed.stuck}. {_STANDING_RELIEF}"
+        notes[STANDING_RELIEF] = f"{speed.stuck}."
+    if speed.contradiction:
+        notes[CONTRADICTED] = f"{speed.contradiction.capitalize()}."
     if glaciers is None:
         calving = describe_melange(config, mean, area, trunk)
         advice = MELANGE_ADVICE
@@ -149,8 +148,6 @@ def _report_stores(
     if calving:
         notes[CALVING] = f"{calving[0].upper()}{calving[1:]}. {advice}"
     level = logging.INFO if is_answer_printed() else logging.WARNING
-    if speed.contradiction:
-        log.log(level, "%s", speed.contradiction)
     for topic in DOUBTS:
         if notes.get(topic) and topic != REPEATED_IMAGE:  # the matching has logged that one
             log.log(level, "%s", notes[topic])

@@ -17,6 +17,7 @@ from ..invert._mean_fit.passes import Remark
 from ..scenes._places.known import KnownGlacier, find_outlet
 from ..view._significance import find_significant
 from ._steps.extent import trace_water
+from ._steps.glaciers import find_area, list_glaciers
 from .config import RunConfig
 
 TRUNK = "Trunk"
@@ -37,10 +38,12 @@ class Trunk(NamedTuple):
 
 
 def measure_trunk(config: RunConfig, mean: xr.Dataset) -> Trunk | None:
-    """Read the mean map at the point of the outlet whose box is the run's area; None for any other area."""
+    """Read the map at the point of the outlet whose box is the run's area; None for other areas, or outlined ice."""
     outlet = find_outlet(config.search.aoi)
     geobox = grid.geobox_of(mean)
     if outlet is None or ground.is_picture_grid(geobox):
+        return None
+    if list_glaciers(config, mean, find_area(config, mean)) is not None:
         return None
     point = gpd.GeoSeries([outlet.point], crs=4326).to_crs(str(geobox.crs)).iloc[0]
     position = (point.x, point.y)
@@ -62,7 +65,7 @@ def _find_fault(config: RunConfig, mean: xr.Dataset, point: shapely.Point) -> st
     if math.isnan(cell["v"]) or flags.has(cell["flag"].values, flags.INTERPOLATED):
         return "too few pairs matched there"
     if int(cell["quality"]) & Remark.CONTRADICTED:
-        return "the shortest pairs there contradict the map"
+        return "some matches there contradict the map"
     if int(cell["quality"]) & Remark.MAYBE_STUCK:
         return "the pairs there may have matched bumps that stay in place"
     if not cell["is_moving"]:

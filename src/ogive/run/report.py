@@ -282,25 +282,28 @@ def _render_page(
     alerts: Iterable[tuple[str, Doubt]] = (),
     files: Iterable[tuple[str, str]] = (),
     answer: Mapping[str, str] | None = None,
+    lead: Exhibit | None = None,
     folded: Collection[str] = (),
 ) -> str:
     """Return the HTML of a report. Sections without parts are omitted.
 
-    Any `alerts` (heading, doubt) come first, then the rows of `answer`. Sections whose heading is in `folded` open on a
-    click, as the provenance does. `files` (relative path, text) become links. The page holds those sections of the
-    guide that it links to.
+    The rows of `answer` come first, then the figure `lead`, then any `alerts` (heading, doubt). Without such a figure,
+    the alerts begin the page. Sections whose heading is in `folded` open on a click, as the provenance does. `files`
+    (relative path, text) become links. The page holds those sections of the guide that it links to, also folded.
     """
     alert_blocks = [_make_block(doubt) | {"heading": heading} for heading, doubt in alerts]
+    lead_blocks = [] if lead is None else [_make_block(lead)]
     summary_blocks = [_make_block(sentence) for sentence in summary]
     blocks_by_section = []
     for heading, parts in sections:
         if parts:
             blocks_by_section.append((heading, [_make_block(part) for part in parts]))
-    all_blocks = chain(alert_blocks, summary_blocks, *(blocks for _, blocks in blocks_by_section))
+    all_blocks = chain(lead_blocks, alert_blocks, summary_blocks, *(blocks for _, blocks in blocks_by_section))
     linked = {section for block in all_blocks for section in block["see"]}
     return _load_template().render(
         title=title,
         answer=answer or {},
+        lead=lead_blocks,
         folded=folded,
         alerts=alert_blocks,
         summary=summary_blocks,

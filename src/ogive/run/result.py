@@ -14,6 +14,7 @@ from ..core._storage.paths import AnyPath, read_file
 from ..errors import ParameterError
 from ..track._image_faults import REPEATED_IMAGE, REPEATED_PIXELS
 from ._display import format_html, format_rows, shorten_path
+from ._guide import CONTRADICTED
 from ._schema import elevation, structure
 from ._steps.exports import GLACIERS, is_export, list_exports
 from ._steps.records import list_results, read_result_table
@@ -39,8 +40,17 @@ STANDING_RELIEF = "Standing relief"
 place."""
 CALVING = "Calving front"
 """Key of `RunResult.notes` for a glacier that may end in water, and whose front the run does not know."""
-DOUBTS = (REPEATED_PIXELS, REPEATED_IMAGE, MOVING_GROUND, CHANGED_OUTLINES, SQUARE_CHIPS, STANDING_RELIEF, CALVING)
-"""The keys of the notes that warn of a problem with all velocities. These notes are shown first, as warnings."""
+DOUBTS = (
+    REPEATED_PIXELS,
+    REPEATED_IMAGE,
+    MOVING_GROUND,
+    CHANGED_OUTLINES,
+    SQUARE_CHIPS,
+    CONTRADICTED,
+    STANDING_RELIEF,
+    CALVING,
+)
+"""The keys of the notes that warn of a problem with all velocities. The report shows them below its map."""
 MEAN_MAP = "Mean map"
 """Key of `RunResult.notes` for the coverage of the mean map, and for those of its values that are less reliable."""
 CHECK_TABLE = "Check of the errors"
@@ -82,6 +92,7 @@ class RunResult:
         - "Narrow ice": how ice narrower than a chip was matched.
         - "Square chips": the chips were wider than the outlined ice.
         - "Standing relief": on much of the outlined ice, matches may be stuck at zero displacement.
+        - "Contradicted map": the shortest pairs contradict a large part of the flow.
         - "Grid": how scenes of other zones or pixel sizes were matched.
         - "Areas", "Elevation", "Structure": the findings of those sections; "Areas" includes the change.
     files : tuple of Path

@@ -9,7 +9,6 @@ import geopandas as gpd
 import numpy as np
 import pandas as pd
 import xarray as xr
-from numpy.typing import NDArray
 
 from .. import flags, validate
 from ..clean._sequence import FILTERS as FILTERS
@@ -18,22 +17,21 @@ from ..core._chunks import slice_along_time
 from ..core._datasets.axes import sort_pairs
 from ..core._storage.paths import AnyPath, put_file
 from ..core._velocity.median_map import map_at
-from ..cube.places import name_points
 from ..errors import enough_memory
 from ..validate._why import coverage
-from ..view._significance import find_significant
 from ._analyses.exhibits import show_table
 from ._change import SpeedHistory
 from ._html import text as _wording
 from ._html.background import background as background
 from ._html.doubts import describe_map, link_note, list_warnings
 from ._paper import FILES, describe_run
+from ._points import choose_points, find_fast_cell
 from ._steps.alignment import load_alignment
 from ._steps.cells import find_matched_cells
 from ._steps.exports import GEOTIFF, GLACIERS, list_exports
-from ._steps.extent import ice_outlines, mask_outlined_ice, rasterize_shapes, trace_water
+from ._steps.extent import ice_outlines
 from ._steps.mean import ensure_corrected, estimate_run_map
-from ._trunk import TRUNK, Trunk, measure_trunk
+from ._trunk import TRUNK
 from .config import MAP, MATCHES, SERIES, VELOCITY
 from .report import Chapter, Exhibit, Part, _render_page
 from .result import CHECK, DOUBTS, FAILED_CHECK, MEAN_MAP
@@ -43,10 +41,6 @@ if TYPE_CHECKING:
 
 MOST_PAIRS = 300
 """Up to this number of pairs the report has a row for each pair. With more, it has a row for each year."""
-_MIN_SHARE_OF_TOP_SPEED = 0.5
-"""The series is drawn at a cell with at least this share of the top speed, which may be that of melange."""
-_COUNT_QUANTILE = 0.9
-"""That cell has at least as many valid pairs as this share of the fast cells. Loose melange has few."""
 _ACCURACY = ("Registration", CHECK, FAILED_CHECK)
 _ELSEWHERE = ("Warning", MEAN_MAP, *DOUBTS, *_ACCURACY)
 """The notes that the report shows in other places than its section "What was chosen, and why"."""
@@ -60,6 +54,7 @@ _GLACIER_HEADINGS = {
     "cover": "Measured (%)",
     "note": "Note",
 }
+_SCENE = "scene.tif"
 _FILES = {
     GEOTIFF: "The mean map for a GIS: speed, both components and their 1σ errors in m/yr, quality and count.",
     GLACIERS: "The mean velocity of each glacier in m/yr, its measured share (cover), and its area in m².",
@@ -67,6 +62,7 @@ _FILES = {
     SERIES: "The time series.",
     VELOCITY: "The corrected and filtered velocities of all pairs.",
     MATCHES: "The velocities of all pairs before correction and filters.",
+    _SCENE: "The image beneath the map.",
     "pairs.csv": "The dates, valid shares and offsets of all pairs.",
     "run.json": "All settings of the run.",
 }
@@ -262,11 +258,13 @@ def write(
     notes = notes or {}
     mean = estimate_run_map(config, corrected) if mean is None else mean
     outlines = ice_outlines(config, mean)
-    trunk = measure_trunk(config, mean) if glaciers is None else None
-    points = name_points(_choose_points(config, mean, series, trunk), grid.geobox_of(corrected))
+    points = choose_points(config, mean, series)
+    if series is None:  # only the point of the answer has a meaning then
+        points = {name: point for name, point in points.items() if name == TRUNK}
 
     # The figures of the speed, and the tables.
-    speed: list[Part] = [figures.speed_map(output, config, mean, points, outlines), *describe_map(config, mean)]
+    speed_map = figures.speed_map(output, config, mean, points, outlines)
+    speed: list[Part] = []
     pairs_of_map = ensure_corrected(corrected, mean)
     if series is not None:
         speed.append(figures.time_series(output, series, pairs_of_map, points))
@@ -289,45 +287,27 @@ def write(
         **{chapter.heading: list(chapter.parts) for chapter in chapters},
         "Methods": [methods],
         "What was chosen, and why": choices,
-        "Coverage": _report_coverage(raw, corrected, mean, series, found, outlines),
+        "Coverage": [*describe_map(config, mean), *_report_coverage(raw, corrected, mean, series, found, outlines)],
         "Accuracy": _report_accuracy(found, notes),
         "Image pairs": _report_pairs(raw, found["Pairs"]),
     }
     rows = dict(answer or {})
-    rows.pop("Take care", None)  # the page gives the warnings in full
+    rows.pop("Take care", None)  # the page gives the warnings below the map
     rows |= {chapter.topic: chapter.summary for chapter in chapters if chapter.summary}
     settings = config.model_dump(exclude=_list_unused_sections(config))
+    is_one_glacier = glaciers is not None and len(glaciers) == 1  # its row repeats the answer and the warnings
     page = _render_page(
         config.title,
         [],
         sections.items(),
         answer=rows,
+        lead=speed_map,
         alerts=[("Warning", doubt) for doubt in list_warnings(corrected, mean, notes, chapters)],
-        folded=_FOLDED,
+        folded=(*_FOLDED, "Glaciers") if is_one_glacier else _FOLDED,
         files=_list_files(output, chapters, has_series=series is not None).items(),
         provenance={**json.loads(raw.attrs["provenance"]), "run": settings},
     )
     return put_file(output / "report.html", page)
-
-
-def _choose_points(
-    config: "RunConfig", mean: xr.Dataset, series: xr.Dataset | None, trunk: Trunk | None
-) -> Mapping[str, Any]:
-    """Return the points of the figures: an outlet's trunk and those of the run file, or else one on fast ice."""
-    points = {}
-    if trunk is not None and not trunk.fault:
-        points[TRUNK] = trunk.position
-    if series is None:
-        return points
-    points |= config.points
-    if points:
-        return points
-    outlined = mask_outlined_ice(config, mean)
-    if outlined is None:
-        is_ice = ~rasterize_shapes([trace_water(config, mean)], grid.geobox_of(mean))
-    else:
-        is_ice = outlined.values
-    return {"A": _find_fast_cell(mean, series["n_pairs"], is_ice)}
 
 
 def _write_methods(
@@ -358,8 +338,9 @@ def _report_coverage(
     if windows is not None:
         shares["series"] = windows.valid
     shares["map"] = float(mean["v"].count() / (mean["flag"] != flags.NOT_ASKED).sum())
+    findings = _wording.findings(raw, shares, tables.get("Stable ground"), windows, mean)
     parts: list[str | Exhibit] = [
-        *_wording.findings(raw, shares, tables.get("Stable ground"), windows, mean),
+        *(text for text in findings if text != _wording.describe_uncorrected(mean)),  # that one is a warning
         _wording.VALID,
         _wording.shares_table(shares),
     ]
@@ -402,6 +383,8 @@ def _list_files(output: AnyPath, chapters: Sequence[Chapter], *, has_series: boo
     missing = {GEOTIFF, GLACIERS} - set(list_exports(output))
     if not has_series:
         missing.add(SERIES)
+    if not (output / _SCENE).exists():
+        missing.add(_SCENE)
     files = {name: text for name, text in _FILES.items() if name not in missing}
     for chapter in chapters:
         files |= {path.name: text for path, text in chapter.files.items() if text}
@@ -455,28 +438,6 @@ def _measure_windows(series: xr.Dataset) -> _wording.Windows:
 
 def fastest(velocity: xr.Dataset) -> tuple[float, float]:
     """Return x and y of a cell at which to plot a series: a fast one that has many valid pairs."""
-    return _find_fast_cell(map_at(velocity, ["v"]), velocity["vx"].count("mid_date"))
-
-
-def _find_fast_cell(
-    velocity: xr.Dataset, n_pairs: xr.DataArray, is_ice: NDArray[np.bool_] | bool = True
-) -> tuple[float, float]:
-    """Return x and y of a fast and often measured cell in a map; `n_pairs` counts the valid pairs of each cell.
-
-    Fast cells are chosen first, by their speed minus twice its error, because slow ground matches more often.
-    """
-    count = n_pairs.compute().sel(y=velocity["y"]).values
-    speed = velocity["v"].values
-    error = velocity["v_error"].values if "v_error" in velocity else np.zeros_like(speed)
-    lower_bound = np.nan_to_num(speed - 2 * error).clip(0)
-    candidates = np.ones(speed.shape, bool)
-    for is_wanted in (count > 0, np.isfinite(speed), is_ice, find_significant(speed, error)):
-        if (candidates & is_wanted).any():
-            candidates &= is_wanted
-    # A high quantile, not the maximum: the very fastest cell is likely to be a false match.
-    top_speed = np.quantile(lower_bound[candidates], 0.98, method="lower")
-    candidates &= lower_bound >= _MIN_SHARE_OF_TOP_SPEED * top_speed
-    candidates &= count >= np.quantile(count[candidates], _COUNT_QUANTILE)
-    distance = np.where(candidates, np.abs(lower_bound - top_speed), np.inf)
-    row, column = np.unravel_index(int(distance.argmin()), speed.shape)
-    return float(velocity["x"][column]), float(velocity["y"][row])
+    speed = map_at(velocity, ["v"])["v"]
+    row, column = find_fast_cell(speed.values, None, velocity["vx"].count("mid_date").sel(y=speed["y"]).values)
+    return float(speed["x"][column]), float(speed["y"][row])

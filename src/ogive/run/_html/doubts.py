@@ -8,13 +8,15 @@ from numpy.typing import NDArray
 
 from ... import flags
 from ...core import provenance
+from ...core._runtime.words import format_percent
+from ...core._velocity.rock_check import read_check
 from ...invert._coarse_pairs import COARSE_STUCK
 from ...invert._mean_fit.passes import Remark
 from ...products.regional.layout import describe_months
 from ...track._image_faults import REPEATED_IMAGE, REPEATED_PIXELS
 from .. import _guide as guide
+from .._answer import mask_place, name_contradiction
 from .._guide import Doubt
-from .._steps.mean import mask_ice_cells
 from ..config import RunConfig
 from ..report import Chapter
 from ..result import (
@@ -38,6 +40,7 @@ _SECTIONS = {
     CHANGED_OUTLINES: guide.MARGIN,
     SQUARE_CHIPS: guide.MARGIN,
     STANDING_RELIEF: guide.ICEFALL,
+    guide.CONTRADICTED: guide.OUTLET,
     CALVING: guide.MELANGE,
     FAILED_CHECK: guide.ERRORS,
     CHECK: guide.ERRORS,
@@ -58,14 +61,24 @@ def link_note(topic: str, text: str) -> str | Doubt:
 def list_warnings(
     corrected: xr.Dataset, mean: xr.Dataset, notes: Mapping[str, str], chapters: Sequence[Chapter]
 ) -> list[Doubt]:
-    """Return the warnings with which the page begins."""
-    topics = ("Warning", *DOUBTS, FAILED_CHECK)
+    """Return the warnings that follow the answer and the map."""
+    topics = ("Warning", *DOUBTS)
     warnings = [Doubt(notes[topic], _SECTIONS[topic]) for topic in topics if topic in notes]
+    if FAILED_CHECK in notes:
+        warnings.append(Doubt(_describe_failed_check(mean), guide.ERRORS))
     if provenance.correction(corrected).state == "none":
         warnings.append(Doubt(describe_uncorrected(mean), guide.OFFSETS))
     for chapter in chapters:
         warnings += [Doubt(text, guide.MISSING_PARTS) for text in chapter.warnings]
     return warnings
+
+
+def _describe_failed_check(mean: xr.Dataset) -> str:
+    """Say what too small errors of the pairs mean for the answer. The section "Accuracy" has the whole check."""
+    text = "The errors of single pairs are too small, by the factor in the row “Errors”."
+    if read_check(mean.attrs) is None:
+        return f"{text} The map has no check of its own: to be safe, multiply the error of the speed above, too."
+    return f"{text} That factor is not for the map or the speed above, which were checked on stable ground."
 
 
 def summarize_map(config: RunConfig, mean: xr.Dataset) -> str:
@@ -75,19 +88,13 @@ def summarize_map(config: RunConfig, mean: xr.Dataset) -> str:
 
 def describe_map(config: RunConfig, mean: xr.Dataset) -> list[str | Doubt]:
     """Say how much of the ice has a value in the mean map, and which values need care."""
-    cells = mean["flag"].values != flags.NOT_ASKED
-    what = "the area"
-    ice = mask_ice_cells(config, mean)
-    if ice is not None:
-        cells = cells & ice.values
-        what = "the ice"
+    cells, what = mask_place(config, mean)
     has_value = cells & np.isfinite(mean["v"].values)
     if not has_value.any():
-        return [Doubt(f"No cell of {what} has a value.", guide.SNOW)]
+        return [Doubt(f"No cell of the {what} has a value.", guide.SNOW)]
 
     def format_share(selected: NDArray[np.bool_]) -> str:
-        percent = 100 * np.count_nonzero(selected & has_value) / cells.sum()
-        return f"under 1 % of {what}" if percent < 0.5 else f"{percent:.0f} % of {what}"
+        return f"{format_percent(np.count_nonzero(selected & has_value) / cells.sum())} of the {what}"
 
     first = mean.attrs["time_coverage_start"][:10]
     last = mean.attrs["time_coverage_end"][:10]
@@ -110,7 +117,7 @@ def _find_doubtful_cells(mean: xr.Dataset, has_value: NDArray[np.bool_]) -> list
             Doubt(f"only pairs of one season matched{season}, so the speed is that of this season", guide.WINTER),
         ),
         (
-            ((quality & Remark.SOME_YEARS) != 0) & ~is_seasonal,
+            (quality & Remark.SOME_YEARS) != 0,
             Doubt("the good pairs leave out months or years, so the speed is that of the rest", guide.WINTER),
         ),
         (
@@ -127,7 +134,7 @@ def _find_doubtful_cells(mean: xr.Dataset, has_value: NDArray[np.bool_]) -> list
         ),
         (
             (quality & Remark.CONTRADICTED) != 0,
-            Doubt("the shortest pairs contradict the map, so its error covers both velocities", guide.OUTLET),
+            Doubt(f"{name_contradiction(mean)}, so its error covers both velocities", guide.OUTLET),
         ),
         (
             mean["flag"].values == flags.INTERPOLATED,

@@ -22,14 +22,8 @@ from .._trunk import TRUNK, Trunk
 from ..config import RunConfig
 from ..report import format_value
 
-CALVING_ADVICE = (
-    "Most such glaciers have retreated, and melange or icebergs may drift several times as fast as the ice, so compare "
-    "the outline with the map. Today's outline in stable.ice helps too, and so does structure.fronts."
-)
-MELANGE_ADVICE = (
-    "Melange is the floating ice before a calving front. It matches well, and may outrun the glacier. Without "
-    "outlines it counts as ice, also in any change of speed. You can add stable.water to a finished run."
-)
+CALVING_ADVICE = "Most such glaciers have retreated. Today's outline in stable.ice helps too, as does structure.fronts."
+MELANGE_ADVICE = "Until then, this floating ice also counts in any change of speed."
 _CALVING_SPEED_M_YR = 500.0
 """A run without outlines warns of melange above this speed, which few glaciers that end on land reach."""
 _FRONT_CELLS = 4

@@ -131,7 +131,7 @@ def _describe_check(check: validate.ErrorCheck, caveats: str, *, has_ground: boo
 
 def _advise_on_errors(check: validate.ErrorCheck, *, has_ground: bool) -> str:
     """Say what to do about errors that are or may be too small; "" for any other verdict."""
-    multiply = f"multiply the errors by {check.scores['factor']:.1f} before you use them"
+    multiply = f"multiply the errors of single pairs by {check.scores['factor']:.1f} before you use them"
     if check.verdict == "undecided":
         return f"More scenes would decide it; to be safe, {multiply}."
     if check.verdict != "too small":
