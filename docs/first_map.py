@@ -37,7 +37,7 @@ def draw_front_picture(speed_map: Path, series: Figure, path: Path) -> None:
     page.paste(left, (0, 0))
     page.paste(right, (left.width + GAP_PX, 0))
     page.thumbnail((WIDTH_PX, WIDTH_PX), Image.Resampling.LANCZOS)
-    page.quantize(method=Image.Quantize.FASTOCTREE).save(path, optimize=True)
+    page.save(path, optimize=True)
 
 
 if __name__ == "__main__":
@@ -45,5 +45,5 @@ if __name__ == "__main__":
     for path in Path().glob("first-*.png"):
         picture = Image.open(path).convert("RGB")
         picture.thumbnail((900, 900), Image.Resampling.LANCZOS)
-        picture.quantize(method=Image.Quantize.FASTOCTREE).save(PAGE.parent / "images" / path.name, optimize=True)
+        picture.save(PAGE.parent / "images" / path.name, optimize=True)
     draw_front_picture(Path("first-speed.png"), variables["figure"], PAGE.parent / "images" / "real-glaciers.png")

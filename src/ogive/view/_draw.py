@@ -19,6 +19,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from rasterio.features import shapes as trace_shapes
 from rasterio.features import sieve
+from scipy.ndimage import binary_opening
 
 from ..core import grid
 from ..core._advice import advise
@@ -128,10 +129,11 @@ def _find_bare_ground(
     is_clipped = setting.inside is not None and not setting.hides_not_asked
     if uncertain is None or setting.background is None or setting.opacity is not None or is_clipped:
         return np.zeros(speed.shape, np.bool_)
-    # Without outlines, any cell may be ice that is neither stable ground nor known to be slow.
+    # Without outlines, any cell may be ice that is neither stable ground nor known to be slow, unless it is a speck.
     unknown = uncertain if setting.rock is None else uncertain & ~setting.rock
-    may_be_ice = unknown if setting.ice is None else setting.ice
-    return ~may_be_ice & ~find_significant(speed, errors)
+    is_moving = find_significant(speed, errors)
+    may_be_ice = binary_opening(unknown | is_moving, np.ones((2, 2))) if setting.ice is None else setting.ice
+    return np.asarray(~may_be_ice & ~is_moving)
 
 
 def draw_doubt(ax: Axes, image: AxesImage, doubts: Doubts, valid: NDArray[np.bool_], setting: Setting) -> list[Patch]:
