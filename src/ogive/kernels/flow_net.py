@@ -33,7 +33,7 @@ Planes = NDArray[np.float32]
 class FlowNet(Learned):
     """Dense flow, refined by a network that was trained on synthetic glaciers; with an error for each vector.
 
-    It starts from the field of `HornSchunck`, has less error and hardly its bias, and its vectors are flagged in the
+    It starts from the field of `HornSchunck`, has less error on synthetic pairs, and its vectors are flagged in the
     same way. Needs ONNX Runtime: the extra `ogive[flow]`.
 
     Parameters

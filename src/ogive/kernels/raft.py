@@ -33,18 +33,17 @@ UNSURE, FILL = 1.0, 6
 most are, those up to so many cells away give the start."""
 RUNTIME = 110e6
 """Bytes of a session and its patches."""
-_REACH = 6
-"""The network follows so many pixels from no motion. On real ice it loses a quarter of the cells that move 6 to 8 px,
-and nearly all that move farther."""
+_REACH = 8
+"""The network follows about so many pixels from no motion, and fewer where the surface has changed."""
 Planes = NDArray[np.float32]
 
 
 class _Solver(HornSchunck):
-    """The solver of `Raft`, whose first guess is no motion as far as the network reaches."""
+    """The solver of `Raft`, which starts all ice from a correlation if the search exceeds the network's reach."""
 
     @property
     def _reach(self) -> int:
-        return _REACH
+        return _REACH if self.search <= _REACH else 0
 
 
 @dataclass(frozen=True)
@@ -52,7 +51,7 @@ class Raft(Learned):
     """Dense flow by RAFT, a recurrent network on correlations of learned features, with an error for each vector.
 
     There to be compared with: `HornSchunck` and `FlowNet` are better and faster (docs/flow.md). Needs ONNX Runtime:
-    the extra `ogive[flow]`. The network follows 6 px from no motion. Ice that moves farther starts from a correlation.
+    the extra `ogive[flow]`. The network follows 8 px from no motion. A wider `search` starts from a correlation.
 
     Parameters
     ----------

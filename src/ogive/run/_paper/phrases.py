@@ -28,9 +28,11 @@ KERNELS = {
     "hs_robust": "variational optical flow on normalised image gradients [@horn1981 @brox2004] with a smoothness "
     f"weight of {{smoothness}}, {_DENSE}",
     "hs_reference": "variational optical flow on image gradients [@horn1981] with a smoothness weight of "
-    f"{{smoothness}} and {{levels}} pyramid levels, {_DENSE}",
+    f"{{smoothness}} and {{levels}} pyramid levels, {_DENSE}. Any motion beyond the reach of the pyramid was "
+    "initialised by orientation correlation [@fitch2002]",
     "flow_net": "variational optical flow [@horn1981 @brox2004], refined by the neural network “{weights}”, " + _DENSE,
-    "raft": "the neural network “{weights}”, a small RAFT [@teed2020], " + _DENSE,
+    "raft": "the neural network “{weights}”, a small RAFT [@teed2020], "
+    f"{_DENSE}. Any search beyond 8 px was initialised by orientation correlation [@fitch2002]",
 }
 STRIPS_FROM_MOTION = "Glacier margins were located from the motion, and matched in strips along the flow."
 STRIPS_FROM_OUTLINES = (
