@@ -53,4 +53,5 @@ def find_fast_cell(
     top_speed = np.quantile(lower_bound[candidates], _TOP_QUANTILE, method="lower")
     candidates &= (lower_bound >= _MIN_SHARE_OF_TOP_SPEED * top_speed) & (lower_bound <= top_speed)
     score = lower_bound * counts**2 if top_speed > 0 else counts
-    return divmod(int(np.where(candidates, score, -1).argmax()), speed.shape[1])
+    row, column = divmod(int(np.where(candidates, score, -1).argmax()), speed.shape[1])
+    return int(row), int(column)

@@ -39,6 +39,8 @@ Doubts = Mapping[str, NDArray[np.bool_] | None]
 _OPACITY_ON_ICE = 0.85
 """The opacity of a map over an image: crevasses show through, and the colours stay close to those of the
 bar."""
+_SPECK = np.ones((2, 2), np.bool_)
+"""Uncertain cells that fill no such square are specks on the ground."""
 _SMALLEST_EDGED = 0.001
 """Specks and holes below this share of a map get no line around them."""
 _IMAGE_GREY = "#c8c8c8"
@@ -132,7 +134,7 @@ def _find_bare_ground(
     # Without outlines, any cell may be ice that is neither stable ground nor known to be slow, unless it is a speck.
     unknown = uncertain if setting.rock is None else uncertain & ~setting.rock
     is_moving = find_significant(speed, errors)
-    may_be_ice = binary_opening(unknown | is_moving, np.ones((2, 2))) if setting.ice is None else setting.ice
+    may_be_ice = binary_opening(unknown | is_moving, _SPECK) if setting.ice is None else setting.ice
     return np.asarray(~may_be_ice & ~is_moving)
 
 
