@@ -185,7 +185,7 @@ scale: $(VENV)/.installed  ## pass 100,000 blocks through one scheduler
 ##@ Benchmarks of accuracy
 .PHONY: figures bench-errors bench-pairs bench-narrow bench-maps bench-pace bench-region bench-elevation bench-structure
 
-figures: $(VENV)/.installed  ## measure and write the figures of README and accuracy.md; needs AUTORIFT_PYTHON; takes PARTS and KEEP
+figures: $(VENV)/.installed  ## measure and write the figures of README and manual; needs AUTORIFT_PYTHON; takes PARTS and KEEP
 	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 $(BIN)/python -m benchmarks.manual.figures $(PARTS) $(if $(KEEP),--keep $(KEEP))
 
 bench-errors: $(VENV)/.installed  ## check the 95 % intervals of vectors, series, means and changes

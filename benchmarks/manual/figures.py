@@ -1,4 +1,4 @@
-"""Measure the figures of the README and the main tables of docs/accuracy.md, and write them into these pages.
+"""Measure the figures of the README and the main tables of accuracy.md and flow.md, and write them into these pages.
 
     python -m benchmarks.manual.figures [PART ...] [--keep FOLDER]
 
@@ -48,6 +48,7 @@ PARTS = {
     "speed": Part(parts.measure_speed, ("speed", "readme-speed"), _PAIRS, needs_autorift=True),
     "pairs": Part(parts.measure_pairs, ("pairs", "readme-pairs"), _PAIRS, needs_autorift=True),
     "stakes": Part(parts.measure_stakes, ("stakes", "readme-stakes"), _STAKES, needs_autorift=True),
+    "kernels": Part(parts.measure_kernels, ("kernels-rhone", "kernels-yahtse"), (*_STAKES, _YAHTSE)),
     "alps": Part(parts.measure_alps, ("alps",), _ALPS, needs_autorift=True),
     "years": Part(parts.measure_years, ("years", "readme-years"), (*_STAKES, *_ALPS)),
     "outlets": Part(parts.measure_outlets, ("outlets",), _OUTLETS, needs_autorift=True),

@@ -17,7 +17,7 @@ import ogive as og
 from benchmarks import report
 from support import ROOT
 
-PAGES = (ROOT / "README.md", ROOT / "docs/accuracy.md")
+PAGES = (ROOT / "README.md", ROOT / "docs/accuracy.md", ROOT / "docs/flow.md")
 _BLOCK = re.compile(r"<!-- figures (?P<name>[\w-]+): ogive (?P<version>[^,]+),[^>]*-->.*?<!-- /figures -->", re.DOTALL)
 _MARKER = re.compile(r"<!--\s*/?figures")
 _LINE_WIDTH = 120

@@ -13,7 +13,7 @@ import pandas as pd
 
 from benchmarks.intervals import errors
 from benchmarks.manual.figures_pages import format_table
-from benchmarks.maps import mean_maps, outlets, stakes, winter, years
+from benchmarks.maps import kernels, mean_maps, outlets, stakes, winter, years
 from benchmarks.matching import narrow, real_pairs
 from benchmarks.matching.real_pairs_methods import AutoRift, default_chain
 from benchmarks.matching.real_pairs_scenes import write_sites
@@ -150,6 +150,34 @@ def measure_stakes(folder: Path) -> Texts:
         f"{annual['with a value']} sites."
     )
     return {"stakes": table, "readme-stakes": sentence}
+
+
+def measure_kernels(folder: Path) -> Texts:
+    """Score every kernel on Rhone's stakes and Yahtse's icefall."""
+    tables = kernels.tabulate(folder)
+    rhone = {
+        "Rhone": "`{kernel}`",
+        "Sites": "{with a value}/{sites}",
+        "Bias": "{bias:+.1f}",
+        "Median": "{median:.1f}",
+        "RMSE": "{RMSE:.1f}",
+        "Stated 1σ": "{median 1σ:.1f}",
+        "Inside [%]": "{inside:.0f}",
+    }
+    yahtse = {
+        "Yahtse": "`{kernel}`",
+        "Valid [%]": "{valid:.0f}",
+        "Icefall [%]": "{icefall:.0f}",
+        "Stopped [%]": "{stopped:.1f}",
+        "Bias": "{bias:+.0f}",
+        "RMSE": "{RMSE:.0f}",
+        "Stated 1σ": "{median 1σ:.0f}",
+        "Inside [%]": "{inside:.0f}",
+    }
+    return {
+        "kernels-rhone": format_table(tables["Rhone"], rhone),
+        "kernels-yahtse": format_table(tables["Yahtse"], yahtse),
+    }
 
 
 def measure_years(folder: Path) -> Texts:

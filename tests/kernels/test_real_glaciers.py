@@ -1,0 +1,39 @@
+"""Every kernel that ships measures two real glaciers, given nothing but its name."""
+
+import pytest
+from benchmarks.maps import kernels
+
+from ogive.kernels import KERNELS
+from support import long
+
+ONCE_WRONG = ["hs_reference", "flow_net", "raft"]
+OTHERS = [name for name in KERNELS if name not in ONCE_WRONG]
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory):
+    return tmp_path_factory.mktemp("kernels")
+
+
+@pytest.mark.slow
+@pytest.mark.real(kernels.YAHTSE)
+@pytest.mark.parametrize("name", [*ONCE_WRONG, *long(*(name for name in OTHERS if name != kernels.DEFAULT))])
+def test_the_icefall_of_yahtse_is_measured_and_not_stopped(name, folder):
+    scores = kernels.score_yahtse(name, folder)
+    # The chips of `phase` are as wide as the icefall.
+    assert scores["icefall [%]"] > (60 if name == "phase" else 70)
+    assert scores["stopped [%]"] < 2
+    assert scores["inside [%]"] > 88
+    assert scores["median 1σ"] < 250
+
+
+@pytest.mark.long
+@pytest.mark.real("truth/glamos_stakes", "imagery/swiss_s2_rhone")
+@pytest.mark.parametrize("name", KERNELS)
+def test_the_map_of_rhone_holds_most_stakes(name, folder):
+    """Seven of the 15 sites share their errors, and every kernel misses one, so 95 % cannot be asked of this sample."""
+    scores = kernels.score_rhone(name, folder)
+    assert scores["with a value"] >= 14
+    assert scores["median"] < 13
+    assert scores["inside [%]"] >= 80
+    assert scores["median 1σ"] < 10
