@@ -98,5 +98,5 @@ def test_the_figure_of_the_gallery_has_four_panels_and_its_maps_lie_on_the_scene
     folder = run_study().folder
     first, second, change, series = runpy.run_path(str(ROOT / "docs/gallery.py"))["run_page"](folder).axes
     assert [len(ax.images) for ax in (first, second, change, series)] == [2, 2, 2, 0]
-    assert first.images[1].norm is second.images[1].norm
+    assert first.images[0].norm is second.images[0].colorbar.norm
     assert og.view.speed_map(folder / "rhone-run").axes[0].get_title().startswith("Rhone")

@@ -106,6 +106,11 @@ def draw_values(
     entries: list[Any] = [] if remarks and setting.background is None else draw_ground(ax, valid, is_bare, setting)
     opacity = choose_opacity(values, colours.norm, setting, hides_ground=errors is not None)
     image = draw(ax, np.where(is_bare, np.nan, values), geobox, cmap=colours.cmap, norm=colours.norm, alpha=opacity)
+    if setting.shows_scene:
+        # Programs take `images[0]` for the values, unless they have asked for a background.
+        scene = ax.images[-2]
+        scene.remove()
+        ax.add_image(scene)
     if setting.background is not None and setting.outlines is None and not remarks:
         _draw_edge(ax, valid & ~is_bare, geobox)
     if remarks:

@@ -1,6 +1,6 @@
 """What a user puts around the values of a map: the ice to clip to, outlines, and the image below."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from numbers import Real
 from typing import Any
 
@@ -53,6 +53,8 @@ class Setting:
     """These three are the arguments of `speed_map`."""
     rock: NDArray[np.bool_] | None = None
     """The stable ground on which a mean map was checked."""
+    shows_scene: bool = False
+    """Whether the background is the run's scene, for which the caller did not ask."""
 
     @property
     def window(self) -> tuple[slice, slice]:
@@ -124,7 +126,8 @@ def read_setting(
     ice = _find_ice(dataset, shapes, geobox)
     for_print = is_for_print(path, width_mm, ax)
     rock = dataset[STILL_GROUND].values == 1 if STILL_GROUND in dataset else None
-    return Setting(geobox, inside, shapes, image, opacity, for_print, ice, share, is_hidden, ax, cmap, colorbar, rock)
+    setting = Setting(geobox, inside, shapes, image, opacity, for_print, ice, share, is_hidden, ax, cmap, colorbar)
+    return replace(setting, rock=rock, shows_scene=background is None and image is not None)
 
 
 def _find_ice(dataset: xr.Dataset, outlines: Any, geobox: GeoBox) -> NDArray[np.bool_] | None:
