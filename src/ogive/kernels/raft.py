@@ -34,7 +34,7 @@ most are, those up to so many cells away give the start."""
 RUNTIME = 110e6
 """Bytes of a session and its patches."""
 _REACH = 8
-"""The network follows about so many pixels from no motion, and fewer where the surface has changed."""
+"""The network follows about so many pixels from no motion."""
 Planes = NDArray[np.float32]
 
 
@@ -52,6 +52,7 @@ class Raft(Learned):
 
     There to be compared with: `HornSchunck` and `FlowNet` are better and faster (docs/flow.md). Needs ONNX Runtime:
     the extra `ogive[flow]`. The network follows 8 px from no motion. A wider `search` starts from a correlation.
+    On real pairs of a year it reads too slow, by more than its errors allow.
 
     Parameters
     ----------
