@@ -58,7 +58,7 @@ def test_cells_that_missed_the_winter_show_their_summer_and_are_marked(route):
     assert (abs(year["v"] - truth) < 1.96 * year["v_error"]).mean() > 0.9
     np.testing.assert_array_equal(year["quality"] & Remark.SEASONAL != 0, WEST)
     legend = og.view.speed_map(year).legends[0]
-    assert "part of the period only" in [text.get_text() for text in legend.get_texts()]
+    assert "dotted: part of the period only" in "".join(text.get_text() for text in legend.get_texts())
 
 
 @pytest.mark.parametrize("name", ["DJF", "JJA"])

@@ -188,8 +188,11 @@ def test_a_run_matches_the_tiles_of_its_survey_and_previews_once(scenes, tmp_pat
     assert matches["vx"].count() > 10_000
     assert previewed == [item.id for item in scenes]
     assert count_tiles(server, scenes[3]) == Counter()
+    # The scene for the maps is chosen by its matches, so the first run reads it once more.
+    with rasterio.open(tmp_path / "run/scene.tif") as scene:
+        kept = scene.tags()["scene_id"]
     for item in scenes[1:3] + scenes[4:]:
-        assert count_tiles(server, item) == Counter(np.ndindex(4, 4))
+        assert count_tiles(server, item) == dict.fromkeys(np.ndindex(4, 4), 2 if item.id == kept else 1)
 
 
 def test_a_resumed_run_knows_all_readable_scenes() -> None:

@@ -264,8 +264,8 @@ def test_files_and_figures_say_what_they_hold(result, mean, pairs):
 
     labels = [text.get_text() for text in og.view.speed_map(result).legends[0].texts]
     gaps = 100 * float(mean["v"].isnull().where(mean["glacier"] > 0).mean())
-    assert "seasonal mean" in labels
-    assert labels[0] == f"no valid velocity ({gaps:.1f} % of the ice)"
+    assert any(label.startswith("dotted:") and "seasonal mean" in label for label in labels)
+    assert labels[0].endswith(f"no valid velocity ({gaps:.1f} % of the ice)")
     assert "hatched: seasonal mean" in [words for _, words, _ in og.view.layers.layer(mean).gaps()]
 
     # No image is from November to April.
