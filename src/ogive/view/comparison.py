@@ -34,6 +34,8 @@ from ._units import read_unit
 
 _BOX = {"boxstyle": "round,pad=0.35", "fc": "white", "ec": "0.8", "alpha": 0.9}
 _MOST = 4
+_LEAST_TOP = 50.0
+"""By default, the colours reach at least this speed [meter/year]."""
 
 
 @standard_input(directions="unused")
@@ -67,7 +69,7 @@ def comparison_map(
     ice : outlines or mask, optional
         Only ice is shown and scored. Default: everything.
     limits : (float, float), optional
-        Ends of the colours, in `units`. By default they suit the first map.
+        Ends of the colours, in `units`. Default: 0 to 50 m/yr, or more if the first map is faster.
     outlines, width_mm, path, ax, cmap, units
         As in `speed_map`.
 
@@ -101,7 +103,8 @@ def comparison_map(
         where = clip_mask(ice, next(iter(maps.values())))
     unit = read_unit(units)
     label = unit.relabel(style.SPEED_LABEL)
-    norm = unit.convert_norm(style.speed_norm(first["v"].values[where], "linear", limits), limits)
+    top = max(_LEAST_TOP, style.speed_limits(first["v"].values[where])[1])
+    norm = unit.convert_norm(style.plain_norm(np.zeros(1), (0.0, top) if limits is None else limits), limits)
     cmap = choose_colours(style.SPEED_COLOURS, norm, label, cmap, True).cmap
     panels = Panels(ax, width_mm, _measure_page(box, 1 + len(maps)), 1, 1 + len(maps), sharex=True, sharey=True)
     axes = panels.axes
