@@ -164,8 +164,8 @@ def test_every_route_to_a_map_gives_the_mean_map(result, mean, pairs, outline, t
     routes = {
         "result.open_map()": mean["v"].values,
         "speed.tif": read_band(folder / "speed.tif"),
-        "speed_map(result)": read_drawn(og.view.speed_map(result, limits=(0, 200))),
-        "speed_map(pairs)": read_drawn(og.view.speed_map(pairs, limits=(0, 200))),
+        "speed_map(result)": read_drawn(og.view.speed_map(result, limits=(0, 200), opacity=1)),
+        "speed_map(pairs)": read_drawn(og.view.speed_map(pairs, limits=(0, 200), opacity=1)),
         "to_geotiff(result)": read_band(og.export.to_geotiff(result, tmp_path / "result.tif")),
         "ogive export": read_band(tmp_path / "cli.tif"),
         "mosaic(pairs)": og.mosaic(pairs)["v"].values,
