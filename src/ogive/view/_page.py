@@ -74,7 +74,7 @@ def check_target(ax: Any, width_mm: float | None) -> None:
     if ax is None:
         return
     if not isinstance(ax, Axes | SubFigure | Figure):
-        fix = "pass one of figure.subplots(1, 2), or for several panels one of figure.subfigures(1, 2)"
+        fix = "pass a single one of your axes, or for several panels a subfigure of matplotlib"
         raise ParameterError("ax", rule="must be one Axes or a subfigure", value=type(ax).__name__, fix=fix)
     if width_mm is not None:
         rule = "cannot be combined with ax, whose figure has a size already"

@@ -55,7 +55,9 @@ class Panels:
             self.axes = [target]
         else:
             rule = f"must be a subfigure, because this figure has {rows * columns} panels"
-            raise ParameterError("ax", rule=rule, value="one Axes", fix="pass one of figure.subfigures(1, 2)")
+            raise ParameterError(
+                "ax", rule=rule, value="one Axes", fix="split your figure into subfigures, and pass one"
+            )
 
     @classmethod
     def for_map(cls, target: Any, frame: GeoBox) -> "Panels":
