@@ -1,6 +1,6 @@
 """Detection of long pairs from coarse sensors that read too slow, by comparison with the map of the finest sensor.
 
-Where ice moves only a few coarse pixels in a long pair, its correlation peak merges with that of stationary relief.
+Where ice moves only a few coarse pixels in a long pair, its correlation peak merges with that of standing relief.
 Such pairs read a fraction of the speed, agree with each other, and would outweigh the finer sensor.
 """
 

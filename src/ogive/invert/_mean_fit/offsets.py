@@ -1,7 +1,7 @@
 """The offsets of whole images, for pairs that no stable ground has corrected. Such pairs are called *free*.
 
 Ice keeps its pattern of flow, so the cells of a sample show how the images lie relative to each other. A stuck match
-measures the offsets alone: stationary relief serves as stable ground. Offsets that grow steadily with time look like a
+measures the offsets alone: standing relief serves as stable ground. Offsets that grow steadily with time look like a
 uniform flow. Only the prior bounds that part, and it becomes an error that all cells share. Where the cells clearly
 speed up and slow down together, the same holds for offsets that follow these changes of speed.
 """

@@ -1,4 +1,4 @@
-"""The error from long pairs that matched stationary relief in place of the moving ice, and yet were classed as good.
+"""The error from long pairs that matched standing relief in place of the moving ice, and yet were classed as good.
 
 `classes` finds stuck pairs only where the ice is known to move farther than the noise. On slower ice two kinds of
 evidence remain: long pairs that contradict each other, and short pairs that do not confirm them.
@@ -16,7 +16,7 @@ from .classes import compute_rotation
 from .model import HIDDEN_PX_PER_YEAR, UNSTEADY_FRACTION, Cell, Complex, Float
 
 _HIDDEN_ODDS = 4.0
-"""The prior odds that the ice moves beneath stationary relief, where pairs of a year show no motion."""
+"""The prior odds that the ice moves beneath standing relief, where pairs of a year show no motion."""
 _MAX_LOG_EVIDENCE = 4.0
 """The cap on the log Bayes factor for a hidden flow. Short pairs may also differ because the speed has changed, so
 they must never make ice that clearly moves a suspect."""

@@ -18,9 +18,9 @@ LASTING_DAYS = 200.0
 summer that they span."""
 _PARTLY_STUCK_FRACTION = 0.6
 """1 sigma of the error from partly stuck pairs, as a fraction of the speed that sticking may have removed. Where many
-pairs stick at zero, the others read slow: the correlation peak of the ice merges with that of the stationary relief."""
+pairs stick at zero, the others read slow: the correlation peak of the ice merges with that of the standing relief."""
 _MERGED_SIGMAS = 20.0
-"""The correlation peaks of ice and of stationary relief stay apart if the ice moves in a year by more than this many
+"""The correlation peaks of ice and of standing relief stay apart if the ice moves in a year by more than this many
 standard errors of a pair."""
 _STRAY_SHARE = 0.25
 """Up to this share of stuck pairs in a range of baselines, they count as isolated failures. From twice this share on,

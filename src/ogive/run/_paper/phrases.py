@@ -102,7 +102,7 @@ STEPS = {
 }
 INVERSIONS = {
     "adaptive": "a Bayesian fit of the cumulative displacement, with knots every {knot_spacing} days, which removes "
-    "the errors of single images, rejects outliers and pairs that locked on stationary relief, and takes its variances "
+    "the errors of single images, rejects outliers and pairs that locked on standing relief, and takes its variances "
     "from the marginal likelihood of each cell [@mackay1992]",
     "annual": "a Bayesian fit of the cumulative displacement [@mackay1992], read as the annual means and the seasonal "
     "cycle of the ITS_LIVE composites [@greene2020]",
