@@ -297,6 +297,12 @@ imagery/yahtse_landsat8_2016:
   licence: 'data: public domain; repository: MIT'
   credit: Landsat by NASA and USGS
 
+kinds/itslive_points_alaska:
+  content: ITS_LIVE pairs at one point each of Agassiz, Seward and Yahtse Glaciers
+  source: uafgeoteach/GEOS636_PAG
+  licence: 'data: open, with citation; repository: none stated'
+  credit: NASA ITS_LIVE
+
 masks/landsat_c2_greenland_005009:
   content: A Landsat 8 band with its quality layers
   source: stactools-packages/landsat
