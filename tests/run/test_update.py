@@ -308,7 +308,10 @@ def test_lost_blocks_of_an_extended_run_are_computed_again(extended: Extended, t
     READER.reads.clear()
     update(run_file(job, [*FIRST, LATE], workers=1))  # a second thread would take half of the block, and read again
     assert contents(matches) == before
-    assert 0 < len(READER.reads) <= len(FIRST) + 1
+    # These scenes have no files, so the run reads one pixel of each to learn that it can make its results again.
+    windows = [scene for scene, shape in READER.reads if shape != (1, 1)]
+    assert 0 < len(windows) <= len(FIRST) + 1
+    assert len(READER.reads) - len(windows) <= len(FIRST) + 1
 
 
 @pytest.mark.long
