@@ -6,7 +6,7 @@ about a tenth, absolute speeds are those of the machine. A row with a target say
 
 TICOI gets the best of eight settings, chosen with the truth known. ogive runs with `screening=None` beside it, and the
 RMSE is that of the vector, wherever TICOI has a value. Harder cases are in `end_windows.py`, `series_errors.py` and
-`few_pairs.py`; `pytest -s tests/invert/test_radar_and_optics.py` compares radar with optics.
+`withheld_sensors.py`; `pytest -s tests/invert/test_radar_and_optics.py` compares radar with optics.
 """
 
 import sys
@@ -26,7 +26,6 @@ from ogive.invert import METHODS, Method, Screening
 from ogive.invert.annual import ANNUAL, AnnualOptions
 from ogive.invert.ticoi import TICOI, TicoiOptions
 from ogive.testing.velocity_cubes import CUBES
-from support import DATA, holdout
 
 FASTEST = {"100": 0, "500": 1200, "2000": 600}
 """Least pixels per CPU-second of the adaptive method, with errors."""
@@ -179,24 +178,6 @@ def years(names: Sequence[str]) -> Table:
     return Table("Annual means", about, rows)
 
 
-def held_out() -> Table:
-    """Real pairs predicted from the others, beside what TICOI's best setting reached under any screening."""
-    rows = []
-    for name, best in (("columbia", 91.6), ("jakobshavn", 218.9), ("se_tibet", 18.7)):
-        held = holdout.SETS[name](DATA)
-        for label, screening in (("default screening", Screening()), ("no screening", None)):
-            seconds, _ = cases.timed(partial(holdout.score, held, screening=screening), 3)
-            found = holdout.score(held, screening=screening)
-            figures = {**found, "TICOI's best": best, "ms/px": seconds / held.vx.shape[1] * 1e3}
-            rows.append(Row(f"{name}: {label}", figures, [Limit("median", high=best)] if screening else []))
-    about = (
-        "ITS_LIVE pairs since 2013, a fifth held out and predicted over exactly their intervals; m/yr. TICOI's best is "
-        "the published figure of its best setting, chosen knowing the score. It follows the errors of "
-        "images and sensors, which held-out pairs share and the series removes. No screening: no pair counts as stuck."
-    )
-    return Table("Held-out pairs", about, rows)
-
-
 def scaling(pairs: Sequence[int], pixels: Sequence[int], repeats: int) -> Table:
     """Time for a pixel, by the number of pairs and of pixels."""
     rows = []
@@ -233,8 +214,6 @@ def tables(quick: bool) -> Iterator[Table]:
     if cases.HAS_TICOI and not quick:
         yield beside_ticoi(names, repeats)
     yield years(names)
-    if not quick and DATA.exists():
-        yield held_out()
     yield scaling(*(((100, 500), (1, 16)) if quick else ((100, 500, 2000, 10000, 50000), (1, 16, 256))), repeats)
     if cases.HAS_SHARED:
         yield shared_errors(("500",) if quick else ("500", "2000", "8000"), (0.5,) if quick else (0.5, 0.9))
@@ -246,8 +225,6 @@ def notes(quick: bool) -> Iterator[str]:
         yield "A quick run of few cubes: it shows that everything works, its speeds mean little."
     if quick or not cases.HAS_TICOI:
         yield f"TICOI is left out: {'a quick run' if quick else 'not installed (extra interop)'}."
-    if quick or not DATA.exists():
-        yield f"Real pairs are left out: {'a quick run' if quick else 'no data folder (OGIVE_DATA)'}."
 
 
 if __name__ == "__main__":

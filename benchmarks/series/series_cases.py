@@ -39,7 +39,7 @@ NOON = 40800 / 86400
 LATE = 20.0
 """The score starts this many days after the first image."""
 _EPOCH, _DAY = np.datetime64("1970-01-01", "ns"), np.timedelta64(86400 * 10**9, "ns")
-_AUTHOR = "ITS_LIVE, a NASA MEaSUREs project (its-live.jpl.nasa.gov)"
+AUTHOR = "ITS_LIVE, a NASA MEaSUREs project (its-live.jpl.nasa.gov)"
 
 
 @dataclass(frozen=True)
@@ -153,7 +153,7 @@ def write(one: Case, path: Path) -> None:
         for k in (1, 2)
         for kind, values in {"mission": ("S", "L"), "sensor": ("MSI", "C")}.items()
     }
-    to_itslive(one.cube.assign_coords(codes), path, author=_AUTHOR, overwrite=True)
+    to_itslive(one.cube.assign_coords(codes), path, author=AUTHOR, overwrite=True)
 
 
 def ticoi(path: Path, one: Case, pixels: Sequence[int], coef: float, regu: str, filtered: str | None) -> PeerRun:
