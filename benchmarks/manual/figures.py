@@ -23,8 +23,10 @@ from benchmarks.default_runs import make_parser, runs_folder
 from benchmarks.manual import figures_parts as parts
 from benchmarks.manual.figures_outlines import measure_outlines
 from benchmarks.manual.figures_pages import PAGES, FiguresError, list_blocks, make_stamp, write_blocks
+from benchmarks.manual.figures_readme import measure_kinds
 from benchmarks.maps.winter import SETS
 from benchmarks.matching.real_pairs_methods import AutoRift
+from benchmarks.series.withheld_sensors import ALASKA
 from support import DATA
 
 
@@ -45,16 +47,17 @@ _STAKES = ("imagery/swiss_s2_rhone", "truth/glamos_stakes")
 _OUTLETS = ("outlets/jakobshavn_2009", "outlets/jakobshavn_2011", "timeseries")
 _TEXTURES = (_BERLIN, _MORENO, "imagery/everest_landsat7_20001030")
 PARTS = {
-    "speed": Part(parts.measure_speed, ("speed", "readme-speed"), _PAIRS, needs_autorift=True),
-    "pairs": Part(parts.measure_pairs, ("pairs", "readme-pairs"), _PAIRS, needs_autorift=True),
-    "stakes": Part(parts.measure_stakes, ("stakes", "readme-stakes"), _STAKES, needs_autorift=True),
+    "speed": Part(parts.measure_speed, ("speed", "readme-speed", "stamp"), _PAIRS, needs_autorift=True),
+    "pairs": Part(parts.measure_pairs, ("pairs",), _PAIRS, needs_autorift=True),
+    "stakes": Part(parts.measure_stakes, ("stakes",), _STAKES, needs_autorift=True),
     "kernels": Part(parts.measure_kernels, ("kernels-rhone", "kernels-yahtse"), (*_STAKES, _YAHTSE)),
     "alps": Part(parts.measure_alps, ("alps",), _ALPS, needs_autorift=True),
-    "years": Part(parts.measure_years, ("years", "readme-years"), (*_STAKES, *_ALPS)),
+    "years": Part(parts.measure_years, ("years",), (*_STAKES, *_ALPS)),
     "outlets": Part(parts.measure_outlets, ("outlets",), _OUTLETS, needs_autorift=True),
     "winter": Part(parts.measure_winter, ("winter",), tuple(SETS.values())),
-    "kinds": Part(parts.measure_kinds, ("readme-kinds",), (*_STAKES, *_OUTLETS, *SETS.values()), needs_autorift=True),
-    "gnss": Part(parts.measure_gnss, ("gnss", "readme-gnss"), ("truth/kaskawulsh_gnss",)),
+    "kinds": Part(measure_kinds, ("readme-kinds",), (*_STAKES, *_OUTLETS, *SETS.values()), needs_autorift=True),
+    "gnss": Part(parts.measure_gnss, ("gnss",), ("truth/kaskawulsh_gnss",)),
+    "ticoi": Part(parts.measure_ticoi, ("ticoi",), ("timeseries", ALASKA)),
     "outlines": Part(measure_outlines, ("outlines", "spectra"), ("truth/ice_huascaran", "truth/ice_points")),
     "errors": Part(parts.measure_errors, ("errors",), _PAIRS),
     "narrow": Part(parts.measure_narrow, ("narrow-widths", "narrow-cases"), _TEXTURES),

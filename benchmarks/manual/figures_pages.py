@@ -1,7 +1,7 @@
 """The blocks of the pages that `figures.py` writes, and the format of their tables.
 
 A block stands between `<!-- figures NAME: STAMP -->` and `<!-- /figures -->`. The stamp gives ogive's version, the date
-and the processor. A block that begins a line is a table, and shows its stamp below; others are sentences.
+and the processor. A block that begins a line is a table; others are sentences.
 """
 
 import datetime
@@ -64,7 +64,7 @@ def write_blocks(pages: Iterable[Path], texts: Mapping[str, str], stamp: str) ->
         if name not in texts:
             return block[0]
         if block.string[: block.start()].endswith("\n"):
-            body = f"\n\n{texts[name]}\n\n*{stamp}*\n\n"
+            body = f"\n\n{texts[name]}\n\n"
         else:
             # Markdown would take a marker at the start of a line for the end of the sentence's paragraph.
             body = "".join(f"\n  {line}" for line in textwrap.wrap(texts[name], _LINE_WIDTH, break_on_hyphens=False))

@@ -12,7 +12,7 @@ from pathlib import Path
 import pandas as pd
 
 from benchmarks.intervals import errors
-from benchmarks.manual.figures_pages import format_table
+from benchmarks.manual.figures_pages import format_table, make_stamp
 from benchmarks.maps import kernels, mean_maps, outlets, stakes, winter, years
 from benchmarks.matching import narrow, real_pairs
 from benchmarks.matching.real_pairs_methods import AutoRift, default_chain
@@ -20,7 +20,7 @@ from benchmarks.matching.real_pairs_scenes import write_sites
 from benchmarks.matching.real_pairs_scores import Scorer
 from benchmarks.regions import region, region_widths
 from benchmarks.report import Table
-from benchmarks.series import gnss
+from benchmarks.series import gnss, withheld_sensors
 from ogive.testing.ranges import RangeSpec
 from support import DATA
 
@@ -30,38 +30,8 @@ MILLAN = ("Oberaletsch", "Fiescher", "Obers Ischmeer")
 NARROW_M = 150
 """The width that is scored under all conditions."""
 # Two parts need each of these.
-_score_stakes = cache(stakes.tabulate)
-_score_outlets = cache(outlets.tabulate)
-_score_winter = cache(winter.tabulate)
-
-
-def measure_kinds(folder: Path) -> Texts:
-    """Sum up the maps of each kind of ice: the median of its cases, and the worst."""
-    at_stakes = _score_stakes(folder)[stakes.TITLE]
-    at_stakes = at_stakes[at_stakes["map"] == stakes.OGIVE]
-    kinds = {
-        ("Valley glacier", "stakes"): at_stakes.assign(valid=100 * at_stakes["with a value"] / at_stakes["sites"]),
-        ("Fast outlet", "autoRIFT"): _score_outlets(folder),
-        ("Still ground in winter", "zero"): _score_winter(folder).assign(speed=0),
-    }
-    rows = []
-    for (ice, reference), cases in kinds.items():
-        cases = cases.rename(columns=lambda name: name.removesuffix(" [%]"))
-        row = {"ice": ice, "reference": reference, "cases": len(cases), "speed": cases["speed"].median()}
-        row |= {"RMSE": cases["RMSE"].median(), "worst RMSE": cases["RMSE"].max()}
-        for name in ("inside", "valid"):
-            row |= {name: cases[name].median(), f"worst {name}": cases[name].min()}
-        rows.append(row)
-    columns = {
-        "Ice": "{ice}",
-        "Against": "{reference}",
-        "Cases": "{cases}",
-        "Speed": "{speed:,.0f}",
-        "RMSE": "{RMSE:.0f} ({worst RMSE:.0f})",
-        "Inside [%]": "{inside:.0f} ({worst inside:.0f})",
-        "Valid [%]": "{valid:.0f} ({worst valid:.0f})",
-    }
-    return {"readme-kinds": format_table(pd.DataFrame(rows), columns, n_labels=2)}
+score_outlets = cache(outlets.tabulate)
+score_winter = cache(winter.tabulate)
 
 
 def measure_speed(folder: Path) -> Texts:
@@ -70,13 +40,14 @@ def measure_speed(folder: Path) -> Texts:
     with tempfile.TemporaryDirectory() as sites:
         write_sites(DATA, Path(sites))
         seconds = real_pairs.measure_speed(Path(sites), peer)
-    ratios = {name: ours / theirs for name, (ours, theirs) in seconds.items()}
-    sentence = (
-        f"With the defaults of both, a Landsat pair takes ogive {seconds[real_pairs.DEFAULTS][0]:.1f} s on one core: "
-        f"{ratios[real_pairs.DEFAULTS]:.1f} times autoRIFT's time, for 16 times the vectors. With equal cells the "
-        f"factor is {ratios[real_pairs.COARSE]:.1f} at 32 px, and {ratios[real_pairs.FINE]:.2f} at 8 px."
+    fine = seconds[real_pairs.FINE]
+    coarse = seconds[real_pairs.COARSE]
+    sentences = (
+        f"On ogive's default grid of 8 px, a Landsat pair of 25 by 15 km takes ogive {fine[0]:.1f} s on one core, and "
+        f"autoRIFT {fine[1]:.0f} s. On autoRIFT's default grid of 32 px, ogive takes {coarse[0]:.1f} s, and autoRIFT "
+        f"{coarse[1]:.1f} s."
     )
-    return {"speed": real_pairs.tabulate_speed(seconds, peer), "readme-speed": sentence}
+    return {"speed": real_pairs.tabulate_speed(seconds, peer), "readme-speed": sentences, "stamp": f"{make_stamp()}."}
 
 
 def measure_pairs(folder: Path) -> Texts:
@@ -89,14 +60,7 @@ def measure_pairs(folder: Path) -> Texts:
         scores = {tool: scorer.score(cache(partial(method, folder=sites))) for tool, method in methods.items()}
     rows = pd.DataFrame({tool: _format_pair_scores(figures) for tool, figures in scores.items()})
     columns = {"Site and score": "{index}"} | {tool: f"{{{tool}}}" for tool in methods}
-    ours, theirs = scores["ogive"], scores["autoRIFT"]
-    cloud, water, rock = "Perito Moreno, cloudy: right [%]", "Yahtse, fjord: valid [%]", "Yahtse, rock: scatter [px]"
-    sentence = (
-        f"Under thin cloud, ogive measures {ours[cloud]:.0f} % of the ice, and autoRIFT {theirs[cloud]:.0f} %. "
-        f"On open water, ogive gives false vectors in {ours[water]:.1f} % of the cells, and autoRIFT in "
-        f"{theirs[water]:.1f} %. On rock, ogive's noise is {ours[rock]:.3f} px, and autoRIFT's {theirs[rock]:.3f} px."
-    )
-    return {"pairs": format_table(rows.reset_index(), columns), "readme-pairs": sentence}
+    return {"pairs": format_table(rows.reset_index(), columns)}
 
 
 def _format_pair_scores(figures: dict[str, float]) -> dict[str, str]:
@@ -128,7 +92,7 @@ def measure_alps(folder: Path) -> Texts:
 
 def measure_stakes(folder: Path) -> Texts:
     """Compare the maps of both tools with stakes."""
-    rows = _score_stakes(folder)[stakes.TITLE]
+    rows = stakes.tabulate(folder)[stakes.TITLE]
     is_rhone = rows["glacier"] == "Rhone"
     columns = {
         "Glacier": "{glacier}",
@@ -141,15 +105,7 @@ def measure_stakes(folder: Path) -> Texts:
         "Inside [%]": "{inside:.0f}",
     }
     table = format_table(rows[is_rhone | rows["map"].isin([stakes.OGIVE, stakes.ALL_PAIRS])], columns, n_labels=2)
-    rhone = rows[is_rhone].set_index("map")
-    ours, theirs, annual = (rhone.loc[name] for name in (stakes.OGIVE, stakes.ALL_PAIRS, stakes.ANNUAL_PAIRS))
-    sentence = (
-        f"On Rhone Glacier, which has the most images, ogive misses {ours['with a value']} sites by "
-        f"{ours['median']:.1f} m/yr (median; RMSE {ours['RMSE']:.1f}). autoRIFT's median map has an RMSE of "
-        f"{theirs['RMSE']:.1f} with the same pairs, and of {annual['RMSE']:.1f} with the annual ones alone, at "
-        f"{annual['with a value']} sites."
-    )
-    return {"stakes": table, "readme-stakes": sentence}
+    return {"stakes": table}
 
 
 def measure_kernels(folder: Path) -> Texts:
@@ -197,16 +153,12 @@ def measure_years(folder: Path) -> Texts:
         "Median alone": "{own median:.1f}",
         "RMSE alone": "{own RMSE:.1f}",
     }
-    of_rhone = rows.loc[(rows["glacier"] == "Rhone") & (rows["year"] != "all"), "median"]
-    sentence = (
-        f"A run of a single year misses Rhone's stakes by {of_rhone.min():.1f} to {of_rhone.max():.1f} m/yr (median)."
-    )
-    return {"years": format_table(rows, columns, n_labels=2), "readme-years": sentence}
+    return {"years": format_table(rows, columns, n_labels=2)}
 
 
 def measure_outlets(folder: Path) -> Texts:
     """Compare the runs of Jakobshavn Isbræ with autoRIFT's shortest pairs, and with ITS_LIVE."""
-    rows = _score_outlets(folder)
+    rows = score_outlets(folder)
     of_map = {
         "Years": "{series}",
         "Cells": "{cells:.0f}",
@@ -294,7 +246,7 @@ def measure_winter(folder: Path) -> Texts:
         "Width": "{width:.0f}",
         "Series inside [%]": "{series:.0f}",
     }
-    return {"winter": format_table(_score_winter(folder), columns, n_labels=2)}
+    return {"winter": format_table(score_winter(folder), columns, n_labels=2)}
 
 
 def measure_gnss(folder: Path) -> Texts:
@@ -308,12 +260,25 @@ def measure_gnss(folder: Path) -> Texts:
         "Inside [%]": "{inside:.0f}",
         "Width [m/yr]": "{width:.0f}",
     }
-    default = rows.set_index("series").loc[gnss.DEFAULT]
-    sentence = (
-        f"At two GNSS stations on Kaskawulsh Glacier, which move about {default['GNSS speed']:.0f} m/yr, the series is "
-        f"{default['RMSE']:.0f} m/yr off (RMSE). Its 95 % intervals hold {default['inside [%]']:.0f} % of their speeds."
+    return {"gnss": format_table(rows, columns)}
+
+
+def measure_ticoi(folder: Path) -> Texts:
+    """Predict the pairs of withheld sensors, with ogive and with TICOI."""
+    rows = withheld_sensors.tabulate()
+    cells = [f"{row['ogive']:.0f} / {row['TICOI']:.0f} / {row['best']:.0f}" for row in rows.to_dict("records")]
+    table = rows.assign(cell=cells).pivot(index="glacier", columns="withheld", values="cell")
+    table["speed"] = rows.groupby("glacier")["speed"].median()
+    columns = {"Glacier": "{glacier}", "Speed": "{speed:,.0f}"}
+    columns |= {f"{sensor} withheld": f"{{{sensor}}}" for sensor in withheld_sensors.SENSORS}
+    ratios = rows["ogive"] / rows["best"]
+    valid = rows["ogive valid [%]"]
+    summary = (
+        f"The ratio of ogive's difference to TICOI's best is {ratios.median():.2f} in the median case, and ranges from "
+        f"{ratios.min():.2f} to {ratios.max():.2f}.\nogive predicts {valid.median():.0f} % of the pairs in the median "
+        f"case and {valid.min():.0f} % in the worst; TICOI predicts at least {rows['TICOI valid [%]'].min():.0f} %."
     )
-    return {"gnss": format_table(rows, columns), "readme-gnss": sentence}
+    return {"ticoi": f"{format_table(table.reset_index(), columns)}\n\n{summary}"}
 
 
 def measure_ranges(folder: Path) -> Texts:

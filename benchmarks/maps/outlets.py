@@ -5,6 +5,10 @@
 Needs OGIVE_DATA and AUTORIFT_PYTHON, as `figures.py` does. The runs get two series of coarse radar images, and no
 outlines. The reference is autoRIFT on the pairs of 11 days: a second opinion on the same pixels, and no ground truth.
 docs/accuracy.md defines the scores. Speeds are in m/yr.
+
+A cell is judged if it is glacier on all dates, moves by a pixel in 11 days, and half of these pairs lie within 30 % of
+their median. Windows are scored in the faster half of those cells. ITS_LIVE's point lies 260 m upstream of the centre
+of the nearest cell. The georeference of the images is fitted to dated fronts, with a misfit of 1.2 px.
 """
 
 import json

@@ -20,6 +20,12 @@ from support import DATA
 YEARS = {"Rhone": (2016, 2017, 2018)} | dict.fromkeys(("Oberaletsch", "Fiescher", "Obers Ischmeer"), (2017, 2018))
 
 
+def run_year(data: Path, folder: Path, year: int, *, borrow: bool = True) -> Path:
+    """Return the folder of the run of one year."""
+    output = folder / f"{data.name}_{year}{'' if borrow else '_alone'}"
+    return run_once(output, dates=str(year), source=data / "images", ice=data / "outline.geojson", borrow=borrow)
+
+
 def score_run(glacier: str, data: Path, run: Path, year: int | None = None) -> dict[str, float]:
     """Score the map of a run [m/yr]."""
     mean = og.open_velocity(run / "map.zarr").compute()
@@ -40,9 +46,8 @@ def tabulate(folder: Path) -> pd.DataFrame:
         data = DATA / "imagery" / f"swiss_s2_{mean_maps.SWISS[glacier]}"
         rows.append({"glacier": glacier, "year": "all"} | score_run(glacier, data, run_glacier(data, folder)))
         for year in years:
-            arguments = {"dates": str(year), "source": data / "images", "ice": data / "outline.geojson"}
-            borrowing = run_once(folder / f"{data.name}_{year}", **arguments)
-            alone = run_once(folder / f"{data.name}_{year}_alone", **arguments, borrow=False)
+            borrowing = run_year(data, folder, year)
+            alone = run_year(data, folder, year, borrow=False)
             own_scores = {f"own {name}": score for name, score in score_run(glacier, data, alone, year).items()}
             rows.append({"glacier": glacier, "year": year} | score_run(glacier, data, borrowing, year) | own_scores)
     return pd.DataFrame(rows)

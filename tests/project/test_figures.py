@@ -29,9 +29,10 @@ def read(*pages):
     return "".join(page.read_text(encoding="utf-8") for page in pages)
 
 
-def fake_gnss(monkeypatch, sentence):
-    texts = {"gnss": "| a new table |", "readme-gnss": sentence}
-    monkeypatch.setitem(figures.PARTS, "gnss", figures.PARTS["gnss"]._replace(measure=lambda folder: texts))
+def fake_speed(monkeypatch, sentence):
+    texts = {"speed": "| a new table |", "readme-speed": sentence, "stamp": "A new stamp."}
+    part = figures.PARTS["speed"]._replace(measure=lambda folder: texts, needs_autorift=False)
+    monkeypatch.setitem(figures.PARTS, "speed", part)
 
 
 def test_every_marker_has_a_part_and_every_part_its_markers():
@@ -46,12 +47,12 @@ def test_the_figures_are_of_this_version():
 
 def test_one_part_rewrites_its_blocks_alone(pages, monkeypatch):
     before = read(*pages)
-    fake_gnss(monkeypatch, "A new sentence.")
-    figures.measure_parts(["gnss"], pages, None)
-    assert figures.list_stale_parts(pages) == [name for name in figures.PARTS if name != "gnss"]
+    fake_speed(monkeypatch, "A new sentence.")
+    figures.measure_parts(["speed"], pages, None)
+    assert figures.list_stale_parts(pages) == [name for name in figures.PARTS if name != "speed"]
     assert "A new sentence.<!-- /figures -->" in read(pages[0])
-    assert f"| a new table |\n\n*{figures.make_stamp()}*\n" in read(pages[1])
-    own_blocks = re.compile(r"<!-- figures (readme-)?gnss:.*?/figures -->", re.DOTALL)
+    assert f"{figures.make_stamp()} -->\n\n| a new table |\n\n<!-- /figures -->" in read(pages[1])
+    own_blocks = re.compile(r"<!-- figures (speed|readme-speed|stamp):.*?/figures -->", re.DOTALL)
     assert own_blocks.sub("", read(*pages)) == own_blocks.sub("", before)
 
 
@@ -73,11 +74,11 @@ def test_a_wrong_marker_is_named(pages, marker, message):
 def test_nothing_is_written_without_autorift_or_data_or_a_figure(pages, monkeypatch, lack):
     before = read(*pages)
     monkeypatch.delenv("AUTORIFT_PYTHON", raising=False)
-    fake_gnss(monkeypatch, "It is nan m/yr off." if lack == "lacks a figure" else "A new sentence.")
+    fake_speed(monkeypatch, "It is nan m/yr off." if lack == "lacks a figure" else "A new sentence.")
     if lack == "swiss_s2_rhone":
         shutil.rmtree(figures.DATA / "imagery/swiss_s2_rhone")
     with pytest.raises(figures.FiguresError, match=lack):
-        figures.measure_parts(["gnss"] if lack == "lacks a figure" else ["gnss", "stakes"], pages, None)
+        figures.measure_parts(["speed"] if lack == "lacks a figure" else ["speed", "stakes"], pages, None)
     assert read(*pages) == before
 
 

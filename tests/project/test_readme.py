@@ -1,4 +1,4 @@
-"""The README's offline example, as it is written: its numbers are the sample's true ones, by every route."""
+"""The README's offline examples, as they are written: their numbers are the sample's true ones, by every route."""
 
 import numpy as np
 import pytest
@@ -7,7 +7,7 @@ import xarray as xr
 
 import ogive as og
 from ogive.run.demo import add_truth, series_scores
-from support.sample import run_readme, shared_sample
+from support.sample import list_readme_examples, run_readme, shared_sample
 
 
 @pytest.fixture(scope="module")
@@ -51,3 +51,18 @@ def test_every_route_gives_one_map_and_one_series(result, pairs):
     np.testing.assert_array_equal(xr.open_zarr(folder / "map.zarr")["v"], mean)
     np.testing.assert_array_equal(og.mosaic(xr.open_zarr(result.velocity))["v"], mean)
     np.testing.assert_array_equal(og.invert(pairs, every="MS")["vx"], xr.open_zarr(result.series)["vx"])
+
+
+@pytest.mark.slow
+def test_the_pipeline_draws_the_map_of_the_one_call(result, tmp_path, monkeypatch):
+    from matplotlib import pyplot as plt
+
+    monkeypatch.chdir(tmp_path)
+    _, pipeline = list_readme_examples()
+    sample = shared_sample()
+    figure = plt.figure()
+    exec(pipeline, {"og": og, "glacier": sample.outlines, "archive": sample.catalog})
+    plt.close(figure)
+    drawn = figure.axes[0].collections[0].get_array()
+    assert drawn.count() > 100
+    np.testing.assert_array_equal(drawn.filled(np.nan), result.open_map()["v"])
