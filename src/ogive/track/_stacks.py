@@ -48,6 +48,12 @@ def stack_rows(pairs: pd.DataFrame, stack: str | Sequence[Sequence[int]]) -> lis
     ------
     ParameterError
         No time span, an empty list, or rows that do not exist.
+
+    Examples
+    --------
+    >>> stack_rows(pd.DataFrame({"t1": pd.to_datetime(["2020-01-08", "2020-01-13", "2020-03-01"]),
+    ...                          "date_dt": [10.0, 10.0, 10.0]}), "30D")
+    [[0, 1], [2]]
     """
     if not isinstance(stack, str):
         return _read_listed_stacks(stack, len(pairs))

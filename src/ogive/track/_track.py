@@ -134,9 +134,16 @@ def track(
 
     Examples
     --------
-    >>> stack_rows(pd.DataFrame({"t1": pd.to_datetime(["2020-01-08", "2020-01-13", "2020-03-01"]),
-    ...                          "date_dt": [10.0, 10.0, 10.0]}), "30D")
-    [[0, 1], [2]]
+    A surface that moves 2 px of 10 m to the east in 20 days:
+
+    >>> import ogive as og
+    >>> image = np.random.default_rng(0).random((96, 96))
+    >>> metres = 10.0 * np.arange(96)
+    >>> coords = {"time": pd.to_datetime(["2022-07-01", "2022-07-21"]), "y": 5_100_000 - metres, "x": 500_000 + metres}
+    >>> cube = xr.DataArray([image, np.roll(image, 2, axis=1)], coords, attrs={"crs": "EPSG:32632"})
+    >>> velocity = og.track(cube, og.make_pairs(cube, days=(10, 30)), og.NCC(chip=16, search=4)).compute()
+    >>> round(float(velocity["vx"].median()))  # m/yr
+    365
     """
     assert isinstance(cube, xr.Dataset)
     # 1. Refuse what does not fit together.
