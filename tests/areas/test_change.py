@@ -137,7 +137,7 @@ def test_the_map_is_lazy_and_the_same_for_any_chunks():
     [
         (2022, 2021, "must have ended"),
         (2021, ("2021-06", "2022-06"), "must have ended"),
-        (2015, 2021, r"before \(2015-01-01/2016-01-01\): must hold a pair or window"),
+        (2015, 2021, r"before \(2015-01-01/2016-01-01\): there are no data in this period"),
         ("spring", 2022, "before: must be a period"),
         (2021, "2022-07-01", "after: must be a period"),
         (2021, None, "after: must be a period"),

@@ -197,7 +197,7 @@ def test_a_store_without_the_figures_gets_a_cautious_error_and_a_note(caplog):
         ({"crs": "UTM"}, ParameterError, "coordinate system"),
         ({"min_cover": 50}, ParameterError, "share"),
         ({"every": "annually"}, ParameterError, "not understood"),
-        ({"every": "5D"}, ParameterError, "must hold a pair or window"),
+        ({"every": "5D"}, ParameterError, "the 28- to 31-day windows do not line up with these periods"),
         ({"dataset": series(1.0)["vx"]}, ParameterError, "Dataset"),
         ({"dataset": series(1.0).isel(time=[])}, ParameterError, "needs maps"),
         ({"dataset": series(1.0).drop_vars("time_bnds")}, ParameterError, "time_bnds"),

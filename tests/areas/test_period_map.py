@@ -122,6 +122,29 @@ def test_windows_that_fit_no_month_lead_to_those_that_do(caplog):
     assert "every='MS'" in caplog.text
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("periods", "fix"),
+    [
+        (["2021-08", "2021-10"], "'MS'"),
+        ([("2021-08-03", "2021-08-20"), ("2021-10-03", "2021-10-20")], "[(start, end), ...]"),
+    ],
+)
+def test_the_advised_windows_give_the_change(periods, fix):
+    routes = make_routes()[1]
+    with pytest.raises(og.OgiveError, match="the 30-day windows do not line up with this period") as caught:
+        og.areas.change_table(routes["series"], BOX, before=periods[0], after=periods[1])
+    assert f"ogive.invert(pairs, every={fix})" in caught.value.fix
+    series = og.invert(routes["pairs"], every="MS" if fix == "'MS'" else periods)
+    assert og.areas.change_table(series, BOX, before=periods[0], after=periods[1])["dv"].notna().all()
+
+
+def test_a_period_in_a_gap_is_not_blamed_on_the_windows():
+    series = make_routes()[1]["series"]
+    with pytest.raises(og.OgiveError, match="there are no data in this period"):
+        og.areas.change_table(series.isel(time=[0, -1]), BOX, before="2021-08", after="2021-10")
+
+
 def test_figures_exports_and_tilings_agree(tmp_path):
     series = make_routes()[1]["series"]
     (speed,), _ = export(series, tmp_path, when=2020)

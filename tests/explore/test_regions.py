@@ -101,7 +101,7 @@ def test_mistakes_are_explained_and_change_nothing(app: Any) -> None:
     assert ("press “Compare”" in step.notice.text, step.layer.value) == (True, "speed")
     step.before.value = "1999"
     step.compare()
-    assert "must hold a pair or window" in step.notice.text
+    assert "there are no data in this period" in step.notice.text
     assert (step.places, step.change) == ({}, None)
     for name, message in (("areas.csv", "draw a polygon"), ("change.tif", "needs two periods")):
         away.buttons[name].click()

@@ -194,7 +194,7 @@ def test_a_file_that_has_gone_costs_only_its_table(copied: Path) -> None:
         ({"change": {"before": 1989}}, "needs both"),
         ({"change": {"before": "summer", "after": 1990}}, "change.before: must be a year"),
         ({"change": {"before": 1990, "after": "1990-07"}}, "must have ended"),
-        ({"change": {"before": 1989, "after": "1990-06"}}, "change.before: must hold a pair or window"),
+        ({"change": {"before": 1989, "after": "1990-06"}}, "change.before: there are no data in this period"),
         ({"sunlight": True}, "perhaps correct.sunlight"),
     ],
 )
@@ -236,7 +236,7 @@ def test_the_commands_give_the_tables_of_the_run(folder: Path, result: run.RunRe
         (("areas", "{outlines}", "-o", "{outlines}", "--overwrite"), "is a folder or an input"),
         (("areas", "{outlines}", "-o", "{new}.csv", "--figure", "{output}/map.png"), "--overwrite"),
         (("areas", "1,2 3,4", "-o", "{new}.csv"), "must lie on the grid"),
-        (("change", "1988", "1990", "--map", "{new}.tif"), "must hold a pair or window"),
+        (("change", "1988", "1990", "--map", "{new}.tif"), "there are no data in this period"),
         (("change", "1990-06", "1990-07", "-o", "{new}.csv"), "add --places"),
     ],
 )

@@ -15,7 +15,7 @@ from ..core._velocity.baselines import baselines_of
 from ..core._velocity.median_map import time_dimension
 from ..errors import ParameterError
 from ..invert._pairs import to_epoch_days
-from ._periods import MOST_OUTSIDE, members_of, period_text, periods_of
+from ._periods import members_of, period_text, periods_of
 from ._source import bounds_of
 
 log = logging.getLogger("ogive")
@@ -71,17 +71,9 @@ def within(dataset: xr.Dataset, periods: Iterable[Any], name: str) -> xr.Dataset
     edges = np.array(list(periods), "M8[ns]")
     by_period = [members_of(to_epoch_days(bounds), period) for period in edges]
     members = np.unique(np.concatenate(by_period))
-    if not len(members):
-        days = np.diff(to_epoch_days(bounds))
-        span = period_text((bounds.min(), bounds.max()))
-        meets_data = ((edges[:, 0] < bounds.max()) & (edges[:, 1] > bounds.min())).any()
-        raise ParameterError(
-            name,
-            rule=f"must hold a pair or window, of which at most {MOST_OUTSIDE:.0%} of the period's length is outside",
-            value=f"data of {span}, {days.min():.0f} to {days.max():.0f} days long",
-            fix=_advise_windows(edges) if meets_data else "choose periods within the data",
-        )
     time = str(time_dimension(dataset))
+    if not len(members):
+        raise _explain_empty(name, edges, bounds, "windows" if time == "time" else "pairs")
     if time == "time":
         _warn_of_misfits(edges[[not len(own) for own in by_period]], bounds)
     if baselines_of(dataset) is not None and provenance.correction(dataset).state != "unknown":
@@ -90,6 +82,22 @@ def within(dataset: xr.Dataset, periods: Iterable[Any], name: str) -> xr.Dataset
     if is_contiguous:
         return dataset.isel({time: slice(members[0], members[-1] + 1)})
     return dataset.isel({time: members})
+
+
+def _explain_empty(
+    name: str, periods: NDArray[np.datetime64], bounds: NDArray[np.datetime64], kind: str
+) -> ParameterError:
+    """Return the error for periods (K, 2) to which none of the "pairs" or "windows" with these bounds belongs."""
+    these = "this period" if len(periods) == 1 else "these periods"
+    span = period_text((bounds.min(), bounds.max()))
+    overlaps = ((periods[:, :1] < bounds[:, 1]) & (periods[:, 1:] > bounds[:, 0])).any(0)
+    if not overlaps.any():
+        rule = f"there are no data in {these}"
+        return ParameterError(name, rule=rule, value=f"{kind} within {span}", fix="choose dates that they cover")
+    days = np.rint(np.diff(to_epoch_days(bounds[overlaps])))
+    length = f"{days.min():.0f}" if days.min() == days.max() else f"{days.min():.0f}- to {days.max():.0f}"
+    rule = f"the {length}-day {kind} do not line up with {these}"
+    return ParameterError(name, rule=rule, fix=_advise_windows(periods))
 
 
 def _warn_of_misfits(empty: NDArray[np.datetime64], bounds: NDArray[np.datetime64]) -> None:
@@ -106,5 +114,5 @@ def _advise_windows(periods: NDArray[np.datetime64]) -> str:
     if (periods == periods.astype("M8[M]")).all():
         again = advise("pass {ogive.invert(pairs, every='MS')}, where pairs may be a run's folder or result")
         return advise("choose longer periods", again, "run again with {invert.every: MS}")
-    again = advise("invert the pairs with these periods as windows: {ogive.invert(pairs, every=[start, end])}")
+    again = advise("invert the pairs with these periods as windows: {ogive.invert(pairs, every=[(start, end), ...])}")
     return advise("choose longer periods", again)
