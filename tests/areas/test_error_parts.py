@@ -251,5 +251,5 @@ def format_row(part: ErrorPart) -> str:
 
 def test_the_manual_shows_the_rows():
     table = "\n".join(map(format_row, PARTS))
-    manual = (Path(__file__).parents[2] / "docs/errors.md").read_text(encoding="utf-8")
-    assert f"|---|\n{table}\n\n" in manual, f"put these rows into docs/errors.md:\n{table}"
+    manual = (Path(__file__).parents[2] / "docs/stores.md").read_text(encoding="utf-8")
+    assert f"|---|\n{table}\n\n" in manual, f"put these rows into docs/stores.md:\n{table}"

@@ -113,6 +113,12 @@ def mean(
     rest, such as smoothing in time, counts as common to the whole place. With only one window, the whole error counts
     as common.
 
+    A pair or window counts for a period if it overruns that period by at most a quarter of the period's length.
+
+    If a run did not match 5 to 50 % of a place, the result is the mean of the rest, with the error of a gap and a note.
+    Gates in `elevation.discharge` and glaciers in `elevation.mean_balance` are treated like these places. Maps of
+    change, strain, motion, thickness and mass balance mark the unmatched cells in the variable `not_asked`.
+
     Gaps that move are filled with the place's own pattern of flow, scaled to the cells that are valid at that time. A
     cloud over the fast part therefore does not slow the glacier down. The error grows with the misfit of that pattern.
     Cells that are never or rarely valid are left out. If the data carry their mean map, as those of a run do, it tells

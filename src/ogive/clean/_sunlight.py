@@ -97,6 +97,10 @@ def sunlight(velocity: xr.Dataset, ice: Any = None) -> xr.Dataset:
     snow is. Only their significant part is subtracted: nothing where all ice flows in one direction, where the pairs
     lie within one season, or where light has no effect. Pairs of radar images or hillshades stay as they are.
 
+    The fit needs pairs from both sides of a solstice, such as May to September. It assumes the same drift on all the
+    ice, and would remove a real seasonal change of the flow's direction. A run fits it after the filters, on
+    `stable.ice` if that is given, and its report gives the drift of each sensor.
+
     Parameters
     ----------
     velocity : xr.Dataset

@@ -143,6 +143,10 @@ def stable_ground(
     corrected by the other half. Offsets on the ice that exceed the scatter of the ground raise the registration error.
     So the errors of a pair can depend on the other pairs; its velocities never do.
 
+    The calibration aims at 68 % of the residuals within 1 sigma, and 95 % within 1.96 sigma. Only pairs without stable
+    ground are calibrated on the ice, by their motion across the flow. Ground that was found without outlines never
+    lowers the errors that a third-party product states.
+
     Sea ice or a glacier in the mask shows as a second population of vectors. The rigid population nearest to zero is
     taken for the ground if the others lie beyond `max_offset`, or are smaller and twice as far from zero. Otherwise the
     pair stays uncorrected. If all of the mask drifts by less than `max_offset`, only several dates can show it, and a

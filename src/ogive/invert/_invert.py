@@ -138,6 +138,16 @@ def invert(
     A crop without stable ground lacks this second check, so crop the series rather than the pairs.
     Corrected pairs are read once during this call. If some were left out or changed, they first get a new map.
 
+    The level. Where a cell's own mean is more precise than the map, it is shifted only by the ratio of the two
+    variances; no cell counts as more precise than the map is on stable ground. A cell keeps its own level if that
+    differs from the map by over 3 sigma, or if it has under four fifths of the good pairs of the map in `mean`.
+
+    The fit starts from the short pairs: those of up to 50 days, or fewer where the surface decorrelates sooner. Three
+    pairs that agree on a fast summer or winter are kept, whatever other years show. Where many pairs are stuck, the
+    others tend to read too slow as well, so the errors are widened. Where sensors disagree, the one with more pairs has
+    more weight. The time of a fit grows with the square of the number of images that a pair spans; if these are many
+    hundreds, limit the baseline with `Screening(dt_max=)`.
+
     Months, quarters and years begin on their first day, and weeks on Monday; `every="YS-OCT"` gives years from 1
     October. In a window that is cut to the images, a cell needs pairs on three quarters of the days. Acquisitions of
     one satellite within two minutes count as one image, and pairs of the same two images are averaged.
@@ -152,7 +162,8 @@ def invert(
     pairs of each image with their neighbours in time. A period counts as water if its pairs keep scattering by more
     than about 2.5 times their error, and by more than a pixel. It stays ice if its triplets close (misregistered
     images), if enough pairs agree among the outliers, or if the pairs point along the flow (a surge, or understated
-    errors).
+    errors). A cell with fewer than seven pairs is never taken for water. A window with open water for less than half
+    its length gets the mean of its time with ice.
 
     Examples
     --------

@@ -1,4 +1,7 @@
-"""The error that pairs share if they span a jump: an apparent shift between two geometries of the images."""
+"""The error that pairs share if they span a jump: an apparent shift between two geometries of the images.
+
+To find the effect of a jump, "ticoi", ITS_LIVE's formulas and a user's estimators run once more for each kind of jump.
+"""
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace

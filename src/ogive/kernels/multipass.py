@@ -77,6 +77,12 @@ class Multipass(KernelBase):
     current estimate and matched again (Scarano 2002, doi:10.1088/0957-0233/13/1/201). Pairs do not depend on each
     other. With `track(ice=)`, as in runs, a last pass matches margins and narrow glaciers in strips along the flow.
     Where curved stripes dominate outlined ice, it also matches the chips again without them.
+    That works up to a displacement of about 10 px, and smooths the profile of the flow a little more.
+
+    A strip is 68 px long, and shrinks to 34 or 17 px where the speed changes sharply along it. Single pairs have gaps
+    and false matches where the displacement changes by 5 px or more along a strip. On ice too narrow for chips to give
+    a first guess, strips search only about 18 px along the margin. An abrupt end of the ice inside an outline is
+    blurred over about 10 px to each side, and within 3 px of it the errors are too small.
 
     Larger chips are tried below a correlation of 0.4. Their errors are multiplied by 1.3, since haze and shadow do not
     average out as noise does. The error includes 30 % of the displacement that the second match finds. At a sharp

@@ -92,6 +92,33 @@ def open_store(
     `Conventions`, `year_length_days`, `lengths`, `labels` (the variables that ogive treats as coordinates),
     `projection` (the EPSG code of the map along whose axes `vx` and `vy` point), `author` and `url`.
 
+    In `provenance`, `own_pixels` lists the scenes that were matched on coarser pixels than the others. The step
+    `borrow_scenes` has the period that the pairs measure, and the scenes outside it. A series lists the days of its
+    images in `image_dates`. Three attributes of a mean map hold JSON:
+
+    * `map_on_rock` has the number of checked `cells`, their `rms` speed, the share `inside` their intervals before the
+      errors were widened, and the errors `added_x` and `added_y`. Corrected pairs and series carry it, too. A series
+      has its own check as `series_on_rock`.
+    * `image_offsets` has the satellites, times and offsets of the images that stable ground has not corrected.
+    * `paces` has the relative speed of each `outline` from 1 on; `read_pace` makes a table of it. Its `values` and
+      `errors` run from `start` to `end` [days since 1970], in steps that end at multiples of ten days. ogive uses
+      1 + `trust` * (value - 1). With borrowed scenes, it adds the steps in `other_years`: start, end, the images on
+      either side of New Year, the change, and two errors.
+
+    Corrected pairs carry their mean map. Its components are `vx_mean` and `vy_mean`, with 0 in gaps. `glacier`,
+    `still_ground`, `outline`, `pace_gain` and `pace_gain_error` keep their names, and most other variables get the
+    prefix `mean_`. `v_mean_noise`, `pace_share`, `vx_stuck_error` and `vy_stuck_error` are there for `invert`.
+    `mapped_count`, `mapped_vx`, `mapped_vy` and `mapped_error` are the number and the plain means of a cell's vectors.
+    If they no longer agree with the vectors, the map is out of date.
+
+    A series has further variables, which `ogive.areas` needs for its means and their errors:
+
+    * Of the method "adaptive": `quarter_error_ratio` and `year_error_ratio`, the error of a quarter's or a year's mean
+      divided by that of one window; `next_year_correlation` and `far_year_correlation`, between the errors of years.
+    * Of "adaptive" or "annual" with a mean map: `vx_mean`, `vy_mean` and `v_mean_noise`.
+    * With a relative speed: the attribute `paces`, the map's `outline` and `pace_gain`, and the cell's `pace_share` in
+      the flow of that outline.
+
     Corrected pairs and their series state the correlation of their errors in `error_correlation_chip` [m],
     `error_correlation_share` and `error_correlation_range` [m], where there was enough ground or ice to fit it.
 
@@ -154,6 +181,7 @@ def open_velocity(
     """Open velocities lazily: a store written by `write`, the pairs in a run's folder, or another program's product.
 
     A run of version 0.3.0 has its corrections in `corrections.zarr`, beside its pairs; they are applied here.
+    Later runs write that store without offsets, so scripts that apply it themselves still work.
 
     These products are supported: ITS_LIVE cubes, version 2 and 2.2 (Zarr, also by URL, or netCDF); ITS_LIVE image
     pairs, version 1 and 2 (netCDF, one file or a list of files); ITS_LIVE point tables (CSV); cubes in the generic

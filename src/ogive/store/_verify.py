@@ -73,6 +73,18 @@ def verify(path: "str | Path | icechunk.Repository", *, repair: bool = False) ->
     ------
     StoreError
         It is not an ogive store, its ledger is missing, or (with `repair`) another run is writing to it.
+
+    Notes
+    -----
+    To read what is left of a damaged store without recomputing it, repair it and open it with `partial=True`. If the
+    ledger's copy of the metadata is lost too, `write` may ask for `overwrite=True`.
+
+    To restore a store that `append` has extended, repair it, and then write all its pairs with its attributes:
+    `og.write(all_pairs.assign_attrs(og.open_velocity(path, partial=True).attrs), path)`.
+
+    xarray deletes a chunk that you fill with NaN. If no chunk near it has changed, that edit looks like a loss; delete
+    the ledger to read such velocities. The series of a run has no files for squares without any matched cell. These are
+    not lost: every reader gets NaN there, and the flag `not_asked_for`.
     """
     ledger = Ledger(storage_of(path))
     if repair and isinstance(ledger.target, Snapshot):

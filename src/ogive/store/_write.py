@@ -128,6 +128,17 @@ def write(
     Arrays above 1 GB and large image files are sampled, so a small edit can go unnoticed. Remote files are compared by
     name alone. A store that you have appended to counts as another computation.
 
+    The replacement of a finished store is written as `<path>.ogive-next`, and then swapped in. During the swap, other
+    programs find no store. In a folder, it takes four renames. In a bucket, the objects are copied 16 at a time: at
+    50 ms each, a thousand take 3 s. S3 copies them itself; for Google and Azure, they pass through this machine. If the
+    process is killed during the swap, other programs find no store until you repeat the call. The mosaic of a region is
+    renewed in place, and counts as unfinished meanwhile.
+
+    In a bucket, the lock of a store is an object that the writer renews every 5 s. If that fails for 15 s, no more
+    blocks start until the lock is confirmed, or the option `patience` is over. That option also limits the wait after
+    the statuses 429, 502, 503 and 504; Icechunk has its own retries. The credentials of a role are fetched again before
+    they expire, and the file of a profile is read again every minute.
+
     Azure also accepts `abfs://container/...`, `abfss://container@account.dfs.core.windows.net/...` and
     `https://account.blob.core.windows.net/container/...`. Put a SAS token in the variable, not in the URL. It must
     allow read, create, write, delete and list. For a public container, set `AZURE_SKIP_SIGNATURE=true`.

@@ -53,6 +53,11 @@ def find_stable_ground(velocity: xr.Dataset) -> xr.DataArray:
     Ice that moves less than the noise of the matches counts as ground; so can, in a single pair, a uniform ice field
     within those offsets beside a faster stream. Outlines of rock avoid both.
 
+    A run with outlines tests the ground outside them in the same way. It uses all of that ground if nine tenths of it
+    are one group at rest. Otherwise it warns, and takes the group that is at rest and clearly the stiller. If under 100
+    cells remain, it searches as without outlines, right up to the ice. The test misses ice that moves less than three
+    times the scatter of the matches.
+
     Examples
     --------
     >>> from ogive.testing.velocity_cubes import velocity_cube

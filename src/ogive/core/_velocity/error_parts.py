@@ -2,7 +2,7 @@
 
 Datasets store total errors, and beside them the parts that do not average out like noise. Consumers do not name these
 parts. They treat each by what shares it, so a new part takes a row in `PARTS` and a producer that calls `add_part`.
-Fits weight their vectors by what `subtract_parts` leaves. The table in docs/errors.md is made from the rows.
+Fits weight their vectors by what `subtract_parts` leaves. The table in docs/stores.md is made from the rows.
 """
 
 from collections.abc import Container, Iterable, Mapping, Sequence
@@ -182,7 +182,7 @@ STUCK = ErrorPart(
     inside=COMMON,
 )
 PACE = ErrorPart(
-    "Pace",
+    "Relative speed",
     "The [change of speed that a glacier's cells share](mean-map.md#the-relative-speed) is uncertain",
     Sharing.OUTLINE,
     {"series": _MAPS["series"]},
@@ -191,7 +191,7 @@ PACE = ErrorPart(
 )
 ROCK = ErrorPart(
     "Rock",
-    "The mean map reads [false motion on stable ground](#the-check-on-rock); there, this is in the common part",
+    "The mean map shows [false motion on stable ground](errors.md#the-check-on-rock)",
     Sharing.ALL_PAIRS,
     {"series": MAP},
     "{}_rock_error",
@@ -207,7 +207,7 @@ LEVEL = ErrorPart(
 )
 COMMON_LEVEL = ErrorPart(
     "Common level",
-    "The common part of that map's error",
+    "The common part of the mean map's error",
     Sharing.LEVEL,
     {"series": MAP},
     "{}_common_level_error",

@@ -2,6 +2,7 @@
 
 Snow and a low sun shift whole patches of an image. Its pairs then agree with each other, and no fit can tell that from
 flow. Only the rock shows it. So the errors of a result are widened until its own rock lies within them.
+All cells share the added error: it is in the common part of a map's error, and is `vx_rock_error` in a series.
 
 Arrays with a first axis of 2 hold vx and vy [meter/year].
 """
