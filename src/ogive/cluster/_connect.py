@@ -73,6 +73,19 @@ def connect(
     ClusterError
         The scheduler or the Gateway does not respond, rejects the login or the options, or allows fewer workers; a
         cluster or a worker did not start in time; or a package is missing or has another version.
+
+    Notes
+    -----
+    Workers need the client's minor version of Python, and its versions of ogive, numpy, dask, distributed, xarray, zarr
+    and numba. A worker gets no work if it joins later with other versions, or if it cannot see the files. A silent
+    worker is given up after five minutes. The workers' warnings reach your logger `ogive`.
+
+    `dask_gateway.Gateway().cluster_options()` lists the options of your Gateway. A run file with `cluster: gateway`
+    gets the default size of worker. A cluster survives the loss of the user's pod, so operators should set
+    `c.ClusterConfig.idle_timeout`. The dashboard shows up to 1000 remaining blocks as tasks without a worker.
+
+    Keep cubes lazy and priors small, because arrays in memory are sent with every task. Scripts need no
+    `if __name__ == "__main__"`.
     """
     min_workers, max_workers = workers if isinstance(workers, tuple) else (workers, None)
     if (min_workers is not None and min_workers < 1) or (

@@ -207,6 +207,23 @@ def explore(
     OgiveError
         ipywidgets and ipyleaflet are not installed, or the run file is not understood.
 
+    Notes
+    -----
+    On a map, the arrow keys pan, + and - zoom, and Enter clicks. Instead of drawing, you can type the points. Bookmark
+    the page to return to a view. When a setting changes, the results that depend on it are marked as outdated.
+
+    Look shows the median of a series or of pairs until you move the slider. Results for elevation and structure are
+    further layers. Areas uses the store that Look shows, or the series if Look shows the mean map.
+
+    The explorer has these limits:
+
+    * It searches one archive and one area at a time.
+    * A run from an online archive has an image under its map only in the session that computed it.
+    * Reloading the page stops a run, and loses the choices of Areas. It also loses the settings of Scenes to Run,
+      unless a run has finished with them.
+    * The maps of Where, Scenes and Parameters end at 85 degrees of latitude. Runs and Look have no such limit.
+    * A hub's own Voila requests an icon stylesheet from a public server, and works without it.
+
     Examples
     --------
     >>> app = explore()

@@ -2,6 +2,11 @@
 
 Snow and shadows shift a summer's images by a fraction of a pixel, which is as far as slow ice moves in that time.
 Annual pairs divide the shift by a whole year, so a few of them give most of the precision of a long record.
+
+Three scenes are borrowed on each side: the clearest near 25 August, or near 23 February in the south. Each is paired
+with up to three of the run's own scenes, 300 to 430 days away, which adds about 18 pairs. Nothing is borrowed if the
+survey finds ice above 600 m/yr and little slow ice. Nor is it with `stack` or `search.limit`, or if `pairs` has `days`,
+`reference` or `max_per_scene`.
 """
 
 from collections.abc import Collection, Mapping

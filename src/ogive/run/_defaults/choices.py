@@ -1,6 +1,9 @@
 """Settings that a run chooses when its file omits them: the baselines of its pairs, and the kernel's search range.
 
 The choices are saved before the first block is matched, so a resumed or updated run never chooses again.
+
+The `max_shift` of `Multipass` is 192 px, or up to 512 px on fast ice. A fixed `search` is widened to what the pairs
+need: up to 32 px, or up to 64 px for the shortest pair. Stacks of optical scenes take baselines of 5 to 100 days.
 """
 
 import math
@@ -358,6 +361,16 @@ def choose_baselines(
         True if some ice is so slow that it needs annual pairs; None if unknown.
     is_bound : bool
         True if `px_per_day` is only an upper bound, because no ice moved beyond the noise.
+
+    Notes
+    -----
+    Each scene gets this many later partners:
+
+    * 1 to 4 days: two, if the fastest ice moves at least 2 px a day.
+    * 5 to 12, 13 to 25, 26 to 50 and 51 to 100 days: two in each range in which the fastest ice moves at most 64 px.
+      At least two short ranges are used, in case clouds spoil one. The others get one partner if some ice may be slow.
+    * 101 to 299 days, only if no scenes lie a year apart: one, or two if all ice is slow.
+    * 300 to 430 days: three, or one if all ice is fast.
 
     Examples
     --------

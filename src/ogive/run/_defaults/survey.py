@@ -157,6 +157,8 @@ def survey_speed(
 ) -> Survey:
     """Estimate the speed of the ice from up to six short and two annual pairs, on at most 1024 x 1024 px.
 
+    The images are downsampled, so ice that is narrower than 64 px can be missed.
+
     Parameters
     ----------
     items, cube

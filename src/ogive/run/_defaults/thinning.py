@@ -6,6 +6,17 @@ quarters. Pairs are added, the most useful first, until these errors are nearly 
 speed change through the year, so summer pairs alone cannot satisfy it. The model only chooses pairs; no
 stated error comes from it. On fast ice the shortest pairs are all kept, since longer ones may not match at all. Runs
 and regions share this rule.
+
+An orbit is thinned if it has more than 60 pairs in a year. It keeps:
+
+* two pairs of every image;
+* on ice faster than 600 m/yr, the shortest pair of every image, and the next clearer one if that is cloudy;
+* in every month, one pair of 5 to 12 days, and half of the pairs of 13 to 100 days;
+* in every quarter, one pair of 1 to 4 days, and three pairs of each range beyond 100 days;
+* further pairs, until the predicted errors of annual and quarterly means are at most 15 % larger than with all pairs.
+
+Regions also measure when the ice lies under snow. They keep a quarter of the pairs of 13 to 100 days in deep winter,
+and all of them in the months when the snow comes or goes.
 """
 
 import logging

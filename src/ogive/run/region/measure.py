@@ -82,6 +82,34 @@ def measure_region(
     ------
     OgiveError
         The input is wrong, which shows before anything is written; or the cluster, the output or all units fail.
+
+    Notes
+    -----
+    By default, scenes with over 80 % cloud are left out. So is Landsat 7 after April 2022, when it left its paths.
+    Where tiles overlap, each place is measured in the tile that it lies deepest inside. Margins are matched in strips;
+    without strips, glaciers under 500 m wide have no speeds. The filter `fill` does not take `where`.
+
+    In a unit's pairs, `stable_shift_flag` is 1 if the unit's own stable ground gave the correction, 3 if that of a
+    neighbouring unit did, and 2 if it was derived from other pairs. The units' series are not joined into one map, and
+    `plan_region` does not count their cost. Outdated series are deleted.
+
+    The mosaic drops vectors on the outline that stand still beside moving ice; the units' series do not. A noisy cell
+    is smoothed with neighbours up to 4 cells away. Speeds within about 4 px of the outline have large errors. An empty
+    cell has one of these flags:
+
+    * `outside_image`: no scene covers it.
+    * `gap_in_time`: it has no pair in that year.
+    * `too_few_pairs`: no pair matched there.
+    * `random_matches`, `beyond_calving_front`: its matches are random, or it lies in `stable.water`.
+    * `ice_too_narrow`: the ice is under about 7 px wide.
+    * `no_data_or_masked`: its unit has no matches.
+    * `not_computed`: it lies more than 200 m from the ice.
+
+    In the table, `margin_m` is 200, or 0 if fewer than 3 cells lie that far inside the ice. A border with another
+    glacier is no margin. The interior cells share most of `v_error`, so averaging does not reduce it. Where `margin_m`
+    is 0, `v_error` equals `v_whole_error`. `months` has the months in which most interior cells were measured.
+
+    `ogive export` also visits the empty blocks of the mosaic, so for a large range the files in `cogs` are quicker.
     """
     job = _configure(outlines, years, source, output, settings)
     with show_steps("mapping the region", progress), advise_in(MEASURE_REGION):
