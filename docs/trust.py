@@ -23,8 +23,8 @@ from matplotlib.figure import Figure
 from PIL import Image
 
 import ogive as og
+from ogive.core._velocity.map_variables import Remark
 from ogive.core._velocity.speed import with_speed_error
-from ogive.invert._mean_fit.passes import Remark
 from ogive.run import _guide as guide
 
 DOCS = Path(__file__).resolve().parent

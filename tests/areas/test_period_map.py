@@ -9,7 +9,7 @@ import rasterio
 import xarray as xr
 
 import ogive as og
-from ogive.invert._mean_fit.passes import Remark
+from ogive.core._velocity.map_variables import Remark
 from support.changing import BOX, WEST, list_days, make_changing, season
 
 pytestmark = pytest.mark.slow

@@ -7,7 +7,7 @@ import pytest
 import xarray as xr
 
 import ogive as og
-from ogive.invert._mean_fit.passes import Remark
+from ogive.core._velocity.map_variables import Remark
 from support.changing import WEST, list_days, make_changing, season
 
 SPEED = 90.0

@@ -7,8 +7,8 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 import ogive as og
+from ogive.core._velocity.map_variables import Remark
 from ogive.invert import _mean_map
-from ogive.invert._mean_fit.passes import Remark
 from ogive.testing.velocity_cubes import velocity_of
 from support.runs import plain_report
 

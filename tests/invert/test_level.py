@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 import ogive as og
-from ogive.invert._mean_fit.passes import Remark
+from ogive.core._velocity.map_variables import Remark
 from ogive.view._significance import read_errors
 from support.changing import BOX, SHAPE, WEST, list_days, make_changing
 

@@ -12,9 +12,10 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive import flags
+from ogive.core._velocity.map_variables import Remark
 from ogive.errors import GridError, ParameterError
 from ogive.invert import _mean_map
-from ogive.invert._mean_fit.passes import REACH_CELLS, Remark
+from ogive.invert._mean_fit.passes import REACH_CELLS
 from ogive.testing.velocity_cubes import velocity_cube, velocity_of
 from support import long
 

@@ -11,9 +11,9 @@ import xarray as xr
 
 import ogive as og
 from ogive import run
+from ogive.core._velocity.map_variables import Remark
 from ogive.errors import ParameterError
 from ogive.invert import AnnualOptions, _mean_map, _outlines
-from ogive.invert._mean_fit.passes import Remark
 from support.changing import BOX, SHAPE, WEST, list_days, make_changing, season
 
 CELLS = {"y": slice(2, 5), "x": [1, 10]}

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 import ogive as og
-from ogive.invert._mean_fit.passes import Remark
+from ogive.core._velocity.map_variables import Remark
 from ogive.run._answer import _describe_period
 from support.changing import BOX, WEST, list_days, make_changing, season
 

@@ -11,9 +11,8 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 from ogive import flags, grid
+from ogive.core._velocity.map_variables import COARSE_STUCK, Remark
 from ogive.core.provenance import Correction
-from ogive.invert._coarse_pairs import COARSE_STUCK
-from ogive.invert._mean_fit.passes import Remark
 from ogive.run import _guide as guide
 from ogive.run import result
 from ogive.run._answer import _describe_period

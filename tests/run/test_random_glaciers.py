@@ -18,7 +18,7 @@ from scipy import stats
 
 import ogive as og
 from ogive.areas._period_map import map_period
-from ogive.invert._mean_fit.passes import Remark
+from ogive.core._velocity.map_variables import Remark
 from ogive.run._answer import list_histories
 from ogive.run._change import describe_change
 from support import LONG

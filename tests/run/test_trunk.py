@@ -13,7 +13,7 @@ from odc.geo.xr import xr_coords
 
 import ogive as og
 from ogive import flags, run
-from ogive.invert._mean_fit.passes import Remark
+from ogive.core._velocity.map_variables import Remark
 from ogive.run._answer import _describe_trunk
 from ogive.run._html.ice import describe_melange
 from ogive.run._points import choose_points, find_fast_cell

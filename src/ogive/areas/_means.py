@@ -19,13 +19,13 @@ from ..core._attrs import IMAGE_DATES
 from ..core._datasets import standard_input
 from ..core._velocity import not_asked
 from ..core._velocity.correction_column import label_rows
+from ..core._velocity.map_variables import Remark
 from ..core._velocity.median_map import time_dimension
 from ..core.grid import geobox_of
 from ..cube._inventory import select_surveys
 from ..cube.masks import as_shapes
 from ..cube.places import OUTSIDE, read_places
 from ..errors import MaskError, ParameterError, enough_memory, join_names
-from ..invert._mean_fit.passes import Remark
 from ..scenes._places.labels import ID_COLUMNS, NAME_COLUMNS, find_columns
 from ._average import AT_ONCE, Columns, Place, extend_to_place, find_seen_cells
 from ._footprint import Footprint, footprint

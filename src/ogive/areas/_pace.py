@@ -10,7 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ..core._velocity.error_parts import Sharing, find_parts, read_parts
-from ..invert._outlines import OUTLINE
+from ..core._velocity.map_variables import OUTLINE
 from ..invert._pace.outputs import SHARE
 from ._source import Times
 

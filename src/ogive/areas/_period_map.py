@@ -18,10 +18,10 @@ from ..core._attrs import ESTIMATOR, MEAN_OF_WINDOWS
 from ..core._datasets.variables import DATES
 from ..core._runtime.words import format_percent
 from ..core._velocity.corrections import read_findings
+from ..core._velocity.map_variables import MAP_VARIABLES, Remark
 from ..invert import invert
 from ..invert._end_windows import quiet_windows
-from ..invert._map_dataset import VARIABLES as MAP_VARIABLES
-from ..invert._mean_fit.passes import MIN_ANNUAL_MONTHS, Remark
+from ..invert._mean_fit.passes import MIN_ANNUAL_MONTHS
 from ..invert._series import COMMON
 from ._by_cell import reduce_cells
 from ._periods import Period, mean_errors, period_text
@@ -125,7 +125,7 @@ def _average_windows(series: xr.Dataset, bounds: Dates) -> xr.Dataset:
         share = format_percent(float(np.median(seen[has_value])))
         text = "when: a typical cell has values on only %s of the days of %s, and shows the mean of these"
         log.warning(text, share, period_text(list(bounds)))
-    mean["quality"] = ("y", "x"), quality, {**MAP_VARIABLES["quality"], "grid_mapping": "mapping"}
+    mean["quality"] = ("y", "x"), quality, {**MAP_VARIABLES["quality"].attrs, "grid_mapping": "mapping"}
     maps = {name: np.where(has_value, values, np.nan) for name, values in zip(_VELOCITIES, velocities, strict=True)}
     if not source.has_errors:
         maps = {name: maps[name] for name in ("vx", "vy", "v")}

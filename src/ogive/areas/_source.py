@@ -19,7 +19,7 @@ from ..core._advice import advise
 from ..core._columns import widen_chunks
 from ..core._velocity import not_asked
 from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated
-from ..core._velocity.corrections import GLACIER, MEAN_FLOW
+from ..core._velocity.corrections import MEAN_FLOW
 from ..core._velocity.error_parts import (
     COMMON,
     COMMON_LEVEL,
@@ -31,12 +31,12 @@ from ..core._velocity.error_parts import (
     limit_parts,
     read_parts,
 )
+from ..core._velocity.map_variables import GLACIER, OUTLINE, Remark
 from ..core._velocity.median_map import time_dimension
 from ..core._velocity.vector_errors import registration_error, total_error
 from ..errors import ParameterError
 from ..invert._calendar import MONTH_DAYS
-from ..invert._mean_fit.passes import RIM, Remark
-from ..invert._outlines import OUTLINE
+from ..invert._mean_fit.passes import RIM
 from ..invert._pace.outputs import SHARE
 from ..invert._pairs import to_epoch_days
 from ..invert._series_fit.results import PERIODS

@@ -2,6 +2,7 @@
 
 import json
 import zlib
+from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
@@ -21,8 +22,6 @@ from ..core._runtime.quiet import suppress_log
 from ..core._velocity import corrections
 from ..core._velocity.baselines import SCREENED, is_screened
 from ..core._velocity.corrections import (
-    GAIN_ERROR,
-    GLACIER,
     IMAGE_OFFSETS,
     IS_STUCK,
     MEAN_FLOW,
@@ -32,17 +31,16 @@ from ..core._velocity.corrections import (
     has_raw_paths,
 )
 from ..core._velocity.error_parts import OFFSETS, STUCK, find_parts, read_parts
+from ..core._velocity.map_variables import COARSE_STUCK, GAIN_ERROR, GLACIER, MAP_VARIABLES, OUTLINE
 from ..core._velocity.path import measure_gradient
 from ..core._velocity.period import read_period
 from ..core._velocity.rock_check import MAP_CHECK, STILL_GROUND, read_check
 from ..errors import GridError, ParameterError
 from ._carried_map import COPIED_ATTRIBUTES, copy_layers
-from ._coarse_pairs import COARSE_STUCK, find_coarse_long
+from ._coarse_pairs import find_coarse_long
 from ._from_mean import FLOW_VARIABLES, read_own_error, spans_pairs
 from ._image_offsets import find_offsets, state_registration
-from ._map_dataset import ALL_VARIABLES
 from ._mean_map import mean_map, summarize_findings
-from ._outlines import OUTLINE
 from ._pace import outputs as pace_outputs
 from ._pace.curve import Pace, read_paces, tabulate_changes
 from ._pairs import read_pair_fields
@@ -62,9 +60,9 @@ _MIN_STUCK_FRACTION = 0.01
 """The error from pairs stuck at zero is set to 0 below this fraction of the map's total error."""
 _STRAY_STUCK_SHARE = 0.25
 """The ratio of stuck to good pairs at which a cell's weight in the mean of its glacier, `pace_share`, falls to 0."""
-_ATTRIBUTES = {
+_ATTRIBUTES: dict[str, Mapping[str, Any]] = {
     **{name: variable[2] for name, variable in (pace_outputs.VARIABLES | FLOW_VARIABLES).items()},
-    **ALL_VARIABLES,
+    **{name: row.attrs for name, row in MAP_VARIABLES.items()},
     **COPIED_ATTRIBUTES,
     IS_STUCK: {"long_name": "1 where a long pair matched relief which stays in place"},
 }
@@ -208,10 +206,7 @@ def _find_corrections(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
     if is_coarse_stuck.any():
         is_coarse_vector = velocity.variables["vx"].notnull() & find_coarse_long(velocity)
         is_stuck |= is_coarse_vector & xr.Variable(("y", "x"), is_coarse_stuck)
-    if GLACIER in maps:
-        layers[GLACIER] = maps[GLACIER].astype(np.uint16)
-    if STILL_GROUND in maps:
-        layers[STILL_GROUND] = maps[STILL_GROUND].astype(np.uint8)
+    layers |= {name: MAP_VARIABLES[name].cast(maps[name]) for name in (GLACIER, STILL_GROUND) if name in maps}
     variables = {name: xr.Variable(("y", "x"), values) for name, values in layers.items()}
     variables[IS_STUCK] = is_stuck.astype(np.uint8).transpose(*velocity["vx"].dims)
     for name, variable in variables.items():
@@ -257,7 +252,7 @@ def _read_maps(velocity: xr.Dataset, mean: xr.Dataset) -> Layers:
         raise ParameterError("mean", rule="needs the maps vx, vy and stuck_count", value=list(mean), fix=fix)
     if not all(np.isin(velocity[axis].values, mean[axis].values).all() for axis in ("y", "x")):
         raise GridError("mean", rule="must hold every cell of the velocity", value=dict(mean.sizes), fix=fix)
-    names = [name for name in ALL_VARIABLES if name in mean and mean[name].ndim == 2]
+    names = [name for name in MAP_VARIABLES if name in mean and mean[name].ndim == 2]
     maps = mean[names].sel(y=velocity["y"].values, x=velocity["x"].values).transpose("y", "x").compute()
     return {name: np.ascontiguousarray(maps[name].values) for name in names}
 

@@ -17,10 +17,8 @@ from .. import flags
 from ..core._velocity import rock_check
 from ..core._velocity.corrections import (
     CELL_SUMMARY,
+    COPIED,
     FOR_LEVEL,
-    FOR_WHOLE_MAP,
-    GAIN_ERROR,
-    GLACIER,
     LAYERS,
     MEAN,
     MEAN_QUALITY,
@@ -28,27 +26,22 @@ from ..core._velocity.corrections import (
     summarize_cells,
 )
 from ..core._velocity.error_parts import COMMON, STUCK
+from ..core._velocity.map_variables import (
+    COARSE_STUCK,
+    GAIN_ERROR,
+    GLACIER,
+    MAP_VARIABLES,
+    OUTLINE,
+    Copied,
+    Remark,
+    list_copied,
+)
 from ..core._velocity.rock_check import STILL_GROUND, RockCheck
-from ._coarse_pairs import COARSE_STUCK
-from ._map_dataset import ALL_VARIABLES, read_map_coordinates
-from ._mean_fit.passes import Remark, Variables
-from ._outlines import OUTLINE
+from ._map_dataset import read_map_coordinates
+from ._mean_fit.passes import Variables
 
 Mask = NDArray[np.bool_]
 
-_COPIED = (*FOR_LEVEL, "quality", *FOR_WHOLE_MAP)
-_INTEGERS = {
-    "count": np.uint32,
-    "stuck_count": np.uint32,
-    "months": np.uint16,
-    "flag": np.uint16,
-    "quality": np.uint8,
-    OUTLINE: np.uint16,
-    GLACIER: np.uint16,
-    STILL_GROUND: np.uint8,
-    COARSE_STUCK: np.uint8,
-}
-"""The variables of a map that are not float32, and their types."""
 _COUNT = "mapped_count"
 _RELATIVE_ROUNDING = 1e-5
 _ABSOLUTE_ROUNDING = 1e-3
@@ -57,22 +50,23 @@ _ABSOLUTE_ROUNDING = 1e-3
 
 def _describe_copy(name: str) -> dict[str, Any]:
     """Return the attributes of a copied variable. It gets no standard name, which belongs to that of the pairs."""
-    attrs = ALL_VARIABLES[name]
+    attrs = MAP_VARIABLES[name].attrs
     kept = {key: value for key, value in attrs.items() if key == "units" or key.startswith("flag_")}
     return {**kept, "long_name": f"{name} of the mean map"}
 
 
-COPIED_ATTRIBUTES = {MEAN.format(name): _describe_copy(name) for name in _COPIED}
+COPIED_ATTRIBUTES = {MEAN.format(name): _describe_copy(name) for name in COPIED}
 
 
 def copy_layers(maps: Mapping[str, NDArray[Any]], *, has_level: bool, is_whole: bool) -> Variables:
     """Return the variables of a map that pairs carry unchanged, under the names that they have there."""
-    names = ["quality"]
-    if has_level and set(FOR_LEVEL) <= set(maps):
+    names = list_copied(Copied.ALWAYS)
+    if has_level and _select_required(FOR_LEVEL) <= set(maps):
         names += FOR_LEVEL
-        if is_whole and set(FOR_WHOLE_MAP) <= {*maps, COARSE_STUCK}:
-            names += FOR_WHOLE_MAP
-    return {MEAN.format(name): _restore_type(name, maps[name]) for name in names if name in maps}
+        others = list_copied(Copied.FOR_WHOLE_MAP)
+        if is_whole and _select_required(others) <= set(maps):
+            names += others
+    return {MEAN.format(name): MAP_VARIABLES[name].cast(maps[name]) for name in names if name in maps}
 
 
 def read_carried_ice(velocity: xr.Dataset) -> xr.DataArray | None:
@@ -95,7 +89,7 @@ def is_map_outdated(velocity: xr.Dataset) -> bool:
 
 def read_carried_map(velocity: xr.Dataset, glacier: NDArray[np.intp] | None) -> Variables | None:
     """Return the variables of the map that pairs carry; None unless it is that of their vectors and these outlines."""
-    copies = [MEAN.format(name) for name in _COPIED if name != COARSE_STUCK]
+    copies = [MEAN.format(name) for name in _select_required(COPIED)]
     if not {"vx_mean", "vy_mean", *copies, *CELL_SUMMARY} <= set(velocity):
         return None
     layers = _read_layers(velocity, LAYERS)
@@ -104,11 +98,11 @@ def read_carried_map(velocity: xr.Dataset, glacier: NDArray[np.intp] | None) -> 
     is_emptied = _find_emptied(velocity)
     if is_emptied is None:
         return None
-    maps = {name: layers[MEAN.format(name)] for name in _COPIED if MEAN.format(name) in layers}
+    maps = {name: layers[MEAN.format(name)] for name in COPIED if MEAN.format(name) in layers}
     maps |= {name: layers[name] for name in (GLACIER, STILL_GROUND) if name in layers}
     maps |= {name: layers.get(name, np.zeros_like(maps["v"])) for name in (OUTLINE, "pace_gain", GAIN_ERROR)}
     maps |= {"vx": layers["vx_mean"], "vy": layers["vy_mean"]}
-    maps = {name: _restore_type(name, values) for name, values in maps.items()}
+    maps = {name: MAP_VARIABLES[name].cast(values) for name, values in maps.items()}  # `where` makes floats of integers
 
     # A cell whose vectors were all stuck has the value of its neighbours. Whether a user has masked it cannot be seen,
     # so it keeps that value only while no other cell is masked.
@@ -145,7 +139,8 @@ def inherit_doubts(maps: Variables, velocity: xr.Dataset, check: RockCheck | Non
         for name, error in zip(COMMON.variables, added, strict=True):
             maps[name] = np.hypot(maps[name], error).astype(np.float32)
     if MEAN_QUALITY in layers:
-        marks = _restore_type("quality", layers[MEAN_QUALITY]) & np.uint8(Remark.MAYBE_STUCK | Remark.CONTRADICTED)
+        quality = MAP_VARIABLES["quality"].cast(layers[MEAN_QUALITY])
+        marks = quality & np.uint8(Remark.MAYBE_STUCK | Remark.CONTRADICTED)
         maps["quality"] |= marks * has_value
     return check
 
@@ -191,15 +186,13 @@ def _read_layers(dataset: xr.Dataset, names: Iterable[str]) -> Variables:
     return {str(name): layer.transpose("y", "x").values for name, layer in layers.items()}
 
 
-def _restore_type(name: str, values: NDArray[Any]) -> NDArray[Any]:
-    """Return a copy of a map's variable with its own type. `where` makes floats of integers."""
-    if name in _INTEGERS:
-        return np.asarray(np.nan_to_num(values).astype(_INTEGERS[name]))
-    return values.astype(np.float32)
+def _select_required(names: Iterable[str]) -> set[str]:
+    """Return those of these variables that every complete map has."""
+    return {name for name in names if not MAP_VARIABLES[name].is_optional}
 
 
 def _clear_cells(maps: Variables, is_gap: Mask) -> None:
     """Remove the values of these cells; a flag that already explains the gap stays. Changes `maps`."""
     for name in maps.keys() - {"flag", GLACIER, COARSE_STUCK}:
-        maps[name][is_gap] = 0 if name in _INTEGERS else np.nan
+        maps[name][is_gap] = MAP_VARIABLES[name].fill_value
     maps["flag"][is_gap & ~flags.invalid(maps["flag"])] = flags.TOO_FEW_PAIRS

@@ -11,9 +11,6 @@ from numpy.typing import NDArray
 from ..core import grid, provenance
 from ._priors import MAP_SHORT_YEARS
 
-COARSE_STUCK = "coarse_stuck"
-"""Variable of a mean map of several pixel sizes: 1 where the long pairs of the coarser ones were left out."""
-STUCK_ATTRIBUTES = {"long_name": "1 where long pairs of coarser pixels read slower than finer ones, and were left out"}
 _MIN_MOTION_SIGMAS = 2.0
 """A cell is tested only if its speed in the finest sensor's map exceeds this many sigmas."""
 _MIN_SPEED_FRACTION = 0.75

@@ -10,23 +10,13 @@ from numpy.typing import NDArray
 
 from ..core import grid, provenance
 from ..core._advice import advise
-from ..core._velocity.corrections import (
-    FOR_LEVEL,
-    GAIN_ERROR,
-    GLACIER,
-    MEAN,
-    MEAN_FLOW,
-    MEAN_QUALITY,
-    PACE_LAYERS,
-    read_findings,
-)
+from ..core._velocity.corrections import FOR_LEVEL, MEAN, MEAN_FLOW, MEAN_QUALITY, PACE_LAYERS, read_findings
 from ..core._velocity.error_parts import OFFSETS, STUCK, subtract_parts
+from ..core._velocity.map_variables import GAIN_ERROR, GLACIER, MAP_VARIABLES, OUTLINE, Remark
 from ..core._velocity.rock_check import read_check
 from ._level import ROCK_SCATTER, MapLevels, limit_error_ratios, read_levels
-from ._map_dataset import ALL_VARIABLES as MAP_VARIABLES
-from ._mean_fit.passes import Remark
 from ._observations import Real, Variable
-from ._outlines import MIN_CELLS, OUTLINE
+from ._outlines import MIN_CELLS
 from ._pace import outputs as pace_outputs
 from ._pace.cells import PacedCells
 from ._pace.curve import Pace, read_paces
@@ -41,8 +31,8 @@ FLOW_VARIABLES = {
     **{f"{name}_mean": pixel_variable("meter/year", f"{name} of the mean map; 0 = none") for name in ("vx", "vy")},
     "v_mean_noise": pixel_variable("meter/year", "part of the mean map's errors that varies between cells, 1 sigma"),
 }
-_QUALITY = Variable("", np.uint8, {**MAP_VARIABLES["quality"], "grid_mapping": "mapping"})
-_GLACIER = Variable("", np.uint16, {**MAP_VARIABLES[GLACIER], "grid_mapping": "mapping"})
+_QUALITY = Variable("", np.uint8, {**MAP_VARIABLES["quality"].attrs, "grid_mapping": "mapping"})
+_GLACIER = Variable("", np.uint16, {**MAP_VARIABLES[GLACIER].attrs, "grid_mapping": "mapping"})
 _INPUT_NAMES = {"vx_mean": "flow_x", "vy_mean": "flow_y", "v_mean_noise": "flow_noise", "pace_gain": "gain"}
 """The layers that have another name among the inputs of a block. Pickled tasks of earlier releases hold these names."""
 _MIN_PAIRS_FOR_OFFSETS = 3

@@ -26,14 +26,15 @@ from ..core._inputs.arguments import accepts_text
 from ..core._runtime.cores import use_cores
 from ..core._velocity import not_asked
 from ..core._velocity.baselines import has_vector_flags, is_screened
-from ..core._velocity.corrections import GLACIER, OFFSET, PACES, drop_vectors, has_raw_paths, read_findings
+from ..core._velocity.corrections import OFFSET, PACES, drop_vectors, has_raw_paths, read_findings
 from ..core._velocity.error_parts import REGISTRATION
+from ..core._velocity.map_variables import COARSE_STUCK, GLACIER, MAP_VARIABLES, OUTLINE, fill_gaps
 from ..core._velocity.period import read_period
 from ..core._velocity.rock_check import MAP_CHECK, STABLE_GROUND
 from ..core._velocity.vector_errors import total_error
 from ..errors import ParameterError, enough_memory
 from ._carried_map import inherit_doubts, read_carried_ice, read_carried_map
-from ._coarse_pairs import COARSE_STUCK, find_coarse_long, find_stuck_cells
+from ._coarse_pairs import find_coarse_long, find_stuck_cells
 from ._image_offsets import describe_offsets, find_offsets, find_uncorrected, read_common_error
 from ._map_dataset import build_map, choose_correlation, label_map
 from ._map_tasks import fit_blocks
@@ -45,7 +46,7 @@ from ._mean_fit.patterns import choose_rock_cells, estimate_patterns
 from ._mean_fit.period import restrict_to_period
 from ._mean_fit.shared import Sample, estimate_shared, renumber
 from ._on_rock import check_and_widen_map
-from ._outlines import MIN_CELLS, OUTLINE, draw_sample, number_outlines
+from ._outlines import MIN_CELLS, draw_sample, number_outlines
 from ._pace.curve import Pace, describe_paces, read_paces
 from ._pairs import read_pair_fields, split_pair_errors, to_epoch_days
 from ._smoothing import read_smoothing
@@ -274,7 +275,7 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
         layers = _collect_layers(add_error_parts(columns, warn=False))
     fit = partial(fit_blocks, order=order, fitter=fitter, in_columns=in_columns)
     maps = _estimate_in_strips(layers, survey.n_vectors > 0, fit, ground)
-    maps[OUTLINE] = np.where(np.isfinite(maps["v"]), outline, 0).astype(np.uint16)
+    maps |= fill_gaps({OUTLINE: outline}, np.isfinite(maps["v"]))
     _mark_gaps(maps, survey)
 
     # 3. The stable ground shows whether the errors are large enough.
@@ -296,8 +297,8 @@ def _mark_gaps(maps: Variables, survey: _Survey) -> None:
     # Cells that were not asked for, and water beyond a front, borrow nothing from their neighbours.
     is_water = (survey.gap_flag == flags.BEYOND_FRONT) & (survey.n_vectors == 0)
     is_excluded = (survey.gap_flag == flags.NOT_ASKED) | is_water
-    for values in maps.values():
-        values[is_excluded] = np.nan if values.dtype.kind == "f" else 0
+    for name, values in maps.items():
+        values[is_excluded] = MAP_VARIABLES[name].fill_value
     has_better_reason = (maps["flag"] == flags.TOO_FEW_PAIRS) & (survey.gap_flag != 0)
     maps["flag"] = np.where(is_excluded | has_better_reason, survey.gap_flag, maps["flag"])
 

@@ -18,7 +18,6 @@ from ..cube import masks
 from ._observations import Method, Observations, Screening
 from ._series import Outputs, pixel_variable
 
-STILL_ATTRIBUTES = {"long_name": "1 on the stable ground on which the errors were checked"}
 _COMPONENTS = ("vx", "vy")
 _SAMPLE_CELLS = 400
 """The number of cells on which a series is checked. They give a coverage of 95 % to about 1 %."""

@@ -10,10 +10,9 @@ from scipy import ndimage
 from ..clean._masks import read_mask
 from ..core import grid
 from ..core._advice import advise
+from ..core._velocity.map_variables import OUTLINE
 from ..cube import masks
 
-OUTLINE = "outline"
-"""The variable that numbers the outlines. As a coordinate of a mask, it parts glaciers that touch."""
 _SAMPLE_VECTORS, _MIN_SAMPLE_CELLS, _MAX_SAMPLE_CELLS = 2**18, 100, 2000
 """The target number of vectors, and the limits on the number of cells, in the sample from which image offsets are
 fitted. If only one outline gets a pace, its sample has the same size."""

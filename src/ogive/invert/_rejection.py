@@ -17,9 +17,9 @@ from .. import flags
 from ..core._chunks import merge_time_chunks
 from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated
 from ..core._velocity.corrections import MEAN
+from ..core._velocity.map_variables import OUTLINE
 from ..core._velocity.median_map import median_valid
 from ._mean_fit.model import ACROSS_FRACTION
-from ._outlines import OUTLINE
 from ._pace.curve import read_paces, tabulate_changes
 from ._pairs import read_pair_fields
 from ._screen import read_weighting_errors

@@ -10,12 +10,11 @@ from ..core._attrs import ESTIMATOR
 from ..core._datasets import standard_input
 from ..core._datasets.when import When, read_spans
 from ..core._velocity.baselines import read_stated_errors
-from ..core._velocity.corrections import GLACIER
+from ..core._velocity.map_variables import GLACIER, Remark
 from ..core._velocity.median_map import time_dimension
 from ..core.ground import LENGTHS
 from ..errors import ParameterError
 from ._map_dataset import choose_correlation, label_map, read_map_coordinates
-from ._mean_fit.passes import Remark
 
 _VARIABLES = ("vx", "vy", "v", "vx_error", "vy_error", "v_error", "count", "flag", "quality", GLACIER)
 _ATTRIBUTES = (LENGTHS, "projection", ESTIMATOR, "method", "parameters")

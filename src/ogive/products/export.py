@@ -28,6 +28,7 @@ from ..core._files import expand_home
 from ..core._runtime.words import format_count
 from ..core._storage.saving import saving
 from ..core._velocity import not_asked
+from ..core._velocity.map_variables import MAP_VARIABLES
 from ..core._velocity.median_map import locate as locate
 from ..core._velocity.median_map import map_at as map_at
 from ..core._velocity.median_map import time_dimension as time_dimension
@@ -37,7 +38,6 @@ from ..formats import _itslive, _ticoi_layout
 from ..formats._own_rasters import PERIOD
 from ..formats._point_tables import describe_table
 from ..invert._apply_map import average_pairs
-from ..invert._map_dataset import VARIABLES as MAP_VARIABLES
 from ..store._schema import add_derived, itslive_attributes
 from . import _netcdf
 from ._gis import write_bands, write_map, write_points
@@ -127,7 +127,8 @@ def to_geotiff(
     if any(re.match(r"d?v[xy]|d[xy]|e[xy]{2}", name) for name in names):
         check_directions(dataset, "dataset")
     target = _saving(dataset, path, overwrite, clip)
-    if not all_dates and all(name in MAP_VARIABLES or name not in dataset for name in names):
+    in_every_map = {name for name, row in MAP_VARIABLES.items() if not row.is_optional}
+    if not all_dates and all(name in in_every_map or name not in dataset for name in names):
         dataset = average_pairs(dataset, when)
     tags = _tags(dataset, when) | _period(dataset, when)
     tags[ESTIMATOR] = describe_estimator(dataset, when, all_dates=all_dates)

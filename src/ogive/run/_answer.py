@@ -21,9 +21,9 @@ from ..areas._means import MAYBE_STUCK_NOTE, MIN_COVER
 from ..core import grid, ground, provenance
 from ..core._runtime.quiet import suppress_log
 from ..core._runtime.words import format_count, format_percent
+from ..core._velocity.map_variables import Remark
 from ..cube import masks
 from ..cube._bands import PREFIX
-from ..invert._mean_fit.passes import Remark
 from ..scenes._places.outlines import keep_polygons
 from ..scenes.gazetteer import whereabouts
 from ..track.ladder import describe_baselines

@@ -13,7 +13,7 @@ import xarray as xr
 
 from .. import flags
 from ..core import grid, ground
-from ..invert._mean_fit.passes import Remark
+from ..core._velocity.map_variables import Remark
 from ..scenes._places.known import KnownGlacier, find_outlet
 from ..view._significance import find_significant
 from ._steps.extent import trace_water

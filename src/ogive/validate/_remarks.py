@@ -1,6 +1,6 @@
 """The sentences in which `why` explains the bits of `quality`."""
 
-from ..invert._mean_fit.passes import Remark
+from ..core._velocity.map_variables import Remark
 from ..products.regional.layout import describe_months
 
 

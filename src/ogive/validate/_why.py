@@ -19,7 +19,7 @@ from ..core._inputs.off_map import suggest_coordinate_fix
 from ..core._runtime.words import format_count
 from ..core._velocity import not_asked
 from ..core._velocity.baselines import baselines_of, find_decorrelated_pairs
-from ..core._velocity.corrections import GLACIER
+from ..core._velocity.map_variables import GLACIER
 from ..cube.places import read_point
 from ..errors import ParameterError
 from ..invert import screening

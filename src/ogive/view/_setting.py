@@ -15,7 +15,7 @@ from rasterio.features import geometry_mask
 from ..core import grid, provenance
 from ..core._advice import advise
 from ..core._velocity import not_asked
-from ..core._velocity.corrections import GLACIER
+from ..core._velocity.map_variables import GLACIER
 from ..core._velocity.rock_check import STILL_GROUND
 from ..cube.masks import as_shapes
 from ..cube.places import read_places

@@ -21,7 +21,7 @@ from odc.geo.geobox import GeoBox
 from ..core import grid, provenance
 from ..core._affine import apply_affine
 from ..core._datasets import When, check_directions, standard_input
-from ..core._velocity.corrections import GLACIER
+from ..core._velocity.map_variables import GLACIER
 from ..core._velocity.median_map import map_at
 from ..core._velocity.speed import with_speed_error
 from ..errors import ParameterError

@@ -17,6 +17,7 @@ from .._attrs import RATE, make_variable
 from ..provenance import MAP_STEP
 from .baselines import SCREENED
 from .error_parts import OFFSETS, REGISTRATION, STUCK, subtract_parts
+from .map_variables import GAIN_ERROR, GLACIER, Copied, list_copied
 from .path import move_to_start
 from .rock_check import MAP_CHECK, STILL_GROUND
 from .vector_errors import total_error
@@ -37,28 +38,14 @@ IS_STUCK = "stuck"
 """On (mid_date, y, x): 1 where a vector was removed, because it had matched relief that stays in place."""
 PATH_GRADIENT = "path_gradient"
 """On (y, x), only in corrections: `path.Gradient.value`. Its attribute `cell` is the side of the map's cells [m]."""
-GLACIER = "glacier"
-"""The variable that numbers the outlines of the ice from 1 on, the largest first."""
 MEAN_FLOW = ("vx_mean", "vy_mean", "v_mean_noise")
 PACE_LAYERS = ("outline", "pace_gain", "pace_share")
-GAIN_ERROR = "pace_gain_error"
 MEAN = "mean_{}"
 """The name in corrected pairs of a variable that is copied from their map."""
-FOR_LEVEL = ("vx_error", "vy_error", "vx_common_error", "vy_common_error", "count")
+FOR_LEVEL = list_copied(Copied.FOR_LEVEL)
 """The variables of a map with which a series takes its level from it."""
-FOR_WHOLE_MAP = (
-    "v",
-    "v_error",
-    "vx_smoothing_error",
-    "vy_smoothing_error",
-    *STUCK.variables,
-    "stuck_count",
-    "short_days",
-    "months",
-    "flag",
-    "coarse_stuck",
-)
-"""The variables of a map that no series needs. Pairs carry them only if the map was fitted to just these pairs."""
+COPIED = list_copied(Copied.FOR_LEVEL, Copied.FOR_WHOLE_MAP, Copied.ALWAYS)
+"""All variables of a map of which corrected pairs may have a copy."""
 MEAN_QUALITY = MEAN.format("quality")
 CELL_SUMMARY = {
     "mapped_count": {"units": "1", "long_name": "number of the cell's vectors when the mean map was applied"},
@@ -72,8 +59,7 @@ LAYERS = (
     *PACE_LAYERS,
     GAIN_ERROR,
     *STUCK.variables,
-    *(MEAN.format(name) for name in (*FOR_LEVEL, *FOR_WHOLE_MAP)),
-    MEAN_QUALITY,
+    *(MEAN.format(name) for name in COPIED),
     GLACIER,
     STILL_GROUND,
     *CELL_SUMMARY,

@@ -1,6 +1,5 @@
 """The two passes that make the mean map: one over the short pairs, and one over all."""
 
-from enum import IntEnum
 from typing import Any, NamedTuple, Protocol
 
 import numpy as np
@@ -9,7 +8,7 @@ from numpy.typing import NDArray
 from ... import flags
 from ...clean._correlation import Correlation
 from ...core._runtime.tasks import compute_calls, cut_evenly
-from ...core._velocity.corrections import GAIN_ERROR
+from ...core._velocity.map_variables import GAIN_ERROR, Remark, fill_gaps
 from ...core._velocity.path import PATH_CELLS, measure_gradient, measure_path_error, move_to_start
 from ...core._velocity.rock_check import widen_errors
 from ...core._velocity.speed import speed
@@ -70,19 +69,6 @@ _TASK_VECTORS = 2**15
 _PULL_VARIANCES = 4.0
 """The squared distance, in variances, beyond which a smoothed velocity contradicts the cell's own short pairs. Noise
 alone exceeds it in one cell of seven."""
-
-
-class Remark(IntEnum):
-    """The bits of a mean map's variable `quality`. The mosaic of a region uses these bits and further ones."""
-
-    SEASONAL = 1
-    """The good pairs cover only the `months` of a season."""
-    MAYBE_STUCK = 32
-    """Long pairs show no motion, and the short ones do not confirm that: it may be relief that stays in place."""
-    SOME_YEARS = 64
-    """The good pairs leave out months or years, and the glacier's pace does not tell how fast the ice was then."""
-    CONTRADICTED = 128
-    """The value is far from what the cell's own shortest pairs agree on. Its error covers both."""
 
 
 class PeriodErrors(NamedTuple):
@@ -223,12 +209,10 @@ def estimate_map(fit_map: FitMap, ground: Ground) -> Variables:
     if ground.period_errors:
         variables |= _add_period_errors(variables, gain, outline, ground)
     has_pace = np.isfinite(variables["v"]) & (outline > 0)
-    variables["pace_gain"] = np.where(has_pace, gain, np.nan).astype(np.float32)
     # Without trust in the pace no gain is estimated, and the pace's error applies as it is.
     trust = np.array([0.0, *(pace.trust for pace in ground.paces)])[outline]
     gain_error = trust * np.sqrt(np.fmin(fits["gain_variance"], priors["gain_variance"]))
-    variables[GAIN_ERROR] = np.where(has_pace, gain_error, np.nan).astype(np.float32)
-    return variables
+    return variables | fill_gaps({"pace_gain": gain, GAIN_ERROR: gain_error}, has_pace)
 
 
 def _add_period_errors(variables: Variables, gain: Float, outline: Indices, ground: Ground) -> Variables:
@@ -343,17 +327,18 @@ def _collect_velocities(pooled: Pooled, hidden: Hidden, has_value: Mask, ground:
         maps[f"{name}_smoothing_error"] = np.sqrt(variances.smoothing[axis])
         maps[f"{name}_stuck_error"] = np.sqrt(stuck_variance[axis])
     maps["v"], maps["v_error"] = speed(maps["vx"], maps["vy"], maps["vx_error"], maps["vy_error"])
-    return {name: np.where(has_value, values, np.nan).astype(np.float32) for name, values in maps.items()}
+    return fill_gaps(maps, has_value)
 
 
 def _collect_counts(fits: Fits, has_value: Mask) -> Variables:
     """Return the numbers of good and of stuck pairs, the limit of the short ones, and the months of the good ones."""
-    return {
-        "count": np.where(has_value, fits["n_good"], 0).astype(np.uint32),
-        "stuck_count": np.where(has_value, fits["n_stuck"], 0).astype(np.uint32),
-        "short_days": np.where(has_value, fits["short_years"] * YEAR_DAYS, np.nan).astype(np.float32),
-        "months": np.where(has_value, read_months(fits), 0).astype(np.uint16),
+    maps: Variables = {
+        "count": fits["n_good"],
+        "stuck_count": fits["n_stuck"],
+        "short_days": fits["short_years"] * YEAR_DAYS,
+        "months": read_months(fits),
     }
+    return fill_gaps(maps, has_value)
 
 
 def _collect_flags(fits: Fits, has_value: Mask) -> NDArray[np.uint16]:

@@ -6,9 +6,8 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from ...core._velocity.corrections import GAIN_ERROR
 from ...core._velocity.error_parts import PACE
-from .._outlines import OUTLINE
+from ...core._velocity.map_variables import GAIN_ERROR, OUTLINE
 from .._series import Outputs, pixel_variable, window_variable
 from .cells import PacedCells
 from .curve import Pace

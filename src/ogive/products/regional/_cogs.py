@@ -17,6 +17,7 @@ from ... import flags
 from ...core._attrs import ESTIMATOR
 from ...core._storage import storage_of
 from ...core._storage.objects import Storage
+from ...core._velocity.map_variables import MAP_VARIABLES
 from ...formats._own_rasters import PERIOD
 from .._layers import ANNUAL_MEANS
 from ._store import MosaicStore
@@ -28,10 +29,9 @@ COGS = "cogs"
 SHEET_BLOCKS = 32
 """Blocks along the side of a sheet: 4096 cells, or 64 MB for a map of floats."""
 NODATA: dict[str, float] = {
-    **dict.fromkeys(("v", "vx", "vy", "v_error"), np.nan),
-    "count": 0,
-    "quality": 255,  # 0 is a value without remarks
-    "months": 0,
+    row.name: row.cog_nodata
+    for row in sorted(MAP_VARIABLES.values(), key=lambda row: row.name != "v")  # catalogs list the speed first
+    if row.cog_nodata is not None
 }
 """The variables that are written, and the value of their empty cells."""
 _YEARS_IN_MEMORY = 5

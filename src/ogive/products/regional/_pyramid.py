@@ -9,12 +9,11 @@ from numpy.typing import NDArray
 from ... import flags
 from ...core._storage import storage_of
 from ...core._storage.objects import Storage, put_all
+from ...core._velocity.map_variables import MAP_VARIABLES, Coarsening
 from ._store import MosaicStore
 from ._tasks import Executor, hash_values, read_state, renew, write_state
-from .layout import BLOCK_CELLS, ERRORS, PYRAMID_VARIABLES, Level, Quality, Tile, Values, make_empty
+from .layout import BLOCK_CELLS, PYRAMID_VARIABLES, Level, Quality, Tile, Values, make_empty
 
-_AVERAGED = ("vx", "vy", *ERRORS, "count")
-"""Errors are averaged like values: those of neighbouring cells are far from independent."""
 _INHERITED = np.uint8(
     Quality.SEASONAL | Quality.INCOMPLETE | Quality.NO_STABLE_GROUND | Quality.MAYBE_STUCK | Quality.CONTRADICTED
 )
@@ -68,18 +67,22 @@ def coarsen(fine: Values) -> Values:
     weights = group(fine["cells"]).astype(np.float64)
     total = weights.sum(0)
     used = weights > 0
-    with np.errstate(invalid="ignore"):
-        out = {name: np.where(used, group(fine[name]) * weights, 0).sum(0) / total for name in _AVERAGED}
+    out: Values = {}
+    for name, row in MAP_VARIABLES.items():
+        if row.coarsening is Coarsening.MEAN:
+            with np.errstate(invalid="ignore"):
+                mean = np.where(used, group(fine[name]) * weights, 0).sum(0) / total
+            out[name] = mean if row.is_float else np.rint(np.nan_to_num(mean))
+        elif row.coarsening is Coarsening.ANY_BIT:
+            out[name] = np.bitwise_or.reduce(group(fine[name]) * used)
     flag = group(fine["flag"])
     # Valid cells of the rim are no reason for a gap.
     reasons = np.where(flags.invalid(flag), flag, flags.NOT_COMPUTED).min(0)
     quality = np.where(used, group(fine["quality"]) & _INHERITED, group(fine["quality"]) & Quality.INCOMPLETE)
     out |= {
         "v": np.hypot(out["vx"], out["vy"]),
-        "count": np.rint(np.nan_to_num(out["count"])),
         "flag": np.where(total > 0, np.where(used, flag & flags.INTERPOLATED, flags.INTERPOLATED).min(0), reasons),
         "quality": np.bitwise_or.reduce(quality),
-        "months": np.bitwise_or.reduce(group(fine["months"]) * used),
         "cells": total,
     }
     return {name: out[name].astype(dtype) for name, (dtype, _) in PYRAMID_VARIABLES.items()}

@@ -29,9 +29,8 @@ from ...core._affine import compose_affine
 from ...core._attrs import TIME
 from ...core._storage import storage_of
 from ...core._storage._ledger import ROOT
-from ...core._velocity.error_parts import COMMON, SMOOTHING
-from ...invert import _map_dataset
-from ...invert._mean_fit.passes import RIM, Remark
+from ...core._velocity.map_variables import MAP_VARIABLES, Remark, describe_quality
+from ...invert._mean_fit.passes import RIM
 from ...store._template import build_template, decode_block, encode_block, to_buffers
 
 MOSAIC = "mosaic.zarr"
@@ -68,22 +67,11 @@ class Quality(IntEnum):
     """The value is far from what the cell's own shortest pairs agree on."""
 
 
-_OF_MEAN_MAP = _map_dataset.VARIABLES
-ERRORS = ("vx_error", "vy_error", "v_error", *COMMON.variables, *SMOOTHING.variables)
-"""The errors of a cell, and those of their parts that a mean over an area must know."""
 VARIABLES: dict[str, tuple[Any, dict[str, Any]]] = {
-    **{name: (np.float32, _OF_MEAN_MAP[name]) for name in ("vx", "vy", "v", *ERRORS)},
+    **{name: (row.dtype, dict(row.attrs)) for name, row in MAP_VARIABLES.items() if row.coarsening is not None},
+    # These two differ from those of a mean map.
     "count": (np.uint16, {"units": "1", "long_name": "pairs of acquisitions with a good vector in this year"}),
-    "flag": (np.uint16, flags.attributes()),
-    "quality": (
-        np.uint8,
-        {
-            "long_name": "remarks on the value",
-            "flag_masks": np.array(list(Quality), np.uint8),
-            "flag_meanings": " ".join(str(bit.name).lower() for bit in Quality),
-        },
-    ),
-    "months": (np.uint16, _OF_MEAN_MAP["months"]),
+    "quality": (np.uint8, describe_quality(Quality)),
 }
 """Type and attributes of the variables at full resolution."""
 PYRAMID_VARIABLES = VARIABLES | {
@@ -106,7 +94,7 @@ def describe_months(months: int) -> str:
     >>> describe_months(0b100000000111), describe_months(0b000111100000), describe_months(0)
     ('Jan-Mar Dec', 'Jun-Sep', '')
     """
-    names = [name[:3].title() for name in _OF_MEAN_MAP["months"]["flag_meanings"].split()]
+    names = [name[:3].title() for name in MAP_VARIABLES["months"].attrs["flag_meanings"].split()]
     is_seen = [(months >> month) & 1 for month in range(12)]
     starts_and_stops = np.flatnonzero(np.diff([0, *is_seen, 0])).reshape(-1, 2)
     ranges = []

@@ -9,9 +9,8 @@ from numpy.typing import NDArray
 from ... import flags
 from ...core import provenance
 from ...core._runtime.words import format_percent
+from ...core._velocity.map_variables import COARSE_STUCK, Remark
 from ...core._velocity.rock_check import read_check
-from ...invert._coarse_pairs import COARSE_STUCK
-from ...invert._mean_fit.passes import Remark
 from ...products.regional.layout import describe_months
 from ...track._image_faults import REPEATED_IMAGE, REPEATED_PIXELS
 from .. import _guide as guide

@@ -13,9 +13,9 @@ from ...core._storage import storage_of
 from ...core._storage._ledger import attributes_of
 from ...core._storage.paths import as_path
 from ...core._velocity.corrections import read_findings
+from ...core._velocity.map_variables import OUTLINE
 from ...cube import masks
 from ...invert import apply_mean_map, mean_map
-from ...invert._outlines import OUTLINE
 from ...store._lost import is_intact
 from ..config import MAP, RunConfig
 from .ice import find_outlines, rasterize_ice

@@ -11,11 +11,11 @@ from ... import store
 from ...core._runtime.progress import begin_step
 from ...core._storage import storage_of
 from ...core._storage.objects import Storage
+from ...core._velocity.map_variables import OUTLINE
 from ...cube import masks
 from ...errors import ParameterError
 from ...invert import mean_map
 from ...invert._end_windows import log_end_windows
-from ...invert._outlines import OUTLINE
 from ...invert._windows import NO_WINDOW_FIX
 from ...products.regional._matches import UNITS
 from ...products.regional._tasks import Executor, hash_values, read_state, write_state
