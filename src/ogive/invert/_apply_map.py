@@ -103,6 +103,20 @@ def apply_mean_map(velocity: xr.Dataset, mean: xr.Dataset | None = None, *, ice:
     ParameterError, GridError
         As `mean_map`; `mean` is no mean map of this grid, or is given together with `ice`.
 
+    Notes
+    -----
+    A long pair is tested for being stuck only where the expected speed exceeds twice the pair's error.
+
+    *Chance matches* are the few vectors of a baseline that mostly fails in their cell, unless other pairs confirm them.
+
+    *Clear outliers* differ from the map by over 5 sigma and by half the speed, while most of the nearest pairs within
+    60 days agree with the map. At least one of these must be earlier, and one later. Those two are enough to reject a
+    vector below a fifth of the expected speed, if that speed exceeds 4 sigma. A lasting change of speed is therefore
+    kept, and so are speed-ups along the flow, and outliers at the ends of the record.
+
+    `mosaic` also uses the map of corrected pairs. Of uncorrected pairs it takes the mean, whereas figures, exports and
+    flow lines take the median.
+
     Examples
     --------
     >>> from ogive.testing.velocity_cubes import velocity_cube

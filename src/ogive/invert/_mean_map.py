@@ -73,7 +73,7 @@ class _Survey(NamedTuple):
 def mean_map(velocity: xr.Dataset, *, ice: Any = None, when: When = None) -> xr.Dataset:
     """Estimate the mean velocity from the first image to the last, from all pairs at once.
 
-    Long pairs that have matched relief which stays in place are recognised by the short ones, and left out. The offsets
+    Long pairs that have matched standing relief are recognised by the short ones, and left out. The offsets
     of images that no stable ground has corrected are removed, if at least 25 cells have vectors.
     Cells with noisy pairs draw on their neighbours.
     Where the cells of a glacier clearly speed up and slow down together, each pair is judged by that *pace*.
@@ -123,7 +123,33 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None, when: When = None) -> xr.
     -----
     A value depends on the pairs within 10 cells, on a fixed sample of cells that gives offsets and paces, and on one of
     the stable ground that weights the pairs; never on chunks. An error also depends on all stable ground. Where only
-    pairs of one season saw the ice, it includes 15 % of the speed for other seasons.
+    pairs of one season saw the ice, it includes 15 % of the speed for other seasons, unless the pace covers them.
+
+    **Short pairs.** The pairs of a cell are tested in groups of similar baselines, the shortest first, up to 146 days.
+
+    1. Most pairs so far must differ from their median by less than half the speed, and move by a quarter of a pixel.
+       Together they must show this motion by 5 sigma.
+    2. Each pair of the next group is compared with the shorter pairs within its dates. If a quarter of the group moves
+       less than half as far, its baseline becomes `short_days`. This takes three shorter pairs from at least four
+       images, because fewer may have followed a shadow.
+    3. Pairs beyond that limit are expected to be stuck as often as annual pairs, which is in up to 90 % of cases.
+
+    A cell is `contradicted` if its value differs from that of its shortest pairs by half the higher speed and by
+    3 sigma. Two pairs that agree are enough. So is one, if it moves by a pixel and ice within four cells moves alike.
+    If the cell's value is the slower of the two, it is also `maybe_stuck`.
+
+    **Smoothing.** Adjacent cells are expected to differ by a strain rate of 0.07 per year times the side of a cell,
+    plus 15 % of the higher speed. Noisy ice beside cells that are `maybe_stuck` can therefore read too slow.
+
+    **Paths.** The correction is at most 25 % of a vector, and a quarter of it counts as error. If the middle of the
+    path lies within the cell, or a gap hides the gradient, the whole bias counts as error instead.
+
+    **Borrowed scenes.** Most years are expected to differ from the next by 10 %, one in five by 50 %, and one in twenty
+    by a surge. If a year has only one or two pairs of its own, stuck pairs with borrowed scenes can go unnoticed.
+    Methods of `invert` that use no pace, such as "ticoi", leave the borrowed scenes out.
+
+    **Very slow ground.** Ice of a few meter/year reads zero, within its error, if nearly all long pairs are stuck.
+    Without outlines, noisy short pairs can give rock a speed, though not a significant one.
 
     Examples
     --------

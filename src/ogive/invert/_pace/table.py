@@ -44,6 +44,31 @@ def read_pace(mean: xr.Dataset) -> pd.DataFrame:
     ParameterError
         It is no mean map.
 
+    Notes
+    -----
+    `mean_map` estimates the pace, or relative speed, in four steps:
+
+    1. A sample of the glacier's cells gives each pair's offset, and its displacement relative to steady flow.
+    2. These displacements are inverted like the pairs of one very precise cell. The pace, the offsets and the stuck
+       pairs are fitted in turn, beginning with the short pairs.
+    3. A month, a quarter, a year or the yearly cycle must differ from steady flow by 3 sigma. The short pairs alone
+       must show it by 2 sigma, unless long pairs show a year that is clearly faster than all short ones. The test
+       allows for 0.15 px of shading. From 3 to 4 sigma, `trust` rises from 0 to 1.
+    4. The `pace_gain` of each cell is fitted with the help of the 5 x 5 cells around it. Its error enters the series.
+
+    A pace needs ten pairs, and 25 cells that clearly move. It is trusted only if they travel two pixels from the first
+    image to the last. If most travel under four pixels, their motion may be false, so cells within 64 px of each other
+    count as one observation. Among hundreds of glaciers, only the largest get a pace.
+
+    The method has these limits:
+
+    * Without a trusted pace, the series of a cell shows less of a short change.
+    * A surge front that travels down the glacier fits no single pace. The map is right, but the series are noisier.
+    * Errors that all cells share in some months can pass for a change of pace.
+    * In a single summer, a pace can widen the errors of a series, because it allows for shading that all cells share.
+    * Without stable ground, a weak change can spread to steady ice nearby. Where the offsets follow the pace, the
+      series allows for this in `v_timing_error`.
+
     Examples
     --------
     >>> from ogive import mean_map
