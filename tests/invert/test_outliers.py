@@ -51,6 +51,7 @@ def test_a_real_surge_at_a_point_is_neither_an_offset_nor_an_outlier(data):
     years = [pairs[f"acquisition_date_img{k}"].dt.year.values for k in (1, 2)]
     pairs = pairs.isel(mid_date=(years[0] >= 2017) & (years[1] <= 2021))
     assert (pairs["stable_shift_flag"] == 1).all()
+    assert set(pairs["satellite_img1"].values) == {"1A", "1B", "2A", "2B", "8"}  # the file says "8."
     for given in (pairs, pairs.drop_vars("stable_shift_flag")):
         assert og.mean_map(given)["v"].item() == pytest.approx(799, rel=0.03)  # the daily medians of the short pairs
     assert find_rejected(pairs)[pairs["v"].values > 1500].mean() < 0.01

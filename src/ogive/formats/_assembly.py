@@ -129,14 +129,14 @@ def _normalise_pairs(pairs: dict[str, Any]) -> dict[str, Any]:
 
 
 def code_of(value: Any) -> str:
-    """Return a code as text; version 1 files have numbers.
+    """Return a code as text; version 1 files have numbers, which some tables cut to two characters.
 
     Examples
     --------
-    >>> code_of(7.0), code_of("2A"), code_of("8.0")
-    ('7', '2A', '8')
+    >>> code_of(7.0), code_of("2A"), code_of("8.0"), code_of("8.")
+    ('7', '2A', '8', '8')
     """
-    return str(value).strip().removesuffix(".0")
+    return str(value).strip().removesuffix(".0").removesuffix(".")
 
 
 def microseconds(dates: NDArray[Any]) -> NDArray[Any]:
