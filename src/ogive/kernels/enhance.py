@@ -12,7 +12,7 @@ without masked pixels then has exactly the same weight in any arithmetic, and we
 see a masked pixel, without changing a bit of the others.
 
 The default is the Gaussian high-pass with sigma 3 px: on truth pairs it has 7-21 % less error than the 5x5 box that
-most trackers use, and is as robust (docs/tracking.md).
+most trackers use, and is as robust.
 """
 
 from collections.abc import Callable
