@@ -56,7 +56,7 @@ help:  ## list the targets by subject
 demo: $(VENV)/.small  ## run ogive on a synthetic glacier, into ogive-demo/; takes a few minutes
 	$(BIN)/ogive demo ogive-demo
 
-yahtse: $(VENV)/.installed  ## track a real pair of Landsat 8 scenes, as in docs/examples.md; needs OGIVE_DATA
+yahtse: $(VENV)/.installed  ## track a real pair of Landsat 8 scenes, with docs/yahtse.yaml; needs OGIVE_DATA
 	mkdir -p yahtse
 	cp -f "$(DATA)"/imagery/yahtse_landsat8_2016/* yahtse
 	cp -f "$(DATA)"/outlines/st_elias_rock/StEliasMtn_utm7v_rock.gmt yahtse/rock.gmt

@@ -39,7 +39,6 @@ nav:
       - A whole range: regions.md
       - From speed to mass: elevation.md
       - What the ice does: structure.md
-      - Worked examples: examples.md
       - Clusters: operators.md
       - Troubleshooting: faq.md
       - Deployment: deploy/README.md

@@ -1,4 +1,6 @@
-# Yahtse Glacier, Alaska, from two Landsat 8 scenes 16 days apart; explained in examples.md.
+# Yahtse Glacier, Alaska, from two Landsat 8 scenes 16 days apart.
+# It repeats the first map with the kernel ncc, chosen parameters and CARST's outlines of rock. Square chips suit this
+# wide trunk, but not narrow ice. `make yahtse` copies the test data, runs this file, and writes yahtse/result/report.html.
 # The folder ../yahtse holds the scenes with their MTL files, rock.gmt, and items.json from `ogive items`.
 title: Yahtse Glacier, 18 July to 3 August 2016
 output: ../yahtse/result
@@ -15,6 +17,7 @@ pairs:
 kernel:
   name: ncc
   chip: 32  # 480 m: crevasse fields give enough texture, and the trunk is 2 km wide
+  # The ice moves up to 17 px. With a search of 12 px, the lower trunk is flagged peak_on_rim_of_search_window.
   search: 24  # 24 px x 15 m in 16 days = 8200 m/yr in each direction
   step: 8  # 120 m, a quarter of the chip
   min_correlation: 0.35  # at 0.2 one in six cells of the open fjord passes all tests, at 0.35 one in ten
@@ -23,7 +26,7 @@ stable:
   rock: ../yahtse/rock.gmt
   crs: EPSG:32607  # rock.gmt names none
   ice: yahtse_trunk.geojson
-  buffer: 480  # one chip
+  buffer: 480  # one chip, so that no chip on rock touches fast ice
 
 filters:
   local_median:

@@ -89,9 +89,6 @@ def test_python_runs_as_written(page: Path, names: dict[str, Any]) -> None:
             shutil.copytree(shared_sample().folder, "ogive-sample", dirs_exist_ok=True)  # not rendered once more
         # Empty lines in front, so that a traceback names the line of the page.
         exec(compile("\n" * (line - 1) + text, str(page), "exec"), names)
-    if page.name == "examples.md":  # its stakes move with the ice of the sample
-        scores = og.validate.stake_scores(og.validate.stake_table(names["stakes"], names["maps"]))
-        assert (scores["rel_bias"].abs() < 0.1).all()
     if page.name == "tracking.md":  # its single steps repeat the README's run
         result = run_readme()
         for own, stored in ((names["mean"], result.open_map()), (names["series"], result.open_series())):

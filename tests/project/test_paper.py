@@ -1,6 +1,7 @@
 """Annual velocities as in the literature of dense flow: season, pairs, masks, mosaic, stakes, scores, figure."""
 
 from pathlib import Path
+from textwrap import dedent
 
 import numpy as np
 import pandas as pd
@@ -15,9 +16,10 @@ from scipy import ndimage
 import ogive as og
 from ogive import filters, grid, masks
 from ogive.errors import GridError, MaskError, PairError, ParameterError
-from ogive.kernels import enhance
+from ogive.kernels import HornSchunck, enhance
 from ogive.track.pairs import CROSS_YEAR
 from support.items import make_item
+from support.sample import shared_sample
 from support.velocities import noisy_flow
 
 BOX = GeoBox((40, 50), Affine(10, 0, 600000, 0, -10, 5000400), "EPSG:32632")
@@ -466,3 +468,27 @@ def test_the_figure_of_two_methods(tmp_path) -> None:
         og.view.comparison_map(maps, image.assign_coords(mapping=grid.mapping(SOUTH)))
     with pytest.raises(ParameterError, match="limits"):
         og.view.comparison_map(maps, image, limits=(50, 0))
+
+
+@pytest.mark.slow
+def test_two_kernels_agree_with_stakes_and_label_a_training_set(tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    sample = shared_sample()
+    outlines = sample.outlines
+    items = og.search(outlines, source=sample.catalog)
+    usable = og.scene_cover(items, outlines)["usable"]
+    cube = og.open_cube([item for item in items if usable[item.id] > 0.6], aoi=outlines, buffer=1000)
+    pairs = og.make_pairs(cube, days=(60, 100), season="summer")
+    kernels = {"HS": HornSchunck(step=8), "NCC": og.NCC(chip=24, search=8, step=8, enhance="wallis+sobel_x")}
+    matches = {name: og.track(cube, pairs, kernel).compute() for name, kernel in kernels.items()}
+    maps = {name: og.mosaic(filters.median(matches[name], window=3), "weighted") for name in kernels}
+    stakes = pd.DataFrame(
+        [("A", 424000.0, 5147000.0, 424032.9, 5146994.2), ("B", 424600.0, 5146800.0, 424630.5, 5146789.2)],
+        columns=["id", "x", "y", "x1", "y1"],
+    ).assign(date0="2022-06-03", date1="2022-09-01")
+    scores = og.validate.stake_scores(og.validate.stake_table(stakes, maps))
+    assert (scores["rel_bias"].abs() < 0.1).all()
+
+    names = {"og": og, "cube": cube, "matches": matches["HS"], "outlines": outlines}
+    exec(dedent(og.learn.export_tiles.__doc__.partition("::")[2]), names)
+    assert len(names["tiles"].image) == 8

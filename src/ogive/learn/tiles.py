@@ -106,7 +106,11 @@ def export_tiles(
 
     Notes
     -----
-    An example that runs is in docs/examples.md.
+    Pass one `TileSource` for each glacier. With `matches` from `og.track(cube, pairs, kernel)`::
+
+        source = og.learn.TileSource("RGI60-00.00001", cube, matches, og.masks.ice(outlines, cube))
+        table = og.learn.export_tiles([source], "tiles", size=64, min_ice=0.3)  # use 256 px on full scenes
+        tiles = og.learn.read_tiles("tiles", "train", slice(0, 8), turn=3)  # eight tiles, rotated by 270°
     """
     stride = size if stride is None else stride
     target = free(path)
