@@ -117,6 +117,8 @@ def open_catalog(name_or_path: str | Path | None = None, /, **parameters: str | 
     Overviews are for viewing: they include the rim around the outlines, and average `v` itself rather than its
     components.
 
+    The mosaics of `itslive-annual` cover 1985 to 2022. `RGI14A` includes regions 13 and 15, and region 16 has none.
+
     Examples
     --------
     >>> sorted(open_catalog("products"))

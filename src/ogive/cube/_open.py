@@ -158,6 +158,30 @@ def open_cube(
     a host two second requests, and one more for every 20 answers, so a slow server or line gets about 5 % more
     requests. Reads that queue behind a stalled one do not count towards this limit. No second request is sent during
     the pause after a refusal (429, 5xx), or to an archive with a rate limit (`cdse`).
+
+    Temporary failures are 429, 5xx, timeouts, cut connections, and 400, 401 or 403 from a bucket or a signed URL.
+    Permanent ones are 404, 410, a missing or corrupt file, and 401 or 403 from an unsigned URL.
+
+    Access to the files:
+
+    * `s3://` addresses use `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, `AWS_SESSION_TOKEN` and `AWS_REGION`, or
+      `AWS_PROFILE` (needs boto3). `AWS_NO_SIGN_REQUEST=YES` reads public buckets, and `AWS_ENDPOINT_URL_S3` names
+      another object store. A web server must support range requests. `write` first reads one pixel of each archive, so
+      bad keys fail at once.
+    * The signers `aws-requester-pays` and `usgs` (which reads `s3://usgs-landsat`) bill your AWS account. `cdse` reads
+      `s3://eodata` with your Copernicus keys. `planetary-computer` fetches and renews tokens, also for links that are
+      signed already. A function of your own is called with the URL before each attempt, and must be picklable.
+    * If links that you signed beforehand expire, the remaining blocks fail. Sign the items again and repeat the call.
+
+    A run reads a small preview of each scene, and then only the parts that it matches. Each process caches up to 1.5
+    GB. Some parts are downloaded twice: on a cluster, in a run too large for the cache, from resampled scenes, for the
+    background of maps, to check the search range, and after a stalled read. A run leaves out scenes of another UTM zone
+    that only repeat an acquisition.
+
+    With several pixel sizes, `track` interpolates the vectors of coarser pairs to its cells, and a run corrects and
+    filters each size separately. Sizes within 25 % count as one. All scenes are matched at the cube's pixel size, with
+    a warning, if you give a prior, load the cube into memory, or split it into Dask chunks. Finer scenes that an update
+    adds are reduced to the pixel size of the run.
     """
     # 1. List the files of each scene, and choose the grid.
     band = _normalize_bands(band)

@@ -138,6 +138,12 @@ def trend(
         An argument is invalid, the stack has fewer than two dates, or its unit is no length.
     GridError
         The grid is in degrees.
+
+    Notes
+    -----
+    With only two DEMs, these clouds pass for real change, flagged `unchecked`: low clouds that are smooth or over 120
+    pixels wide, the flanks of a smooth cloud as wide as the glacier, and fog that fills just the outline. A surge on
+    ice over about 120 pixels wide needs `max_rate`, or a coarser `resolution` in `open_dems`.
     """
     _check_stack(dems)
     _check_arguments(min_count, tile, min_span=min_span, max_rate=max_rate, seasonal=seasonal)

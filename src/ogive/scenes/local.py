@@ -148,6 +148,21 @@ def local_items(
     Images in raw sensor geometry (levels 1A, 1B and `SENSOR`, or with only RPCs or control points) are left out:
     orthorectify them, and add `_ortho` to their names. Sentinel-1 needs satellite and time in its name, as in
     `S1A_20230318T053012_VV.tif`. Adjacent files need the same bands, and no two may show one place at one time.
+
+    HyP3 files hold power, amplitude or decibels, as their names say. Files from SNAP or Earth Engine are read as power,
+    or as decibels if many values are negative. Of NISAR GCOV, frequency A is read.
+
+    In a table of dates, a name is a file name, a part of one, a folder, or `folder/file.tif`. A third column may hold
+    the time of day. Symbolic links are followed. If a border of missing pixels touches no corner, declare its value
+    with `gdal_edit -a_nodata 0 image.tif`.
+
+    Orbits that are inferred from dates get names such as `day 2 of 5`. The file's name must say Sentinel-2, or its
+    pixels must measure 10 or 20 m (Sentinel-2), or 15 or 30 m (Landsat). There must also be enough dates to rule out
+    chance at the 5 % level: for two orbits, six of Sentinel-2 or four of Landsat.
+
+    Matching warns of an enlarged image if at least a tenth of its rows and of its columns repeat. A new run matches
+    such files at their native pixel size, which removed two thirds of the bias on one pair of Yahtse Glacier. Regions
+    and `track` only warn. Identical images are noticed only within one batch of pairs.
     """
     items = read_folder(folder, band=band, relative_orbit=relative_orbit, dates=dates, pixel_size=pixel_size, crs=crs)
     if left_out := items.extra_fields.get(LEFT_OUT):

@@ -114,6 +114,27 @@ def search(
     ItemError
         An item has a malformed field, or names a local file outside the allowed folder (SECURITY.md).
 
+    Notes
+    -----
+    The archives report these gaps in their READMEs or issue trackers; none are known in `usgs` and `cdse`:
+
+    * `earth-search`, `sentinel-2-l2a` lacks most older scenes across 180°, and thousands of scenes a month (as of
+      February 2025). Some items misstate whether the reflectance offset is applied.
+    * `earth-search`, `sentinel-2-c1-l2a` lacks November 2016 to November 2019, and 2022 (as of April 2024). Some
+      products lack their 10 m bands.
+    * On `earth-search`, some reprocessed Landsat scenes have dead links.
+    * `planetary-computer` lacks ESA's reprocessed Sentinel-2 products (as of November 2024), and parts of some orbits.
+
+    A search warns if it receives fewer items than the server has counted, although some servers only estimate that
+    count. The area may cross 180°. Paid scenes are listed, but reading them needs your consent. `cdse` allows 4
+    connections, 2,000 requests a minute and 12 TB a month.
+
+    If an acquisition was processed several times, the product with the highest processing baseline or tier is kept. On
+    `earth-search`, both collections of Sentinel-2 are searched, and `sentinel-2-c1-l2a` wins a tie. If that product is
+    missing or damaged, a run takes the next one, with a warning. Naming a product in `search.leave_out` removes its
+    whole acquisition. A run keeps the products that it has matched until you pass `--overwrite`. A resumed run reuses
+    its searches for 30 days, but `ogive update` always searches again.
+
     Examples
     --------
     >>> from datetime import UTC, datetime

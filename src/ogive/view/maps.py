@@ -159,6 +159,16 @@ def speed_map(
     GridError
         The background does not reach the map.
 
+    Notes
+    -----
+    A speed is significant if it exceeds five times its error, or twice its error if most of the 5 x 5 cells around it
+    do too. Another cell is known to be slow if twice its error lies in the lowest quarter of the colour bar, and it is
+    not `maybe_stuck`. All other cells are dotted. In a large map, neighbouring cells share a dot, which grows with
+    their number. Data without errors get no dots, and arrows wherever the motion exceeds the scatter of the map.
+
+    If all cells are of one season, the report says so instead of dotting them. The explorer and the mosaics of regions
+    hatch seasonal cells.
+
     Examples
     --------
     >>> from affine import Affine

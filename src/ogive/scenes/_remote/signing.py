@@ -193,7 +193,7 @@ def signer(name: str) -> Sign | None:
             "sign",
             rule=f"must be a callable or one of none, {', '.join(signers)}",
             value=repr(name),
-            fix="see reading.md",
+            fix="see help(og.open_cube)",
         )
     fields = sensors.freeze(signers[name])
     signer_class = _SIGNER_CLASSES[str(fields.pop("kind"))]
