@@ -1,7 +1,6 @@
 """Sensors, bands, grids and radiometry of real items from every provider; refusal of hostile catalogs."""
 
 import math
-import re
 import shutil
 from contextlib import nullcontext
 from datetime import UTC, datetime
@@ -305,11 +304,11 @@ def test_products_catalog_reads_the_outlines_it_is_pointed_at(data):
 
 @pytest.fixture
 def own(tmp_path, monkeypatch):
-    """The folder of a user's catalogs, with the catalog that docs/reading.md shows."""
+    """The folder of a user's catalogs, with the catalog that docs/reading.md links to."""
     folder = tmp_path / "catalogs"
     folder.mkdir()
-    (block,) = re.findall(r"^```yaml\n(.*?)^```$", (ROOT / "docs" / "reading.md").read_text(), re.M | re.S)
-    (folder / "mine.yaml").write_text(block.replace("s3://my-bucket/glaciers", str(tmp_path)))
+    text = (ROOT / "docs" / "my-catalog.yaml").read_text()
+    (folder / "mine.yaml").write_text(text.replace("s3://my-bucket/glaciers", str(tmp_path)))
     monkeypatch.setenv("OGIVE_CATALOGS", str(folder))
     return folder
 
