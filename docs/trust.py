@@ -33,15 +33,15 @@ WIDTH_PX = 1300
 MARK = "#d55e00"
 
 INTRODUCTION = (
-    "Trust a pattern that ice can make: fast along the centre, slow at the edges, continuous downstream. Then look for "
-    "these seven faults. `og.why(result.open_map(), x, y)` explains one cell, and the report links each of its doubts "
-    "to this text. In each picture, the label gives the speed and the flags of the circled cell."
+    "Real ice is fast along the centre, slow at the edges, and continuous downstream. Check that first, then look for "
+    "these faults. `og.why(result.open_map(), x, y)` explains one cell, with its [`quality`](mean-map.md#reading-it) "
+    "and [flags](stores.md#flags). Each picture labels the circled cell."
 )
 PICTURES = {
     guide.ICEFALL: ("icefall", "Fiescher Glacier (Bern). The icefall reads almost zero until short pairs are added."),
     guide.OUTLET: (
         "outlet",
-        "The northern branch of Jakobshavn Isbræ, with two pairs of 11 days and with all of them.",
+        "The northern branch of Jakobshavn Isbræ, with only two of its 11-day pairs, and with all.",
     ),
     guide.SHADOW: ("shadow", "Trift Glacier, one pair. The shadow grew, and its edge was taken for ice."),
     guide.SNOW: ("snow", "Plaine Morte, a flat plateau that is often under snow. The dark patches are noise."),
@@ -50,7 +50,7 @@ PICTURES = {
     guide.MELANGE: (
         "melange",
         "Sverdrup Glacier, Greenland, one pair. The fastest ice is melange. "
-        "The images are turned, and their scale is approximate.",
+        "The images are rotated, and their scale is approximate.",
     ),
 }
 CREDIT = (

@@ -82,8 +82,8 @@ def test_stuck_pairs_are_left_out_and_the_summer_is_named():
     assert np.array_equal(mean["quality"] == Remark.SEASONAL, EAST)
     assert (mean["months"].values[EAST] == 0b000111000000).all()
     words = og.why(mean, float(mean["x"][-1]), float(mean["y"][0]))
-    assert f"; {int(mean['stuck_count'][0, -1])} pairs matched relief that stays in place." in words
-    assert words.endswith("cover only Jul-Sep, so this is no annual mean.")
+    assert f"; {int(mean['stuck_count'][0, -1])} pairs matched standing relief." in words
+    assert words.endswith("cover only Jul-Sep, so this is not an annual mean.")
 
 
 @pytest.mark.slow

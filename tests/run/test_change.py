@@ -18,13 +18,17 @@ pytestmark = pytest.mark.slow
 AREA = shapely.box(*BOX)
 CHANGES = {
     "steady": (2, lambda day: 100, "^$"),
-    "season": (2, lambda day: 100 + 30 * season(day), r"^A season, 7\d ± \d+ % faster around July .* around January"),
-    "strong season": (2, lambda day: 100 + 80 * season(day), "^A season, [^;]*$"),
+    "season": (
+        2,
+        lambda day: 100 + 30 * season(day),
+        r"^A seasonal cycle, 7\d ± \d+ % faster around July .* around January",
+    ),
+    "strong season": (2, lambda day: 100 + 80 * season(day), "^A seasonal cycle, [^;]*$"),
     "trend": (3, lambda day: 110 - day / 36.5, r"^(18|19|20)\S* ± \S+ % slower in 2021 than in the same .* of 2019 "),
     "both": (
         3,
         lambda day: 100 + day / 20 + 45 * season(day, 15),
-        "% faster in 2021 .*; a season, .* faster around January",
+        "% faster in 2021 .*; a seasonal cycle, .* faster around January",
     ),
     "surge": (3, lambda day: np.where(day < 400, 20, 300), r"^A surge, from (1|2)\d m/yr around .* to (29|30)\d m/yr"),
     "event": (1, lambda day: 100 + 60 * (np.abs(day - 227) < 20), r"% faster in August 2019 than before \(from 10"),

@@ -77,7 +77,7 @@ def test_stagnant_ice_without_rock_gets_no_significant_mean():
         (Speed(0.0, 8.2, 54.0, 19.0, 0.9, 4e6), "under 16 m/yr on average, 54 ± 19 m/yr on the fastest ice"),
         (Speed(0.3, 1.0, np.nan, np.nan, 0.9, 4e6), "under 2.3 m/yr on average; no single cell moves by clearly more"),
         (Speed(30.4, 2.6, 40.0, 0.2, 0.9, 4e6, "stuck"), "at least 30.4 ± 2.6 m/yr on average"),
-        (Speed(1.0, 2.6, 40.0, 0.2, 0.9, 4e6, "stuck"), "no certain speed on average"),
+        (Speed(1.0, 2.6, 40.0, 0.2, 0.9, 4e6, "stuck"), "unknown on average"),
     ],
 )
 def test_a_mean_in_doubt_is_given_as_a_bound(speed, expected):

@@ -79,7 +79,7 @@ def test_every_warning_of_a_run_has_a_link(monkeypatch):
     ("cell", "words", "section"),
     [
         ({"quality": Remark.SEASONAL}, "only pairs of one season matched (mostly May, Jul-Sep)", guide.WINTER),
-        ({"quality": Remark.SOME_YEARS}, "the good pairs leave out months", guide.WINTER),
+        ({"quality": Remark.SOME_YEARS}, "the record has a gap", guide.WINTER),
         ({"quality": Remark.MAYBE_STUCK}, "a speed near zero may be false", guide.ICEFALL),
         ({"stuck_count": 2}, "some long pairs were left out", guide.ICEFALL),
         ({COARSE_STUCK: 1}, "long pairs of coarse images", guide.ICEFALL),
@@ -94,7 +94,7 @@ def test_a_doubt_about_cells_has_a_link_and_the_page_no_other_section(cell, word
     assert all(text in shown for text in section.paragraphs.values())
 
 
-@pytest.mark.parametrize(("on_rock", "words"), [(None, "speed above, too"), (object(), "not for the map or the speed")])
+@pytest.mark.parametrize(("on_rock", "words"), [(None, "to its errors too"), (object(), "Do not apply that factor")])
 def test_a_failed_check_says_briefly_whether_it_concerns_the_answer(monkeypatch, on_rock, words):
     monkeypatch.setattr(doubts, "read_check", lambda _: on_rock)
     (warning,) = doubts.list_warnings(make_mean(), make_mean(), {result.FAILED_CHECK: "A long text. " * 50}, [])
@@ -108,7 +108,7 @@ def test_answer_and_coverage_give_the_same_shares_of_seasonal_cells():
     mean["quality"][0, 1] = Remark.SOME_YEARS
     mean["v"][1, 1] = np.nan
     for text in (_describe_period(mean, np.ones((2, 2), bool)), doubts.summarize_map(CONFIG, mean)):
-        assert re.search(r"50 % of the area[^%]*leave out months", text)
+        assert re.search(r"50 % of the area[^%]*gap of over two months", text)
         assert re.search(r"25 % of the area[^%]*one season", text)
 
 

@@ -59,7 +59,7 @@ def test_under_two_pixels_of_travel_give_an_upper_bound():
     speed = np.where(abs(ROW - 30) < 8, 60.0, 1.0)
     brief = make_map(speed, end="2020-04-15")
     assert np.isnan(measure(brief).v_fastest)
-    assert re.fullmatch(r"under 66 m/yr .* outlines or a longer period would tell", describe(brief))
+    assert re.fullmatch(r"under 66 m/yr .* Give outlines or a longer period", describe(brief))
     assert measure(make_map(speed, end="2020-05-15")).v_fastest == 60
 
 

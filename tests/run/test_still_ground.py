@@ -25,19 +25,19 @@ def test_the_fastest_ice_is_named_only_if_it_is_faster_than_the_fastest_rock():
     assert np.isfinite(measure_speed(still.drop_vars("still_ground"), GLACIER, is_ice=True).v_fastest)
     speed = measure_speed(still, GLACIER, is_ice=True)
     assert np.isnan(speed.v_fastest)
-    assert describe_speed(speed, has_outlines=True).endswith("than the stable ground seems to")
+    assert describe_speed(speed, has_outlines=True).endswith("than the noise on stable ground")
     assert measure_speed(flowing, GLACIER, is_ice=True).v_fastest == pytest.approx(200, abs=60)
 
 
 def test_the_summary_and_the_methods_give_the_scatter_on_rock():
     mean = make_map(make_pairs(make_patches(25.0)))
     patchy = make_map(make_pairs(make_patches(10.0) * (COLUMN % 40 < 8)))
-    assert summarize_rock(patchy.attrs).endswith("m/yr, and its errors were widened to hold that")
+    assert summarize_rock(patchy.attrs).endswith("m/yr, so its errors were widened.")
     rms = float(np.sqrt((mean["v"].where(mean["still_ground"]) ** 2).mean()))
     assert (
         f"cells of stable ground, the mean map had a root mean square speed of {rms:.0f} m/yr" in og.methods(mean).text
     )
-    assert summarize_rock(make_map(make_pairs(0.1 * ICE)).attrs).endswith("within its errors")
+    assert summarize_rock(make_map(make_pairs(0.1 * ICE)).attrs).endswith("within its errors.")
 
 
 @pytest.mark.parametrize(("pixels", "trust"), [(1.5, 0), (3.0, 1)])
@@ -70,7 +70,7 @@ def test_a_snowy_mountain_gets_no_glacier(data, name):
     assert "fastest" not in result.summary["Speed"]
     assert "Change" not in result.summary
     assert "Moving ground" not in result.notes
-    assert "on stable ground the map scatters by" in result.summary["Errors"]
+    assert "On stable ground the map scatters by" in result.summary["Errors"]
     pairs = result.open_velocity()
     on_rock = og.open_velocity(result.matches)["vx"].where(pairs["stable_ground"]).count(["y", "x"])
     sees_rock = (on_rock >= 50).compute()

@@ -193,12 +193,12 @@ def summarize(
         else:
             rows["Measured"] += f"; {clause}"
     if not has_outlines:
-        rows["Measured"] += ". Outlines would give the mean of the ice, and better speeds where it is narrow"
+        rows["Measured"] += ". Give glacier outlines to get a mean speed, and better speeds on narrow ice"
     if series is not None:
         days = np.diff(series["time_bnds"].values) / np.timedelta64(1, "D")
         share = series["vx"].notnull().mean("time").values[inside].sum() / max(inside.sum(), 1)
         windows = f"{format_count(len(days), 'window')} of {describe_baselines(days)}"
-        rows["Series"] = f"{windows}; on average, a window covers {format_percent(share)} of the {what}"
+        rows["Series"] = f"{windows}; on average, each has values on {format_percent(share)} of the {what}"
     return {topic: text for topic, text in rows.items() if text}, speed
 
 
@@ -281,7 +281,7 @@ def describe_speed(speed: Speed, *, has_outlines: bool) -> str:
     has_mean = np.isfinite(speed.v)
     is_moving = np.isfinite(speed.v_fastest)
     fastest = f"{format_speed(speed.v_fastest, speed.v_fastest_error)} on the fastest ice"
-    noise = "the stable ground seems to" if speed.is_like_rock else "its error"
+    noise = "the noise on stable ground" if speed.is_like_rock else "its error"
     if has_mean:
         average = f"{_describe_average(speed)} on average"
         return f"{average}, {fastest}" if is_moving else f"{average}; no single cell moves by clearly more than {noise}"
@@ -293,7 +293,7 @@ def describe_speed(speed: Speed, *, has_outlines: bool) -> str:
     if np.isfinite(speed.upper_bound):
         return (
             f"under {format_value(speed.upper_bound, digits=2)} m/yr where the surface shifts most, at {speed.position}"
-            ". Below two pixels, snow and shadows look like flow: outlines or a longer period would tell"
+            ". That shift is under two pixels, so it may be due to snow or shadows. Give outlines or a longer period"
         )
     return f"no patch moves by clearly more than {noise}"
 
@@ -318,7 +318,7 @@ def _describe_average(speed: Speed) -> str:
         return describe_mean(speed.v, speed.v_error)
     if speed.v > SIGMAS * speed.v_error or not np.isfinite(speed.v_error):
         return f"at least {format_speed(speed.v, speed.v_error)}"
-    return "no certain speed"
+    return "unknown"
 
 
 def describe_mean(speed: float, error: float) -> str:
@@ -397,7 +397,7 @@ def _describe_period(mean: xr.Dataset, inside: NDArray[np.bool_], what: str = "a
     has_gaps = (quality & Remark.SOME_YEARS) != 0
     clauses = [f"{first} to {last}"]
     if has_gaps.sum() > _MIN_GAP_SHARE * np.isfinite(mean["v"].values[inside]).sum():
-        clauses.append(f"on {format_percent(has_gaps.mean())} of the {what}, the pairs leave out months")
+        clauses.append(f"on {format_percent(has_gaps.mean())} of the {what}, the record has a gap of over two months")
     if is_seasonal.any() and (pd.Timestamp(last) - pd.Timestamp(first)).days > _SEASON_DAYS:
-        clauses.append(f"{format_percent(is_seasonal.mean())} of the {what} shows the speed of one season only")
+        clauses.append(f"{format_percent(is_seasonal.mean())} of the {what} was measured in one season only")
     return "; ".join(clauses)

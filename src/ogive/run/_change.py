@@ -146,7 +146,16 @@ def _thin(series: xr.Dataset, area: float) -> xr.Dataset:
 
 
 def describe_change(glaciers: Sequence[SpeedHistory]) -> str:
-    """Name how the first glacier has changed, and the surges of the others; "" if nothing is significant."""
+    """Name how the first (largest) glacier has changed, and the surges of the others; "" if nothing is significant.
+
+    A change is reported if it exceeds three standard errors. For a single month two are enough, if the mean map has
+    shown beyond doubt that the cells of the glacier speed up and slow down together. A surge is a rise to at least
+    three times the speed within three years.
+
+    A surge is reported alone. Otherwise the row gives a difference between years and a seasonal cycle, or, failing
+    both, an unusual month. A run has the row only if its row "Speed" states that some ice moves, and if its series was
+    made by the method `adaptive` or `annual`.
+    """
     if not glaciers:
         return ""
     first, *others = glaciers
@@ -245,7 +254,9 @@ def _describe_season(glacier: SpeedHistory) -> str:
         if should_rise:
             rises.append(change)
     rise = min(rises, key=lambda change: change.error)
-    return "a season, " + rise.describe(f"around {_name_month(rise.after)} than around {_name_month(rise.before)}")
+    return "a seasonal cycle, " + rise.describe(
+        f"around {_name_month(rise.after)} than around {_name_month(rise.before)}"
+    )
 
 
 def _describe_month(glacier: SpeedHistory) -> str:

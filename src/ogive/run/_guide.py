@@ -39,91 +39,90 @@ class Doubt(NamedTuple):
 
 ICEFALL = Section(
     "A stuck icefall",
-    looks="Steep ice reads zero or is empty. It flows through bumps that stay in place, and long pairs match them.",
-    flags="Dots, and `quality` bit 32, `maybe_stuck`. From 5 % of the ice on, a run warns. "
-    "`stuck_count` counts the stuck pairs that were recognised and left out.",
+    looks="Steep ice reads zero or has no value. Long pairs have matched standing relief: bumps that stay in place while "
+    "the ice flows through them.",
+    flags="Dots on the map, and `maybe_stuck` in `quality`. A run warns if this affects 5 % of the ice.",
     remedy="Add images a few weeks apart. Until then, the speed is a lower bound.",
 )
 OUTLET = Section(
     "A fast outlet that reads zero",
-    looks="Fast ice has still patches, or ends abruptly. Its surface changes within weeks, so only the shortest pairs "
-    "match it. Three of them overrule the stuck ones; fewer do not.",
-    flags="A wide error, and `quality` bit 128, `contradicted`. The first lines of a run give the share. Nothing flags "
-    "a cell in which even the shortest pairs stick.",
-    remedy="Add images a few days apart, or finer ones. Until then, read the speed from the shortest pairs.",
+    looks="Fast ice has motionless patches, or ends abruptly. Its surface changes within weeks, so only the shortest "
+    "pairs can follow it.",
+    flags="A large error, and `contradicted` in `quality`. There is no flag if even the shortest pairs are stuck.",
+    remedy="Add images a few days apart: a cell needs three good pairs. Until then, read the speed from the shortest "
+    "pairs.",
 )
 SHADOW = Section(
     "A moving shadow",
     looks="A gap, or false motion, follows the edge of a ridge's shadow. The edge moves with the sun.",
-    flags="No flag: such matches can pass every filter. If the rock shows them too, the errors of the map and the "
-    "series grow, and the row “Errors” says so.",
-    remedy="Prefer the mean map to single pairs. Look at the images, and name bad ones in `search.leave_out`.",
+    flags="Nothing. If shadows also move on stable ground, the errors are widened, and the row “Errors” says so.",
+    remedy="Prefer the mean map to single pairs. Look at the images, and list bad ones in `search.leave_out`.",
 )
 SNOW = Section(
     "A snowy basin",
-    looks="Gaps, and fast patches that no ice flows into. Snow and open water have little to match.",
-    flags="Dots, where `v_error` is too large to tell motion from noise. A cell without a good pair is empty, or takes "
-    "its neighbours' value: `flag` 1024, `interpolated`.",
-    remedy="Quote no dotted cell. Add images of late summer, when the most ice is bare.",
+    looks="The map has gaps, and isolated fast patches. Snow and open water have little texture to match.",
+    flags="Dots, where the error is too large to tell motion from noise. Cells that were filled from their neighbours "
+    "have the flag `interpolated`.",
+    remedy="Do not quote dotted cells. Add images from late summer, when the most ice is bare.",
 )
 MARGIN = Section(
     "A false margin",
     looks="The edge is faster than the ice beside it: melting snow patches seem to move. Narrow ice can read too slow "
     "instead, because rock is matched with it.",
-    flags="Nothing reliable. A fast patch may be dotted, but can also look measured.",
+    flags="Nothing reliable. Only some of these patches are dotted.",
     remedy="Distrust any speed that rises towards the edge. Give current outlines in `stable.ice`, and draw profiles "
     "along the centre.",
 )
 WINTER = Section(
     "A winter without images",
-    looks="A series runs smoothly through months that no image saw. Long pairs give only the mean of these months. "
-    "Without them, the map shows a summer speed.",
-    flags="Dashes in a series, or `flag` 8192, `gap_in_time`. In the map, `quality` bit 1, `seasonal`, "
-    "which is dotted unless all cells have it. Bit 64, `some_years`, marks missing months.",
-    remedy="Read no trend or peak from a dashed line. Compare years by the same months: `og.areas.change_table`.",
+    looks="A series runs smoothly through months without images. Pairs that span the winter give only its mean speed. "
+    "Without such pairs, the map shows a summer speed.",
+    flags="In a series, a dashed line and the flag `gap_in_time`. In the map, `seasonal` or `some_years` in `quality`.",
+    remedy="Do not interpret the shape of a dashed line. Compare the same months of each year with "
+    "`og.areas.change_table`.",
 )
 MELANGE = Section(
     "Melange",
-    looks="The flow goes on past the calving front. Packed icebergs match well, and can outrun the glacier.",
-    flags="No flag, until the front is known; then `beyond_calving_front`. A run warns if it is fast and has no "
-    "outlines, or if the RGI says that its glacier calves.",
-    remedy="Look at an image. Give the glacier in `stable.ice`, and the water in `stable.water`, even after a run.",
+    looks="The flow continues past the calving front. Packed icebergs match well, and can outrun the glacier.",
+    flags="The flag `beyond_calving_front`, if the front is known. Otherwise a run warns if fast ice has no outline, or "
+    "if the RGI says that the glacier calves.",
+    remedy="Outline the glacier in `stable.ice` and the water in `stable.water`, and run again.",
 )
 BEND = Section(
     "A striped bend",
-    looks="A bend reads too slow: chips lock on curved stripes along the flow.",
-    flags="On outlined ice, runs remove strong stripes. Nothing flags faint ones.",
-    remedy="Give `stable.ice`. Distrust a dip in a bend.",
+    looks="A bend reads too slow, because chips lock on curved stripes along the flow.",
+    flags="Nothing.",
+    remedy="Give outlines in `stable.ice`, so that strong stripes are removed. Distrust a slowdown in a bend.",
 )
 OFFSETS = Section(
     "Shifted images",
     looks="The whole map drifts one way, rock included.",
-    flags="The title “no stable ground”, or a warning that ground off the outlines moves or drifts.",
-    remedy="Include rock in the area, and name all ice in `stable.ice`.",
+    flags="The title “no stable ground”, or a warning that the ground moves or drifts.",
+    remedy="Include rock in the area, and outline all ice in `stable.ice`.",
 )
 REPEATS = Section(
     "Repeated pixels",
-    looks="Ice reads too slow. Images were enlarged by nearest neighbour, or one has two dates.",
+    looks="Ice reads too slow. Images were enlarged by nearest neighbour, or one image appears under two dates.",
     flags="A warning.",
-    remedy="Export them with cubic resampling, and remove the copy.",
+    remedy="Export the images with cubic resampling, or remove the duplicate.",
 )
 SEARCH = Section(
     "Ice beyond the search",
-    looks="The fastest ice is empty or too slow.",
+    looks="The fastest ice is missing or too slow.",
     flags="A warning, and `peak_on_rim_of_search_window`.",
-    remedy="Use shorter pairs, or search further.",
+    remedy="Use shorter pairs, or a larger search range.",
 )
 ERRORS = Section(
     "Errors that are too small",
     looks="Pairs disagree by more than their errors.",
-    flags="The row “Errors”. Its checks cannot see a bias that only ice has.",
+    flags="The row “Errors”. Its checks miss a bias that affects only the ice.",
     remedy="Multiply the errors of pairs by the factor in the report. Compare with stakes.",
 )
 MISSING_PARTS = Section(
     "Missing parts",
     looks="Glaciers, years or tables are absent.",
-    flags="The report names each. In a region, `incomplete` marks the glaciers.",
-    remedy="Mend the cause and run again; finished work is kept. Do not compare means of different ice.",
+    flags="The report lists them. A region marks such glaciers `incomplete`.",
+    remedy="Fix the cause and run again. Do not compare means that cover different areas.",
 )
 SECTIONS = (
     ICEFALL,

@@ -225,18 +225,13 @@ def _qualify_answer(
     """Return the summary's rows on how reliable the speed is. The run's notes have the details."""
     on_rock = summarize_rock(mean.attrs)
     if "Warning" in notes:
-        doubts = [*doubts, "the ice may have moved further than the search"]
+        doubts = [*doubts, "the ice may have moved further than the search range"]
     if check.failed:
         doubts = [*doubts, "the errors of single pairs are too small" if on_rock else "the errors are too small"]
     rows = {}
     if lacks_series:
         rows["Series"] = notes["Time series"]
-    if not on_rock:
-        rows["Errors"] = f"± is one standard deviation; {check.verdict}"
-    elif check.table is None:
-        rows["Errors"] = f"± is one standard deviation; {on_rock}"
-    else:
-        rows["Errors"] = f"± is one standard deviation; {on_rock}. In the pairs, {check.verdict}"
+    rows["Errors"] = " ".join(filter(None, ["± is one standard deviation.", on_rock, check.verdict]))
     if notes.get(ICE):
         rows[ICE] = notes[ICE]
     if doubts:

@@ -36,8 +36,7 @@ MOVING_GROUND = "Moving ground"
 SQUARE_CHIPS = "Square chips"
 """Key of `RunResult.notes` for outlined ice that is narrower than the square chips that matched it."""
 STANDING_RELIEF = "Standing relief"
-"""Key of `RunResult.notes` for outlined ice that may read zero, because long pairs matched relief that stays in
-place."""
+"""Key of `RunResult.notes` for outlined ice that may read zero, because long pairs matched standing relief."""
 CALVING = "Calving front"
 """Key of `RunResult.notes` for a glacier that may end in water, and whose front the run does not know."""
 DOUBTS = (

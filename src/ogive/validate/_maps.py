@@ -36,7 +36,8 @@ def map_scores(first: xr.Dataset, second: xr.Dataset, where: Any = None) -> dict
     ----------
     first, second : xr.Dataset
         Maps on one grid, or series or pairs with the same dates; in a comparison with a reference, this is the first.
-        `compare` takes other grids and dates; there the reference comes second.
+        The periods of two maps are not checked. For different grids or dates use `compare`, which takes the reference
+        as its second argument.
     where : mask or outlines, optional
         What is scored; default everything.
 
@@ -51,7 +52,7 @@ def map_scores(first: xr.Dataset, second: xr.Dataset, where: Any = None) -> dict
     GridError
         The maps, or `where`, lie on different grids.
     ParameterError
-        Their dates differ.
+        Series or pairs have different dates, or only one of the two is a map.
 
     Examples
     --------

@@ -8,9 +8,9 @@ def list_unseen_times(quality: int, months: int) -> list[str]:
     """List the times that the value of a mean map does not stand for."""
     sentences = []
     if quality & Remark.SEASONAL:
-        sentences.append(f"The good pairs cover only {describe_months(months)}, so this is no annual mean.")
+        sentences.append(f"The good pairs cover only {describe_months(months)}, so this is not an annual mean.")
     if quality & Remark.SOME_YEARS:
-        sentences.append("The good pairs leave out months or years, so this is no mean of the whole period.")
+        sentences.append("The good pairs leave out months or years, so this is not the mean of the whole period.")
     return sentences
 
 

@@ -343,7 +343,7 @@ def _describe_mean(cell: xr.Dataset) -> str:
     basis = "its neighbours alone" if bits & flags.INTERPOLATED else format_count(int(cell["count"]), "good pair")
     text = f"{float(cell['v']):.0f} ± {float(cell['v_error']):.0f} m/yr on average, from {basis}"
     if n_stuck:
-        text += f"; {format_count(n_stuck, 'pair')} matched relief that stays in place"
+        text += f"; {format_count(n_stuck, 'pair')} matched standing relief"
     return " ".join([f"{text}.", *list_unseen_times(quality, int(cell.get("months", 0))), *list_doubts(quality)])
 
 

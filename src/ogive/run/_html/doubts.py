@@ -76,8 +76,8 @@ def _describe_failed_check(mean: xr.Dataset) -> str:
     """Say what too small errors of the pairs mean for the answer. The section "Accuracy" has the whole check."""
     text = "The errors of single pairs are too small, by the factor in the row “Errors”."
     if read_check(mean.attrs) is None:
-        return f"{text} The map has no check of its own: to be safe, multiply the error of the speed above, too."
-    return f"{text} That factor is not for the map or the speed above, which were checked on stable ground."
+        return f"{text} The map itself could not be checked. To be safe, apply that factor to its errors too."
+    return f"{text} Do not apply that factor to the map or the speed above: they were checked on stable ground."
 
 
 def summarize_map(config: RunConfig, mean: xr.Dataset) -> str:
@@ -113,15 +113,15 @@ def _find_doubtful_cells(mean: xr.Dataset, has_value: NDArray[np.bool_]) -> list
     return [
         (
             is_seasonal,
-            Doubt(f"only pairs of one season matched{season}, so the speed is that of this season", guide.WINTER),
+            Doubt(f"only pairs of one season matched{season}, so the speed is not an annual mean", guide.WINTER),
         ),
         (
             (quality & Remark.SOME_YEARS) != 0,
-            Doubt("the good pairs leave out months or years, so the speed is that of the rest", guide.WINTER),
+            Doubt("the record has a gap of over two months, which the mean speed does not cover", guide.WINTER),
         ),
         (
             mean["stuck_count"].values != 0,
-            Doubt("some long pairs were left out, because they matched bumps that stay in place", guide.ICEFALL),
+            Doubt("some long pairs were left out, because they were stuck on standing relief", guide.ICEFALL),
         ),
         (
             is_coarse,
@@ -129,11 +129,11 @@ def _find_doubtful_cells(mean: xr.Dataset, has_value: NDArray[np.bool_]) -> list
         ),
         (
             (quality & Remark.MAYBE_STUCK) != 0,
-            Doubt("a speed near zero may be false: the pairs may have matched bumps that stay in place", guide.ICEFALL),
+            Doubt("a speed near zero may be false: the pairs may be stuck on standing relief", guide.ICEFALL),
         ),
         (
             (quality & Remark.CONTRADICTED) != 0,
-            Doubt(f"{name_contradiction(mean)}, so its error covers both velocities", guide.OUTLET),
+            Doubt(f"{name_contradiction(mean)}, so the error was widened to cover both values", guide.OUTLET),
         ),
         (
             mean["flag"].values == flags.INTERPOLATED,

@@ -22,8 +22,11 @@ from .._trunk import TRUNK, Trunk
 from ..config import RunConfig
 from ..report import format_value
 
-CALVING_ADVICE = "Most such glaciers have retreated. Today's outline in stable.ice helps too, as does structure.fronts."
-MELANGE_ADVICE = "Until then, this floating ice also counts in any change of speed."
+CALVING_ADVICE = (
+    "Most calving glaciers have retreated since they were outlined. You can also give a current outline in stable.ice, "
+    "or let structure.fronts find the front."
+)
+MELANGE_ADVICE = "Otherwise, floating ice in the fjord also affects any reported change of speed."
 _CALVING_SPEED_M_YR = 500.0
 """A run without outlines warns of melange above this speed, which few glaciers that end on land reach."""
 _FRONT_CELLS = 4
@@ -55,11 +58,11 @@ def describe_melange(config: RunConfig, mean: xr.Dataset, area: BaseGeometry, tr
     """Return a warning that a run without outlines may show something other than its glacier; "" if there is none."""
     doubts = []
     if trunk is not None and not trunk.fault and not trunk.outlet.is_behind_fronts:
-        doubts.append(f'the point "{TRUNK}" is unchecked: see in map.png that it is on the glacier, behind any front')
+        doubts.append(f'the point "{TRUNK}" is unchecked: confirm in map.png that it is on the glacier, not the fjord')
     if _may_show_melange(config, mean, area):
         doubts.append(
-            "if the glacier calves, the fastest ice of the map may be melange: name the water in stable.water, or "
-            "give an outline"
+            "if the glacier calves, the fastest ice of the map may be melange: outline the water in stable.water, or "
+            "the glacier in stable.ice"
         )
     return "; ".join(doubts)
 
@@ -101,7 +104,7 @@ def describe_calving(config: RunConfig, mean: xr.Dataset, glaciers: gpd.GeoDataF
     outline = "its outline"
     if np.isfinite(largest["outline_year"]):
         outline += f" of {largest['outline_year']:.0f}"
-    return f"{text}, and ice that drifts inside {outline} may make the speed too high: name the water in stable.water"
+    return f"{text}, and drifting ice inside {outline} may make the speed too high: outline the water in stable.water"
 
 
 def _describe_survey(inventory: Inventory, glaciers: gpd.GeoDataFrame) -> str:
@@ -111,7 +114,7 @@ def _describe_survey(inventory: Inventory, glaciers: gpd.GeoDataFrame) -> str:
         return ""
     subject = "The outline is" if len(glaciers) == 1 else "The outlines are"
     period = format_range(f"{years.min():.0f}", f"{years.max():.0f}")
-    text = f"{subject} of {period}"
+    text = f"{subject} from {period}"
     others = inventory.others.to_crs(glaciers.crs)
     others = others[others.intersects(glaciers.union_all()) & (others.area > 0)]
     other_years = pd.Series(np.floor(read_years(others))).dropna()
@@ -120,7 +123,7 @@ def _describe_survey(inventory: Inventory, glaciers: gpd.GeoDataFrame) -> str:
         return f"{text}."
     versions = format_count(len(unused_years), "other version")
     listed = ", ".join(f"{year:.0f}" for year in unused_years)
-    return f"{text}, which is nearer to the images than {versions} ({listed})."
+    return f"{text}, which is closer in time to the images than {versions} ({listed})."
 
 
 def _describe_water(config: RunConfig, mean: xr.Dataset) -> str:
@@ -129,9 +132,9 @@ def _describe_water(config: RunConfig, mean: xr.Dataset) -> str:
     is_named = rasterize_shapes([trace_named_water(config, mean)], geobox)
     seen = find_seen_water(config, mean)
     cells_by_reason = {
-        "are named as water": is_named,
+        "lie in stable.water": is_named,
         "lie beyond the front": seen.beyond_front,
-        "give random matches where the ice ends, as open water does": seen.open_water & ~is_named,
+        "at the terminus look like open water (their matches are random)": seen.open_water & ~is_named,
     }
     is_outlined = masks.ice(config.stable.ice, mean, crs=config.stable.crs).values
     parts = []

@@ -147,7 +147,7 @@ def _describe_pairs(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str
     if days.size == 1:
         return f"{text}, the only one that the scenes give."
     if not any(span.contains(pd.DataFrame({"date_dt": days})).any() for span in choices.rungs):
-        return f"{text}. No scenes lie a usual time apart, so each is paired with the next."
+        return f"{text}. No pair has one of the usual baselines, so each scene is paired with the next."
     if provenance.read(raw).get("pairs", {}).get("thinned"):
         text += ". The archive is dense, so a pair was kept only if it helps to cover the seasons or adds precision"
     if survey.is_brief:
@@ -234,8 +234,8 @@ def list_doubts(notes: dict[str, str], velocity: xr.Dataset) -> list[str]:
         "two dates have the same image": REPEATED_IMAGE in notes,
         "ice narrower than the square chips reads too slow": SQUARE_CHIPS in notes,
         "ground off the outlines moves": MOVING_GROUND in notes,
-        "the stable ground drifts, as snowy rock and slow ice do": bool(measure_removed_drift(velocity).velocity),
-        "the outlines are not those of the matches": CHANGED_OUTLINES in notes,
+        "the stable ground drifts, so it may be snowy rock or slow ice": bool(measure_removed_drift(velocity).velocity),
+        "the outlines have changed since the images were matched": CHANGED_OUTLINES in notes,
         "the pairs have no stable ground": provenance.correction(velocity).state == "none",
     }
     return [doubt for doubt, applies in doubts.items() if applies]
@@ -283,7 +283,7 @@ def registration(velocity: xr.Dataset) -> str:
             median = format_value(np.median(errors[has_source]), digits=2)
             parts.append(f"It is {median_px} px ({median} m/yr) in {format_count(n_pairs, 'pair')}, {text}.")
     return (
-        f"A small offset may remain between the images of a pair. {' '.join(parts)} Such a figure is the median 1σ per "
+        f"A small offset may remain between the images of a pair. {' '.join(parts)} Each figure is the median 1σ per "
         "component. It is part of every stated error, and averaging over an area does not reduce it."
     )
 

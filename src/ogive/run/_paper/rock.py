@@ -11,14 +11,14 @@ from ..report import format_value
 
 
 def summarize_rock(attrs: Mapping[Any, Any]) -> str:
-    """Give the scatter on stable ground of a map with these attributes as a clause; "" if it was not checked."""
+    """Give the scatter on stable ground of a map with these attributes as a sentence; "" if it was not checked."""
     check = read_check(attrs)
     if check is None:
         return ""
-    text = f"on stable ground the map scatters by {_format(check.rms)} m/yr"
+    text = f"On stable ground the map scatters by {_format(check.rms)} m/yr"
     if check.added.any():
-        return f"{text}, and its errors were widened to hold that"
-    return f"{text}, within its errors"
+        return f"{text}, so its errors were widened."
+    return f"{text}, which is within its errors."
 
 
 def describe_rock(attrs: Mapping[Any, Any]) -> str:
@@ -35,7 +35,7 @@ def describe_rock(attrs: Mapping[Any, Any]) -> str:
         sentences.append(_describe_scatter("time series", of_series))
         if of_series.added.any():
             added = f"up to {_format(of_series.added.max())} m/yr"
-            sentences.append(f"The errors of windows with less than 95 % inside were widened by {added}.")
+            sentences.append(f"In windows where that share was below 95 %, the errors were widened by {added}.")
     return " ".join(sentences)
 
 
@@ -50,10 +50,10 @@ def describe_rock_of_units(checks: Sequence[RockCheck]) -> str:
     )
     added = [check.added.max() for check in checks if check.added.any()]
     if not added:
-        return f"{text} Their 95 % intervals held that ground."
+        return f"{text} That scatter was within their errors."
     return (
         f"{text} The errors of {len(added)} were widened by up to {_format(max(added))} m/yr, so that their 95 % "
-        "intervals hold that ground."
+        "intervals cover that scatter."
     )
 
 

@@ -38,18 +38,21 @@ class RunCheck(NamedTuple):
 
     @property
     def verdict(self) -> str:
-        """The outcome in a few words, which follow "± is one standard deviation;"."""
+        """The outcome as one sentence, for the row "Errors"."""
+        subject = "The errors of single pairs"
         if self.table is None:
-            return "it could not be checked"
+            return f"{subject} could not be checked."
         row = self.table.iloc[0]
-        scatter = "the scatter across the flow" if row["check"] == ACROSS_FLOW else "the scatter on stable ground"
+        check = (
+            "a check against apparent sideways motion" if row["check"] == ACROSS_FLOW else "a check on stable ground"
+        )
         if row["errors"] == "too small":
-            return f"{scatter} is {row['factor needed']:.1f} times as large"
+            return f"{subject} are too small by a factor of {row['factor needed']:.1f}, according to {check}."
         if row["errors"] == "undecided":
-            return f"{scatter} neither confirms nor refutes it"
+            return f"{subject} may be too small: {check} was inconclusive."
         if row["errors"] == "too large":
-            return f"{scatter} is smaller"
-        return f"{scatter} agrees with it"
+            return f"{subject} are larger than needed, according to {check}."
+        return f"{subject} passed {check}."
 
 
 def check_errors(
