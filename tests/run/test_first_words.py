@@ -41,10 +41,9 @@ def test_a_command_prints_each_row_once_and_the_answer_first(path):
     assert "Speed" in json.loads(as_json.stdout.removeprefix("FIGURES"))["summary"]
 
 
-def test_a_function_shows_cost_and_speed_among_its_steps(path, capsys):
+def test_a_function_shows_its_cost_and_leaves_the_answer_to_its_result(path, capsys):
     result = run.run(run.load(path))
     out, err = capsys.readouterr()
-    assert re.search(f"{COST}.*speed: {re.escape(result.summary['Speed'])}\n.*FIGURES", err, re.S)
-    assert (out, err.count("speed:")) == ("FIGURES\n", 1)
-    run.run(run.load(path), progress=False)
-    assert "speed:" not in capsys.readouterr().err
+    assert re.search(f"{COST}.*FIGURES", err, re.S)
+    assert out == "FIGURES\n"
+    assert result.summary["Speed"] not in err

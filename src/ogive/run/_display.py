@@ -13,7 +13,6 @@ from contextvars import ContextVar
 from io import BytesIO
 from pathlib import Path
 
-from ..core._runtime.progress import show_line
 from ..core._runtime.words import format_count, format_size
 from ..store.explain import Explanation
 
@@ -44,13 +43,11 @@ def format_cost(cost: Explanation) -> str:
     return f" of {scenes}: up to {format_size(cost.read_gigabytes)} to read, and {memory} of memory for {for_whom}"
 
 
-def _show_speed(rows: Mapping[str, str]) -> None:
-    """Print the summary's row "Speed" with the progress messages. The result has the other rows."""
-    if "Speed" in rows:
-        show_line(f"speed: {rows['Speed']}")
+def _show_nothing(rows: Mapping[str, str]) -> None:
+    """Ignore the summary: a caller in Python gets it with the result, and the warnings through the log."""
 
 
-_receiver: ContextVar[Receiver] = ContextVar("ogive_answer_receiver", default=_show_speed)
+_receiver: ContextVar[Receiver] = ContextVar("ogive_answer_receiver", default=_show_nothing)
 
 
 def get_receiver() -> Receiver:
@@ -60,12 +57,12 @@ def get_receiver() -> Receiver:
 
 def is_answer_printed() -> bool:
     """Test whether the caller prints the whole summary, as a command does. Its warnings then need no log."""
-    return _receiver.get() is not _show_speed
+    return _receiver.get() is not _show_nothing
 
 
 @contextmanager
 def send_answer_to(receiver: Receiver) -> Iterator[None]:
-    """Make runs within this context pass their summary to `receiver`, instead of printing the speed."""
+    """Make runs within this context pass their summary to `receiver` before they draw their figures."""
     token = _receiver.set(receiver)
     try:
         yield

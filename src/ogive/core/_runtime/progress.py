@@ -77,11 +77,8 @@ class _StepProgress(Progress):
     def begin(self, description: str, details: str) -> None:
         self._step, self.count = description, ""
         self._step_start_time = time.monotonic()
-        self.show(description + details)
-
-    def show(self, text: str) -> None:
         self._last_line_time = time.monotonic()
-        self._write("%s", text)
+        self._write("%s", description + details)
 
     def read_working_time(self) -> float:
         """Return the time of a clock that stands still while code is compiled [s]."""
@@ -145,12 +142,6 @@ def begin_step(description: str, details: str = "") -> None:
     """
     if description and (progress := _step_progress.get()) is not None:
         progress.begin(description, details)
-
-
-def show_line(text: str) -> None:
-    """Show a line among the steps; nothing outside `show_steps`."""
-    if (progress := _step_progress.get()) is not None:
-        progress.show(text)
 
 
 def count_blocks(total: int, done: int, threads: int | None = None) -> Callable[[], None] | None:
