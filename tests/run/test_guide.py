@@ -34,6 +34,7 @@ WARNINGS = {
     result.STANDING_RELIEF: guide.ICEFALL,
     result.CALVING: guide.MELANGE,
     guide.CONTRADICTED: guide.OUTLET,
+    guide.BIASED_KERNEL: guide.ERRORS,
 }
 
 

@@ -9,6 +9,8 @@ from typing import NamedTuple
 TITLE = "Can I trust this map?"
 CONTRADICTED = "Contradicted map"
 """Key of `RunResult.notes` for a map that its shortest pairs contradict on a large part of the flow."""
+BIASED_KERNEL = "Biased kernel"
+"""Key of `RunResult.notes` for a kernel with a known bias that its errors do not include."""
 
 
 class Section(NamedTuple):

@@ -14,7 +14,7 @@ from ..core._storage.paths import AnyPath, read_file
 from ..errors import ParameterError
 from ..track._image_faults import REPEATED_IMAGE, REPEATED_PIXELS
 from ._display import format_html, format_rows, shorten_path
-from ._guide import CONTRADICTED
+from ._guide import BIASED_KERNEL, CONTRADICTED
 from ._schema import elevation, structure
 from ._steps.exports import GLACIERS, is_export, list_exports
 from ._steps.records import list_results, read_result_table
@@ -45,6 +45,7 @@ DOUBTS = (
     MOVING_GROUND,
     CHANGED_OUTLINES,
     SQUARE_CHIPS,
+    BIASED_KERNEL,
     CONTRADICTED,
     STANDING_RELIEF,
     CALVING,
@@ -90,6 +91,7 @@ class RunResult:
         - "Moving ground": the outlines seem to lack ice.
         - "Narrow ice": how ice narrower than a chip was matched.
         - "Square chips": the chips were wider than the outlined ice.
+        - "Biased kernel": the kernel `raft` underestimates the speed of slow ice.
         - "Standing relief": on much of the outlined ice, matches may be stuck at zero displacement.
         - "Contradicted map": the shortest pairs contradict a large part of the flow.
         - "Grid": how scenes of other zones or pixel sizes were matched.

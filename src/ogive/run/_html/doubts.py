@@ -41,6 +41,7 @@ _SECTIONS = {
     STANDING_RELIEF: guide.ICEFALL,
     guide.CONTRADICTED: guide.OUTLET,
     CALVING: guide.MELANGE,
+    guide.BIASED_KERNEL: guide.ERRORS,
     FAILED_CHECK: guide.ERRORS,
     CHECK: guide.ERRORS,
     NARROW: guide.MARGIN,

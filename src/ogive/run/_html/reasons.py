@@ -27,6 +27,7 @@ from ...track.ladder import ANNUAL, describe_baselines
 from ...track.pairs import describe_unpaired
 from .._defaults.choices import Choices, chooses_pairs, load_choices
 from .._defaults.left_out import IN_OTHER_ZONE, load_left_out
+from .._guide import BIASED_KERNEL
 from .._paper.phrases import format_range
 from .._steps.cells import find_matched_cells
 from .._steps.ice import Ice, find_outlines, hash_ice, load_mask, rasterize_ice
@@ -46,6 +47,7 @@ _SOURCES = {
     RegistrationSource.OTHER_PAIRS: "taken from the offsets of the other pairs",
     RegistrationSource.SENSOR: "assumed from the sensor's usual accuracy",
 }
+_RAFT_BIAS = "the kernel raft underestimates the speed of slow ice, and its errors do not allow for that"
 
 
 def list_reasons(
@@ -63,6 +65,7 @@ def list_reasons(
         **read_block_warnings(f"{config.output}/{MATCHES}"),
         MOVING_GROUND: describe_moving_ground(config, velocity),
         CHANGED_OUTLINES: narrow_ice.get(CHANGED_OUTLINES),
+        BIASED_KERNEL: _describe_kernel_bias(raw),
         ICE: ice,
         "Grid": _describe_grid(config, raw),
         "Matching": _describe_matching(config, raw, choices),
@@ -90,6 +93,13 @@ def _describe_enlarged_files(raw: xr.Dataset, choices: Choices) -> str:
         f"{format_count(len(enlarged), 'image was', 'images were')} enlarged by nearest neighbour. The run matched "
         f"at the native pixel size, but slow ice can still read a tenth too slow. Fix: {REPEATED_PIXELS_FIX}."
     )
+
+
+def _describe_kernel_bias(raw: xr.Dataset) -> str:
+    """Warn of the bias that `raft` shows against stakes (docs/flow.md); "" for other kernels."""
+    if provenance.read(raw)["kernel"].get("name") != "raft":
+        return ""
+    return f"{_RAFT_BIAS.capitalize()}. For speeds that you will quote, use the default kernel."
 
 
 def _describe_matching(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str:
@@ -228,11 +238,12 @@ def describe_moving_ground(config: RunConfig, velocity: xr.Dataset) -> str:
 
 
 def list_doubts(notes: dict[str, str], velocity: xr.Dataset) -> list[str]:
-    """List short warnings about a run's images, stable ground, outlines or chip size, for its summary."""
+    """List short warnings about a run's images, stable ground, outlines or kernel, for its summary."""
     doubts = {
         "images were enlarged by nearest neighbour, so slow ice can read too slow": REPEATED_PIXELS in notes,
         "two dates have the same image": REPEATED_IMAGE in notes,
         "ice narrower than the square chips reads too slow": SQUARE_CHIPS in notes,
+        _RAFT_BIAS: BIASED_KERNEL in notes,
         "ground off the outlines moves": MOVING_GROUND in notes,
         "the stable ground drifts, so it may be snowy rock or slow ice": bool(measure_removed_drift(velocity).velocity),
         "the outlines have changed since the images were matched": CHANGED_OUTLINES in notes,
