@@ -30,6 +30,7 @@ from ..track.ladder import describe_baselines
 from ..view._significance import find_significant
 from ._change import SpeedHistory, describe_change, read_histories
 from ._fastest import SIGMAS, measure_fastest
+from ._html.text import describe_pair_count
 from ._paper.data import name_sensor
 from ._paper.phrases import join
 from ._steps.glaciers import find_area, list_glaciers
@@ -171,12 +172,11 @@ def summarize(
     inside = masks.rasterize(polygon, geobox)
     location = "" if ground.is_picture_grid(geobox) else locate(polygon)
     name_and_location = ", ".join(filter(None, (name, location)))
-    scenes = format_count(len({*raw["image_id1"].values, *raw["image_id2"].values}), "scene")
     sensors = [key.removeprefix(PREFIX) for key in provenance.read(raw).get("cube", {}) if key.startswith(PREFIX)]
     what = "ice" if has_outlines else "area"
     rows = {
         "Place": name_and_location or "Pictures without a georeference",
-        "Images": f"{name_sensors(sensors)}: {format_count(raw.sizes['mid_date'], 'pair')} of {scenes}",
+        "Images": f"{name_sensors(sensors)}: {describe_pair_count(raw)}",
         "Period": _describe_period(mean, inside, what),
         "Speed": headline,
         "Change": describe_change(histories) if _has_motion(speed) else "",

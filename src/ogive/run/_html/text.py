@@ -200,6 +200,25 @@ def without_advice(coverage: list[str]) -> str:
     return f"{coverage[0]} Without a series: {reasons}."
 
 
+def describe_pair_count(raw: xr.Dataset) -> str:
+    """Count the pairs and their scenes, or their stacks: a stack records only its first and its last scene.
+
+    Examples
+    --------
+    >>> raw = xr.Dataset({"image_id1": ("mid_date", ["a", "d"]), "image_id2": ("mid_date", ["d", "f"])})
+    >>> describe_pair_count(raw)
+    '2 pairs of 3 scenes'
+    >>> describe_pair_count(raw.assign(stack_count=("mid_date", [3, 2])))
+    '5 pairs in 2 stacks'
+    """
+    n_layers = raw.sizes["mid_date"]
+    n_pairs = int(raw["stack_count"].sum()) if "stack_count" in raw else n_layers
+    if n_pairs > n_layers:
+        return f"{format_count(n_pairs, 'pair')} in {format_count(n_layers, 'stack')}"
+    scenes = {*raw["image_id1"].values, *raw["image_id2"].values}
+    return f"{format_count(n_pairs, 'pair')} of {format_count(len(scenes), 'scene')}"
+
+
 def findings(
     raw: xr.Dataset,
     shares: Mapping[str, float],
@@ -225,13 +244,12 @@ def findings(
     first = pd.Timestamp(np.min(raw["acquisition_date_img1"].values))
     last = pd.Timestamp(np.max(raw["acquisition_date_img2"].values))
     n_pairs = raw.sizes["mid_date"]
-    scenes = set(raw["image_id1"].values) | set(raw["image_id2"].values)
     on_ice = f", and {100 * shares['valid on ice']:.1f} % of those on ice" if "valid on ice" in shares else ""
     cell_m = ground.pixel_size(grid.geobox_of(raw))
     decimals = 0 if cell_m >= 10 else 2
     borrowed = describe_borrowed(result)
     summary = [
-        f"Surface velocity from {format_count(n_pairs, 'pair')} of {len(scenes)} scenes, "
+        f"Surface velocity from {describe_pair_count(raw)}, "
         f"{first:%Y-%m-%d} to {last:%Y-%m-%d}, "
         f"on {raw.sizes['y']} x {raw.sizes['x']} cells of {round(cell_m, decimals):g} m.",
         *([f"{borrowed}."] if borrowed else []),
