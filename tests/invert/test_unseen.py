@@ -55,9 +55,9 @@ def test_a_map_says_that_its_pairs_leave_out_months_and_an_empty_year_gets_a_not
     for text in (
         og.areas.table(mean, BOX)["note"].item(),
         og.why(mean, BOX[0] + 40, BOX[3] - 40),
-        _describe_period(mean, WEST),
     ):
         assert "leave out months" in text
+    assert "the record has a gap" in _describe_period(mean, WEST)
     years = og.areas.table(invert(glacier, every="MS"), BOX, every="year")
     assert years["note"].tolist() == ["", "too little cover in this period", ""]
 

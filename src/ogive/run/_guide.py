@@ -41,8 +41,8 @@ class Doubt(NamedTuple):
 
 ICEFALL = Section(
     "A stuck icefall",
-    looks="Steep ice reads zero or has no value. Long pairs have matched standing relief: bumps that stay in place while "
-    "the ice flows through them.",
+    looks="Steep ice reads zero or has no value. Long pairs have matched standing relief: bumps that stay in place "
+    "while the ice flows through them.",
     flags="Dots on the map, and `maybe_stuck` in `quality`. A run warns if this affects 5 % of the ice.",
     remedy="Add images a few weeks apart. Until then, the speed is a lower bound.",
 )
@@ -86,8 +86,8 @@ WINTER = Section(
 MELANGE = Section(
     "Melange",
     looks="The flow continues past the calving front. Packed icebergs match well, and can outrun the glacier.",
-    flags="The flag `beyond_calving_front`, if the front is known. Otherwise a run warns if fast ice has no outline, or "
-    "if the RGI says that the glacier calves.",
+    flags="The flag `beyond_calving_front`, if the front is known. Otherwise a run warns if fast ice has no outline, "
+    "or if the RGI says that the glacier calves.",
     remedy="Outline the glacier in `stable.ice` and the water in `stable.water`, and run again.",
 )
 BEND = Section(
