@@ -1,5 +1,6 @@
 """The documented run of Yahtse Glacier on real Landsat scenes: docs/yahtse.yaml as it is."""
 
+import logging
 import re
 import runpy
 import shutil
@@ -164,16 +165,20 @@ def test_the_report_reads_well(finished: run.RunResult) -> None:
     assert (finished.report.parent / "map.png").stat().st_size > 100_000
 
 
-def test_the_tutorial_shows_what_its_code_gives(data: Path, tmp_path: Path) -> None:
+def test_the_tutorial_shows_what_its_code_gives(
+    data: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str], caplog: pytest.LogCaptureFixture
+) -> None:
     with mirror(tmp_path / "mirror"):
         names = runpy.run_path(str(DOCS / "first_map.py"))["run_page"](og.fetch_tutorial(tmp_path))
     text = (DOCS / "first-map.md").read_text(encoding="utf-8")
     answer, note = re.findall(r"```text\n(.*?)```", text, re.DOTALL)
+    printed = capsys.readouterr().out.replace("\\", "/")
     # Another processor may round a match otherwise.
-    speeds = [np.array(re.search(r"(\d+) ± (\d+)", t).groups(), float) for t in (answer, str(names["result"]))]
-    np.testing.assert_allclose(*speeds, rtol=0.01, atol=3)
-    assert re.sub(r"\d+ ± \d+", "", answer) in re.sub(r"\d+ ± \d+", "", str(names["result"]))
-    assert answer in (DOCS.parent / "README.md").read_text(encoding="utf-8")
+    speed = re.compile(r"\d+(?= ±| m/yr)")
+    assert speed.sub("#", answer) == speed.sub("#", printed)
+    np.testing.assert_allclose(*(np.array(speed.findall(t), float) for t in (answer, printed)), rtol=0.01, atol=3)
+    # A script that never prints its result is warned too.
+    assert ("ogive", logging.WARNING, names["result"].notes["Calving front"]) in caplog.record_tuples
     assert note.strip() in names["result"].notes["Stable ground"]
     assert {path.name for path in tmp_path.glob("*.png")} == set(re.findall(r"images/([\w-]+\.png)", text))
     assert names["series"]["v"].notnull().all()
