@@ -7,8 +7,8 @@ pair shares an image, or that image's error, with the others. Both programs pred
 of each withheld pair. The score is the median length of the vector difference, over the pairs that both predict. It
 includes the noise of the withheld pairs, so it understates how much the programs differ.
 
-ogive has its defaults. TICOI 0.1.2 (the extra `interop`) has its defaults, and also the best of eight settings, which
-is chosen for each case by this score.
+ogive has its defaults. TICOI 0.1.2 (the extra `interop`) has its defaults, and also the best of 16 settings, which
+is chosen for each case by this score: eight on all pairs, and the same eight without the long pairs.
 """
 
 import contextlib
@@ -34,6 +34,8 @@ SENSORS = {"Landsat": ("7", "8", "9"), "Sentinel-1": ("1A", "1B"), "Sentinel-2":
 TICOI_DEFAULTS = (100.0, "1accelnotnull", None)
 MAX_DAYS = 60
 """Longer pairs are not scored: on fast ice, many of them are stuck."""
+TICOI_MAX_DAYS = 100
+"""On fast ice, a careful user of TICOI would leave out the longer pairs."""
 DATES = ["date1", "date2"]
 
 
@@ -90,18 +92,22 @@ def score_case(pairs: xr.Dataset, sensor: str) -> dict[str, float]:
     others, withheld = withhold(pairs, sensor)
     windows = withheld[DATES].drop_duplicates()
     ours = measure_misses(withheld, predict_with_ogive(others, windows))
+    selections = {"all": others, "short": others.isel(mid_date=others["date_dt"].values <= TICOI_MAX_DAYS)}
+    theirs = {}
     with tempfile.TemporaryDirectory() as folder:
-        path = Path(folder) / "cube.zarr"
-        write_for_ticoi(others, path)
-        theirs = {each: measure_misses(withheld, predict_with_ticoi(path, windows, *each)) for each in SETTINGS}
+        for name, selected in selections.items():
+            path = Path(folder) / f"{name}.zarr"
+            write_for_ticoi(selected, path)
+            for setting in SETTINGS:
+                theirs[name, setting] = measure_misses(withheld, predict_with_ticoi(path, windows, *setting))
     is_scored = np.isfinite([ours, *theirs.values()]).all(axis=0)
     return {
         "pairs": is_scored.sum(),
         "speed": np.hypot(withheld["vx"], withheld["vy"]).median(),
         "ogive valid [%]": 100 * ours.notna().mean(),
-        "TICOI valid [%]": 100 * theirs[TICOI_DEFAULTS].notna().mean(),
+        "TICOI valid [%]": 100 * theirs["all", TICOI_DEFAULTS].notna().mean(),
         "ogive": ours[is_scored].median(),
-        "TICOI": theirs[TICOI_DEFAULTS][is_scored].median(),
+        "TICOI": theirs["all", TICOI_DEFAULTS][is_scored].median(),
         "best": min(misses[is_scored].median() for misses in theirs.values()),
     }
 
