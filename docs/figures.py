@@ -87,7 +87,7 @@ def inversion() -> Figure:
     return figure
 
 
-def stale_pairs(folder: Path) -> Figure:
+def stuck_pairs(folder: Path) -> Figure:
     """Long pairs that have lost the surface lie near zero and look precise."""
     glacier = Glacier(extent=(2400.0, 3000.0), speed=160.0)
     velocity = og.open_velocity(itslive_cube(folder / "cube.zarr", glacier, {2019: 1.0, 2020: 1.0}))
@@ -106,7 +106,7 @@ def stale_pairs(folder: Path) -> Figure:
     axes[0].set_ylim(0, 600)
     axes[0].set_ylabel("Speed of a pair (m/yr)", fontsize=9)
     axes[0].set_title("short pairs: scatter round the truth", fontsize=9)
-    axes[1].set_title("a year: half of them stale", fontsize=9)
+    axes[1].set_title("a year: half of them stuck", fontsize=9)
     axes[0].legend(frameon=False, fontsize=8)
     return figure
 
@@ -188,7 +188,7 @@ def crevasses(data: Path) -> Figure:
 def write(folder: Path, scratch: Path) -> list[Path]:
     """All figures as PNG files."""
     figures = {"matching": matching(), "inversion": inversion()}
-    figures |= {"stale-pairs": stale_pairs(scratch), "season": season(), "flow": flow(), "thinning": thinning(scratch)}
+    figures |= {"stuck-pairs": stuck_pairs(scratch), "season": season(), "flow": flow(), "thinning": thinning(scratch)}
     paths = []
     for name, figure in figures.items():
         paths.append(folder / f"{name}.png")

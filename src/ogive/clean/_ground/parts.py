@@ -105,7 +105,7 @@ def _read_displacements(velocity: xr.Dataset, to_pixels: NDArray[np.float64]) ->
 def find_fast_cells(sample: Sample, cells: Mask, max_offset_px: float = np.inf) -> Mask:
     """Return those of the `cells` that move, in most of their shortest pairs, far more than the scenes are offset.
 
-    Longer pairs cannot judge such cells: on mélange they fail, and on fast ice they match relief that stays in place.
+    Longer pairs cannot judge such cells: on mélange they fail, and on fast ice they match standing relief.
     The offset of a pair is that of its rigid group nearest to zero, and at most `max_offset_px`.
     """
     shortest_days = np.full(cells.shape, np.inf)

@@ -62,7 +62,7 @@ class Quality(IntEnum):
     RIM = RIM
     """Outside the outlines."""
     MAYBE_STUCK = Remark.MAYBE_STUCK
-    """Long pairs show no motion, but may have matched relief that stays in place."""
+    """Long pairs show no motion, but may have matched standing relief."""
     CONTRADICTED = Remark.CONTRADICTED
     """The value is far from what the cell's own shortest pairs agree on."""
 

@@ -43,7 +43,7 @@ _SHORT_BASELINES_DAYS = (20.0, 40.0, 10.0, 20.0, 40.0, 10.0)
 moves a pixel. Each is listed twice, so that two pairs can confirm each other."""
 _MAX_SHORT_DAYS = 60.0
 """Longest baseline of the survey's short pairs. Over a longer time an icefall loses its surface pattern, and the match
-locks onto relief that stays in place."""
+locks onto standing relief."""
 _REDUCTION_FACTOR = 4
 """The usual factor by which the images are reduced; matching them then costs 1/16."""
 _MIN_SIDE_PX = 256
@@ -180,7 +180,7 @@ def survey_speed(
     is_clear_annual = sample.is_clear & is_annual
     slow_ice = _detect_slow_ice(sample.shifts[is_clear_annual], sample.factor)
 
-    # On fast ice, annual pairs fail or match relief that stays in place. So they may only raise the estimate of the
+    # On fast ice, annual pairs fail or match standing relief. So they may only raise the estimate of the
     # short pairs, unless the survey has no short pairs.
     is_leading = sample.is_clear if is_annual.all() else sample.is_clear & ~is_annual
     if not is_leading.any():
