@@ -30,7 +30,6 @@ from ..track.ladder import describe_baselines
 from ..view._significance import find_significant
 from ._change import SpeedHistory, describe_change, read_histories
 from ._fastest import SIGMAS, measure_fastest
-from ._html.text import describe_pair_count
 from ._paper.data import name_sensor
 from ._paper.phrases import join
 from ._steps.glaciers import find_area, list_glaciers
@@ -200,6 +199,25 @@ def summarize(
         windows = f"{format_count(len(days), 'window')} of {describe_baselines(days)}"
         rows["Series"] = f"{windows}; on average, each has values on {format_percent(share)} of the {what}"
     return {topic: text for topic, text in rows.items() if text}, speed
+
+
+def describe_pair_count(raw: xr.Dataset) -> str:
+    """Count the pairs and their scenes, or their stacks: a stack records only its first and its last scene.
+
+    Examples
+    --------
+    >>> raw = xr.Dataset({"image_id1": ("mid_date", ["a", "d"]), "image_id2": ("mid_date", ["d", "f"])})
+    >>> describe_pair_count(raw)
+    '2 pairs of 3 scenes'
+    >>> describe_pair_count(raw.assign(stack_count=("mid_date", [3, 2])))
+    '5 pairs in 2 stacks'
+    """
+    n_layers = raw.sizes["mid_date"]
+    n_pairs = int(raw["stack_count"].sum()) if "stack_count" in raw else n_layers
+    if n_pairs > n_layers:
+        return f"{format_count(n_pairs, 'pair')} in {format_count(n_layers, 'stack')}"
+    scenes = {*raw["image_id1"].values, *raw["image_id2"].values}
+    return f"{format_count(n_pairs, 'pair')} of {format_count(len(scenes), 'scene')}"
 
 
 def _has_motion(speed: Speed) -> bool:

@@ -14,6 +14,7 @@ import xarray as xr
 from ... import flags
 from ...core import grid, ground, provenance
 from ...core._runtime.words import format_count
+from .._answer import describe_pair_count
 from .._steps.period import describe_borrowed
 from ..report import Exhibit, format_value
 from ..result import CHECK_TABLE
@@ -198,25 +199,6 @@ def without_advice(coverage: list[str]) -> str:
     if not reasons:
         return coverage[0]
     return f"{coverage[0]} Without a series: {reasons}."
-
-
-def describe_pair_count(raw: xr.Dataset) -> str:
-    """Count the pairs and their scenes, or their stacks: a stack records only its first and its last scene.
-
-    Examples
-    --------
-    >>> raw = xr.Dataset({"image_id1": ("mid_date", ["a", "d"]), "image_id2": ("mid_date", ["d", "f"])})
-    >>> describe_pair_count(raw)
-    '2 pairs of 3 scenes'
-    >>> describe_pair_count(raw.assign(stack_count=("mid_date", [3, 2])))
-    '5 pairs in 2 stacks'
-    """
-    n_layers = raw.sizes["mid_date"]
-    n_pairs = int(raw["stack_count"].sum()) if "stack_count" in raw else n_layers
-    if n_pairs > n_layers:
-        return f"{format_count(n_pairs, 'pair')} in {format_count(n_layers, 'stack')}"
-    scenes = {*raw["image_id1"].values, *raw["image_id2"].values}
-    return f"{format_count(n_pairs, 'pair')} of {format_count(len(scenes), 'scene')}"
 
 
 def findings(
