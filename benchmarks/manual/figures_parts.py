@@ -276,7 +276,7 @@ def measure_ticoi(folder: Path) -> Texts:
     summary = (
         f"The ratio of ogive's difference to TICOI's best is {ratios.median():.2f} in the median case, and ranges from "
         f"{ratios.min():.2f} to {ratios.max():.2f}.\nogive predicts {valid.median():.0f} % of the pairs in the median "
-        f"case and {valid.min():.0f} % in the worst; TICOI predicts at least {rows['TICOI valid [%]'].min():.0f} %."
+        f"case and {valid.min():.0f} % in the worst; TICOI's worst is {rows['TICOI valid [%]'].min():.0f} %."
     )
     return {"ticoi": f"{format_table(table.reset_index(), columns)}\n\n{summary}"}
 
