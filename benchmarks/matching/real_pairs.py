@@ -65,6 +65,8 @@ def measure_speed(folder: Path, peer: AutoRift | None, turns: int = TURNS) -> di
         ours(YAHTSE, folder)
         tools = [ours] if peer is None else [ours, partial(replace(peer, **settings), again=True)]
         seconds[name] = np.min([[tool(YAHTSE, folder).seconds for tool in tools] for _ in range(turns)], axis=0)
+    if peer is not None:  # it does the same work in these two rows, so its best time stands in both
+        seconds[COARSE][1] = seconds[DEFAULTS][1] = min(seconds[COARSE][1], seconds[DEFAULTS][1])
     return seconds
 
 
