@@ -60,8 +60,8 @@ def test_the_pipeline_draws_the_map_of_the_one_call(result, tmp_path, monkeypatc
     monkeypatch.chdir(tmp_path)
     _, pipeline = list_readme_examples()
     sample = shared_sample()
-    figure = plt.figure()
     exec(pipeline, {"og": og, "glacier": sample.outlines, "archive": sample.catalog})
+    figure = plt.gcf()
     plt.close(figure)
     drawn = figure.axes[0].collections[0].get_array()
     assert drawn.count() > 100
