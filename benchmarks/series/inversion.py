@@ -31,8 +31,6 @@ FASTEST = {"100": 0, "500": 1200, "2000": 600}
 """Least pixels per CPU-second of the adaptive method, with errors."""
 RATIOS = {"500": 50, "2000": 60}
 """Least speed of the adaptive method, as a multiple of TICOI's."""
-SETTINGS = list(product((30.0, 100.0), ("1", "1accelnotnull"), (None, "mz_score")))
-"""Coefficient, regularisation and filter of TICOI: its user would have to find the best for each glacier."""
 USUAL = (100.0, "1accelnotnull", "mz_score")
 """The setting that speeds are compared in; without the filter TICOI takes about twice the time."""
 OPTIONS = {"ticoi": TicoiOptions(delete_outliers=USUAL[2])}
@@ -92,7 +90,7 @@ def beside_ticoi(names: Sequence[str], repeats: int) -> Table:
             pixels = np.unique(np.linspace(0, one.pixels - 1, 4 if len(one.observations.t1) > 4000 else 6).astype(int))
             if number == 0:
                 cases.ticoi(path, one, pixels[:1], *USUAL)  # compiles
-            peers = {setting: cases.ticoi(path, one, pixels, *setting) for setting in SETTINGS}
+            peers = {setting: cases.ticoi(path, one, pixels, *setting) for setting in cases.SETTINGS}
             rows.append(_compared(one, name, pixels, peers, repeats, path))
     about = (
         "TICOI 0.1.2: filter + load + invert + interpolate, 30-day windows every 5 days, with coefficient 100, "

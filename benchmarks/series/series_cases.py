@@ -12,6 +12,7 @@ import warnings
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from importlib.util import find_spec
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -27,10 +28,8 @@ from ogive.testing.velocity_cubes import VelocityTruth, velocity_cube
 Series = Mapping[str, NDArray[Any]]
 
 HAS_TICOI = find_spec("ticoi") is not None
-if HAS_TICOI:
-    from ticoi.core import process
-    from ticoi.cube_data_classxr import CubeDataClass
-
+SETTINGS = list(product((30.0, 100.0), ("1", "1accelnotnull"), (None, "mz_score")))
+"""Coefficient, regularisation and filter of TICOI: its user would have to find the best for each glacier."""
 HAS_SHARED = "shared" in inspect.signature(velocity_cube).parameters
 LENGTH, STEP = 30.0, 5.0
 """Windows of the score [day]."""
@@ -158,6 +157,9 @@ def write(one: Case, path: Path) -> None:
 
 def ticoi(path: Path, one: Case, pixels: Sequence[int], coef: float, regu: str, filtered: str | None) -> PeerRun:
     """The published program on some pixels of a cube that `write` wrote."""
+    from ticoi.core import process
+    from ticoi.cube_data_classxr import CubeDataClass
+
     with warnings.catch_warnings(), contextlib.redirect_stdout(io.StringIO()):
         warnings.simplefilter("ignore")
         peer = CubeDataClass()

@@ -23,8 +23,7 @@ import pandas as pd
 import xarray as xr
 
 import ogive as og
-from benchmarks.series.inversion import SETTINGS
-from benchmarks.series.series_cases import AUTHOR
+from benchmarks.series.series_cases import AUTHOR, SETTINGS
 from ogive.run.report import to_markdown
 from support import DATA, holdout
 
