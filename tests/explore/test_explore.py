@@ -692,6 +692,7 @@ def test_a_folder_of_radar_scenes_gets_the_defaults_of_radar(tmp_path: Path) -> 
     app = App(run.RunConfig(search={"source": str(tmp_path)}, invert=None))
     app.scenes.search_button.click()
     assert app.errors == []
-    assert app.session.pairs["date_dt"].tolist() == [12, 12]
+    # Radar starts from the usual baselines; the run drops the longer ones if the pattern does not last.
+    assert app.session.pairs["date_dt"].tolist() == [12, 24, 12]
     assert app.session.config.kernel == {"name": "speckle"}
     assert type(app.parameters.kernel()).__name__ == "Speckle"
