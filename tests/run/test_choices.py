@@ -142,12 +142,19 @@ def test_a_scene_with_both_gets_both(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_chosen_pairs_stay_within_a_fixed_search_and_given_ones_stay(tmp_path: Path) -> None:
+def test_pairs_beyond_a_given_search_do_no_harm_and_given_pairs_stay(tmp_path: Path) -> None:
     write_images(tmp_path / "images", TWO_SUMMERS, valley(600.0))
-    # 600 m/yr are 8 px in 50 days.
-    assert max(baselines(tmp_path, kernel={"search": 12})) == 50
     with mock.patch.object(run._prepare, "survey_speed", side_effect=AssertionError("nothing to choose")):
         assert baselines(tmp_path, pairs={"days": [15, 25]}) == [20, 20]
+    # The annual pairs are there for slower ice. This ice moves 60 px in them.
+    measure(tmp_path, kernel={"search": 12})
+    inner_ice = {"y": slice(12, 20), "x": slice(4, -4)}
+    pairs = og.open_velocity(tmp_path / "result").isel(inner_ice).load()
+    is_annual = pairs["date_dt"] >= ANNUAL.shortest
+    assert is_annual.any()
+    assert (pairs["vx"].isnull() == is_annual).all()
+    mean = og.open_store(tmp_path / "result" / run.MAP).isel(inner_ice)
+    assert mean["vx"].values == pytest.approx(600, rel=0.05)
 
 
 @pytest.mark.slow

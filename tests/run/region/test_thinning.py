@@ -151,7 +151,8 @@ def test_choices_without_match_rates_are_read():
 @pytest.mark.long
 def test_the_survey_finds_the_snow_and_the_slow_ice_under_it(tmp_path, monkeypatch):
     spec = RangeSpec.snowy(glaciers=1, speeds=(30.0, 30.0), tile_size=1980.0, overlap=0.0, orbits=1, clouds=0.0)
-    truth = make_range(tmp_path / "range", replace(spec, years=(2023, 2024), overpasses=16))
+    # Only dense archives are surveyed by month, and only the pairs within the region's year make one dense.
+    truth = make_range(tmp_path / "range", replace(spec, years=(2023, 2024), overpasses=20))
     plan = og.plan_region(truth.outlines, 2024, source=truth.source, output=tmp_path / "out")
     (unit,) = plan.members.values()
     arguments = plan.scenes[unit.scenes], plan.config, select_shapes(unit, plan.outlines)
