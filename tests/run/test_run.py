@@ -14,7 +14,7 @@ import pytest
 import rasterio
 import yaml
 
-from ogive import cluster, run, store
+from ogive import cluster, flags, run, store
 from ogive.core._runtime.progress import show_steps
 from ogive.cube._io import read as _read
 from ogive.errors import ClusterError, MaskError, OgiveError, PairError, ParameterError, StoreError
@@ -370,8 +370,11 @@ def test_without_stable_ground_nothing_is_corrected(make: Callable[..., run.RunC
     result = run.run(make(stable={"find": False}, filters={}, invert=None, pairs={"days": [5, 60]}), progress=False)
     raw, velocity = (store.open_store(p) for p in (result.matches, result.velocity))
     assert np.isfinite(raw["vx"]).any()
-    # Only the offsets that the mean map has found on the ice are taken out.
-    np.testing.assert_allclose(raw["vx"].values, (velocity["vx"] + velocity["vx_image_offset"]).values, atol=1e-3)
+    # Only the outliers and the offsets that the mean map has found on the ice are taken out.
+    is_rejected = flags.has(velocity["flag"].values, flags.REJECTED)
+    assert is_rejected.mean() < 0.01
+    restored = velocity["vx"] + velocity["vx_image_offset"]
+    np.testing.assert_allclose(restored.values, np.where(is_rejected, np.nan, raw["vx"].values), atol=1e-3)
     assert "vx_stable_shift" not in velocity
     assert set(result.tables) == {"Speed", "Pairs", "Flags", "Check of the errors"}
     assert "The check is not independent" in result.notes["Errors"]
