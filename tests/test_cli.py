@@ -457,7 +457,9 @@ def test_export_of_a_date_within_outlines_and_over_an_image(finished: Path, worl
     invoke("export", source, tmp_path / "plain.png", *figure)
     invoke("export", source, tmp_path / "over.png", *figure, "--background", tmp_path / "all.tif")
     plain, over = (np.asarray(Image.open(tmp_path / name).convert("L")) for name in ("plain.png", "over.png"))
-    assert (over < 25).mean() > 0.1 > (plain < 25).mean()  # the ground is nearly black in that image
+    # The ground is the darkest part of that image, which a background draws in mid-grey.
+    mid_grey = range(125, 140)
+    assert np.isin(over, mid_grey).mean() > 0.1 > np.isin(plain, mid_grey).mean()
 
 
 @pytest.mark.slow
