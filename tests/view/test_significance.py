@@ -75,7 +75,10 @@ def test_layers_and_the_map_of_a_region_follow_the_same_rule():
 
 @pytest.mark.long
 def test_an_animation_follows_the_same_rule(tmp_path):
-    top, dotted, words = read_figure(view.speed_animation(make_cube("time", 2), tmp_path / "a.gif"))
+    cube = make_cube("time", 2)
+    for name in ("vx", "vy", "v"):
+        cube[name][-1, ROCK, :10] = np.nan
+    top, dotted, words = read_figure(view.speed_animation(cube, tmp_path / "a.gif"))
     assert_shows_the_glacier(top, dotted, words)
     assert "no valid velocity" in words
 
