@@ -85,6 +85,10 @@ xr.testing.assert_equal(plain, ours)
 valid = float(np.isfinite(velocity["vx"]).mean())
 assert valid > 0.3, valid
 print("valid", valid)
+with xr.open_dataset(og.export.to_netcdf(velocity, "velocity.nc")) as exported:
+    np.testing.assert_array_equal(exported["vx"], ours)
+shifted = og.grid.geobox_of(velocity).translate_pix(*np.ones(2))
+assert og.grid.geobox_of(xr.Dataset(coords=og.grid.georeference(shifted))) == shifted
 # The smallest function of the inversion that extends numba, with `borrow`.
 days, speed = np.arange(0.0, 200.0, 10.0), np.full((20, 1), 500.0)
 assert not find_water(Observations(days, days + 10, speed, speed, speed / 10, speed / 10), Screening()).periods

@@ -142,7 +142,8 @@ def mapping(geobox: GeoBox) -> xr.Variable:
         "long_name": "coordinate system of the map",
         "spatial_ref": crs.to_wkt("WKT1_GDAL"),
         "proj4text": _to_proj4(crs),
-        "GeoTransform": f"{a.c!r} {a.a!r} {a.b!r} {a.f!r} {a.d!r} {a.e!r}",
+        # affine 2 keeps NumPy's numbers, whose repr is "np.float64(...)".
+        "GeoTransform": " ".join(repr(float(number)) for number in a.to_gdal()),
     }
     if epsg := find_epsg(str(geobox.crs)):
         attrs["spatial_epsg"] = epsg

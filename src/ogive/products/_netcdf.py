@@ -224,14 +224,15 @@ def write_netcdf(out: xr.Dataset, encoding: dict[str, dict[str, Any]], part: Pat
         h5netcdf or h5py is not installed.
     """
     assert_installed("netCDF", "h5netcdf", "h5py", extra="netcdf", error=StoreError)
+    import h5netcdf
+
     with _GuardedFile(part) as file:
-        store = xr.backends.H5NetCDFStore.open(file, "w", lock=False)
-        try:
+        # Not with `H5NetCDFStore.open`: that of xarray 2025.7 refuses an empty file object, even for writing.
+        with h5netcdf.File(file, "w", decode_vlen_strings=True) as netcdf:
+            store = xr.backends.H5NetCDFStore(netcdf, mode="w", lock=False)
             later = _Later()
             out.dump_to_store(store, writer=later, encoding=encoding)
             _write_blocks(out, later, file)
-        finally:
-            store.close()
         file.check()
 
 
