@@ -27,10 +27,10 @@ from support.runs import answer_only, blank_pictures, correct_as_in_version_0_3
 
 RELEASES = {path.name.split(".")[0].removeprefix("results-"): path for path in sorted(GOLDEN.glob("results-*.zip*"))}
 """c441b2e7 also stands for 448ace55: they have the same names and interface, and differ in one error of clusters.
-8094aa52 is 0.4.0, and also stands for 00fac4bc, which has the same source."""
+8094aa52 is 0.4.0, and also stands for 00fac4bc, which has the same source. 18360163 is 0.5.0."""
 PLAIN = {path.name.split(".")[0]: path for path in sorted(GOLDEN.glob("plain-*.zip.xz"))}
 """Runs of plain images without outlines, which store `alignment.json` and the rock that they have found."""
-BETWEEN = ("e7a85f43", "2770afcc")
+BETWEEN = ("e7a85f43", "2770afcc", "c441b2e7")
 """The releases between the oldest and the two newest."""
 CONTINUED = [release for release in RELEASES if release not in BETWEEN] + list(long(*BETWEEN))
 """The releases whose work is continued. `make slow` tries the oldest and the two newest."""
@@ -40,8 +40,10 @@ WITH_MEAN_MAP = [release for release in RELEASES if release not in ("3243ade", "
 """The releases whose runs have a mean map, and that also froze a run without rock."""
 WITHOUT_LEVEL = ("2770afcc", "c441b2e7")
 """Those of them whose series did not take its level from the mean map."""
+WITHOUT_MONTHS = (*WITHOUT_LEVEL, "8094aa52")
+"""Those of them whose runs had the default windows of `invert`, instead of calendar months."""
 JOBS = [
-    pytest.param(*job, marks=() if job == ("8094aa52", "run") else pytest.mark.slow)
+    pytest.param(*job, marks=() if job == ("18360163", "run") else pytest.mark.slow)
     for job in (*product(CONTINUED, ["run", "region"]), *product(PLAIN, ["run"]))
 ]
 """`make test` resumes and updates the run of the newest release."""
@@ -304,11 +306,12 @@ def test_a_mean_map_opens_unchanged_and_gives_its_series(results, output: str) -
         assert mean["stuck_count"].any()
     expected = open_whole(f"{output}/series.zarr")
     pairs = og.open_velocity(f"{output}/velocity.zarr")
+    windows = {} if results in WITHOUT_MONTHS else {"every": "MS"}
     if Path(output, "corrections.zarr").exists():
         # From 0.3.0 on, the pairs of a run open with the map applied.
-        assert_same_series(og.invert(pairs).compute(), expected)
+        assert_same_series(og.invert(pairs, **windows).compute(), expected)
         pairs = og.open_store(f"{output}/velocity.zarr")
-    levelled = og.invert(pairs, mean=mean).compute()
+    levelled = og.invert(pairs, mean=mean, **windows).compute()
     if results not in WITHOUT_LEVEL:
         assert_same(levelled, expected, VECTORS)
         return
