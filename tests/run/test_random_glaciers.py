@@ -168,6 +168,8 @@ def judge_months(name, series, glacier, days):
     """Judge the months in which an image was taken."""
     bounds = series["time_bnds"].values
     has_image = np.diff(np.searchsorted(START + days.astype("m8[D]"), bounds))[:, 0] > 0
+    if not has_image.any():  # all images lie in a last month that the series leaves out
+        return {name: 0.0, f"useful {name}": 0.0}
     truth = glacier.measure_speed(bounds[has_image])
     return judge(name, series["v"][has_image], series["v_error"][has_image], truth, truth)
 
