@@ -79,7 +79,7 @@ test: lint  ## run the linter and the default tests, in a small environment; ARG
 slow: compiled torch proxy  ## install all packages, and run the default and the slow tests
 	$(pytest) --slow --durations 20
 
-long: azurite readers  ## run all tests with all their cases; takes two hours
+long: azurite readers  ## run all tests with all their cases; takes three to four hours on two cores
 	OGIVE_LONG=1 $(MAKE) slow
 
 data: $(VENV)/.small  ## download and convert the real test data into OGIVE_DATA, and verify them
