@@ -8,6 +8,7 @@ tasks, and stores that it left unfinished at each later step.
 and its results: a run, a region, dh/dt and strain rates, each finished and unfinished, with their inputs; a run without
 rock; and the values and errors of the fusions, area means and discharges that it computes from those stores.
 It also writes `plain-COMMIT.zip.xz`, a run of plain images without outlines; `plain COMMIT` writes only that.
+`old-signatures.json` gains the parameters that names of earlier releases have in this one.
 What is committed stays as it is: `tests/store/test_golden.py`, `tests/test_old_names.py` and `test_releases.py` open,
 or finish, it with every later ogive.
 """
@@ -47,9 +48,10 @@ from scipy import ndimage
 
 import ogive as og
 from ogive import cli, grid, run
+from ogive._compat import hook
 from ogive.testing.correlated import Bend
 from ogive.testing.readers import FakeReader
-from support import own_scenes
+from support import GOLDEN, own_scenes
 from support.dem_stacks import make_stack
 from support.runs import READER
 
@@ -232,6 +234,21 @@ def describe_interface() -> dict[str, Any]:
         "run defaults": run.RunConfig().model_dump(mode="json"),
         "kernels": {name: [field.name for field in fields(kernel)] for name, kernel in og.kernels.KERNELS.items()},
     }
+
+
+def record_old_signatures(commit: str) -> None:
+    """Add the parameters of the names that have moved or are no longer public, unless a release has recorded them."""
+    listings = [line.split() for path in GOLDEN.glob("names-*.txt") for line in path.read_text().splitlines()]
+    old_names = {module + name for module, *defined in listings for name in defined}
+    old_names |= {f"{module}:{name}" for module, rows in hook.ATTRIBUTES.items() for name in rows}
+    signatures = list_signatures({name: pkgutil.resolve_name(name) for name in old_names if ":_" not in name})
+
+    target = GOLDEN / "old-signatures.json"
+    by_release = json.loads(target.read_bytes())
+    interfaces = [json.loads(path.read_bytes())["signatures"] for path in GOLDEN.glob("interface-*.json")]
+    recorded = {entry for released in (*by_release.values(), *interfaces) for entry in released.items()}
+    by_release.setdefault(commit, {}).update(sorted(signatures.items() - recorded))
+    target.write_text(json.dumps(by_release, indent=1) + "\n")
 
 
 def write_scenes() -> None:
@@ -426,6 +443,7 @@ def freeze(commit: str) -> None:
     target.with_name(f"names-{commit}.txt").write_text(names())
     interface = json.dumps(describe_interface(), indent=1, sort_keys=True)
     target.with_name(f"interface-{commit}.json").write_text(interface + "\n")
+    record_old_signatures(commit)
     with tempfile.TemporaryDirectory() as name, chdir(name):
         write_scenes()
         write_runs()

@@ -4,6 +4,7 @@ import inspect
 import io
 import json
 import lzma
+import re
 import runpy
 import shutil
 import zipfile
@@ -27,7 +28,8 @@ from support.runs import answer_only, blank_pictures, correct_as_in_version_0_3
 
 RELEASES = {path.name.split(".")[0].removeprefix("results-"): path for path in sorted(GOLDEN.glob("results-*.zip*"))}
 """c441b2e7 also stands for 448ace55: they have the same names and interface, and differ in one error of clusters.
-8094aa52 is 0.4.0, and also stands for 00fac4bc, which has the same source. 18360163 is 0.5.0."""
+8094aa52 is 0.4.0, and also stands for 00fac4bc, which has the same source. 18360163 is 0.5.0, and likewise stands
+for a2726e3d."""
 PLAIN = {path.name.split(".")[0]: path for path in sorted(GOLDEN.glob("plain-*.zip.xz"))}
 """Runs of plain images without outlines, which store `alignment.json` and the rock that they have found."""
 BETWEEN = ("e7a85f43", "2770afcc", "c441b2e7")
@@ -94,6 +96,23 @@ def test_names_take_their_released_arguments(interface) -> None:
     assert len(released) > 500
     for name, function in resolve_installed(released):
         assert released[name] is None or accepts(function, released[name]), name
+
+
+OLD_SIGNATURES = json.loads((GOLDEN / "old-signatures.json").read_bytes())
+SUPERSEDED = {
+    "d47acd0": r"cli:items|Graph\.(node|add|multiply|subtract|relu|sigmoid|tanh)|Plain\.(add|relu)|Pairs\.changed",
+    "33b5986": r"Pairs\.changed",
+    "3243ade": r"blocks:pick",
+}
+"""Parameters that a later release has published under other names or in another order. The later form is checked."""
+
+
+@pytest.mark.parametrize("release", OLD_SIGNATURES)
+def test_moved_and_former_names_take_their_released_arguments(release: str) -> None:
+    released = OLD_SIGNATURES[release]
+    for name, function in resolve_installed(released):
+        is_superseded = release in SUPERSEDED and re.search(f"({SUPERSEDED[release]})$", name)
+        assert is_superseded or released[name] is None or accepts(function, released[name]), name
 
 
 def test_commands_take_their_released_flags(interface, make) -> None:

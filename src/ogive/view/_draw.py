@@ -175,9 +175,7 @@ def draw_ground(ax: Axes, valid: NDArray[np.bool_], is_bare: NDArray[np.bool_], 
     if setting.ice is not None and (ice := setting.ice if inside is None else setting.ice & inside).any():
         label = f"no valid velocity ({percent(float((~valid[ice]).mean()))} of the ice)"
     if setting.background is not None:
-        assert_same_crs("background", setting.background, setting.geobox)
-        # Black ground would shift the colours above it away from the colour bar, and pass for fast ice in grey print.
-        draw_grey(ax, setting.background, pale=True, zorder=1)
+        _draw_background(ax, setting.background, setting.geobox)
         reasons = [words for words, cells in (("no motion seen", is_bare), (label, gaps)) if cells.any()]
         entry = Patch(fc=_IMAGE_GREY, label=f"image: {', or '.join(reasons)}")
         return [entry] if reasons and not setting.for_print else []
@@ -248,15 +246,26 @@ def draw_grey(ax: Axes, image: xr.DataArray, *, pale: bool = False, zorder: int 
     ax.imshow(picture, extent=style.extent(geobox), interpolation="nearest", zorder=zorder)
 
 
-def draw_invalid(ax: Axes, geobox: GeoBox, valid: NDArray[np.bool_], *, label: str = "") -> Patch:
-    """Draw hatched ground where the map is transparent; return its entry in the legend."""
+def draw_invalid(
+    ax: Axes, geobox: GeoBox, valid: NDArray[np.bool_], background: xr.DataArray | None = None, *, label: str = ""
+) -> Patch:
+    """Draw hatched ground, or the background image, where the map is transparent; return its entry in the legend."""
     left, right, bottom, top = style.extent(geobox)
     ground = Rectangle((left, bottom), right - left, top - bottom, fc=style.INVALID, ec=style.INVALID_HATCH, lw=0)
     ground.set_hatch("////")
     ground.set_zorder(0)
     ax.add_patch(ground)
     label = label or f"no valid velocity ({percent(1 - float(valid.mean()))})"
+    if background is not None:
+        _draw_background(ax, background, geobox)
+        return Patch(fc=_IMAGE_GREY, label=f"{label}: grey background")
     return Patch(fc=style.INVALID, ec=style.INVALID_HATCH, hatch="////", lw=0, label=label)
+
+
+def _draw_background(ax: Axes, background: xr.DataArray, geobox: GeoBox) -> None:
+    assert_same_crs("background", background, geobox)
+    # Black ground would shift the colours above it away from the colour bar, and pass for fast ice in grey print.
+    draw_grey(ax, background, pale=True, zorder=1)
 
 
 def assert_same_crs(name: str, image: xr.DataArray, geobox: GeoBox) -> None:
