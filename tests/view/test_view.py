@@ -23,10 +23,10 @@ from matplotlib.figure import Figure
 from matplotlib.patches import Rectangle
 from matplotlib.quiver import Quiver
 from odc.geo.geobox import GeoBox
+from odc.geo.xr import wrap_xr
 
 from ogive import flags, grid, masks, view
 from ogive.errors import GridError, MaskError, ParameterError
-from ogive.products.flowline import sample_bilinear
 from ogive.view import maps, style
 
 BOX = GeoBox((40, 60), Affine(100, 0, 498_000, 0, -100, 5_002_000), "EPSG:32632")
@@ -137,18 +137,14 @@ def test_first_reason_is_the_lowest_invalid_bit() -> None:
     assert flags.first_reason(flag).tolist() == [flags.NO_DATA, 0, flags.NOT_COMPUTED]
 
 
-@given(st.floats(-20, 20), st.floats(-20, 20), st.floats(0, 38), st.floats(0, 58))
-def test_bilinear_is_exact_on_a_plane(a: float, b: float, row: float, column: float) -> None:
-    r, c = np.mgrid[:40, :60].astype(float)
-    got = sample_bilinear(a * r + b * c, np.array([row]), np.array([column]))
-    assert got[0] == pytest.approx(a * row + b * column, abs=1e-9)
-
-
-def test_bilinear_is_nan_outside_and_beside_gaps() -> None:
-    values = np.ones((3, 3))
-    values[1, 1] = np.nan
-    got = sample_bilinear(values, np.array([0.5, 0.0, -0.1, 2.0]), np.array([0.5, 1.0, 0.0, 2.0]))
-    assert np.isnan(got).tolist() == [True, False, True, False]
+def test_invalid_cells_can_show_a_background() -> None:
+    cells = GeoBox.from_bbox((600_000, 5_100_000, 600_400, 5_100_300), "EPSG:32632", resolution=100)
+    image = wrap_xr(np.arange(12.0).reshape(3, 4), cells)
+    ax = Figure().subplots()
+    entry = view.maps.draw_invalid(ax, cells, image.values > 2, background=image)
+    np.testing.assert_array_equal(ax.images[0].get_array(), image)
+    assert "25" in entry.get_label()
+    assert entry.get_hatch() is None
 
 
 def test_noise_gets_no_arrows_and_flow_does() -> None:

@@ -15,6 +15,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core import grid, provenance
+from ..core._bilinear import sample_at_offsets
 from ..core._velocity.error_parts import SMOOTHING, add_part
 from ._filtering import map_with_halo
 from ._scales import chip_cells, scales_of
@@ -54,7 +55,6 @@ state is typically 30 px on crevassed ice, and 43 px on a valley glacier."""
 
 _DIRECTIONS = ((0, 1), (1, 0), (1, 1), (1, -1))
 _WINDOW = tuple((down, right) for down in (-1, 0, 1) for right in (-1, 0, 1))
-_CORNERS = np.array([(0, 0), (0, 1), (1, 0), (1, 1)], np.float32)[..., None]
 _OUTPUT_NAMES = tuple(f"{name}_smoothing_{kind}" for kind in ("error", "estimate") for name in ("vx", "vy"))
 _OUTPUT_DTYPE = np.dtype([(name, np.float32) for name in _OUTPUT_NAMES])
 _INPUT_DTYPE = np.dtype([(name, np.float32) for name in ("vx", "vy", "variance_x", "variance_y", "chip", "pixel")])
@@ -200,20 +200,10 @@ def _measure_change_along_flow(field: Real, variance: Real, spacing: int, cells:
     east, north = _local_mean(field, spacing)[:, cells]
     direction = np.array([-north, east]) / np.maximum(np.hypot(east, north), np.float32(1e-12))
     steps = spacing / 2 * np.array([direction, -direction])
-    border = spacing + 1
-    # 2. Bilinear between the valid cells. The weights depend on the step alone, so they are the same in any block.
-    padded = _pad(field, border)
-    at = np.array(np.nonzero(cells)) + border
-    total = np.zeros_like(steps)
-    weights = np.zeros_like(steps[:, :1])
-    for corner in _CORNERS:
-        whole = np.floor(steps) + corner
-        values = padded[:, *(at + whole.astype(int)).swapaxes(0, 1)].swapaxes(0, 1)
-        weight = (1 - np.abs(steps - whole)).prod(1, keepdims=True) * np.isfinite(values[:, :1])
-        total = total + weight * np.nan_to_num(values)
-        weights = weights + weight
-    is_known = weights > 0.5
-    squares = is_known * (total / np.maximum(weights, 0.5) - field[:, cells]) ** 2
+    # 2. The map on both sides, as (sides, components, cells).
+    beside = np.array([sample_at_offsets(field, np.nonzero(cells), step, min_weight=0.5) for step in steps])
+    is_known = np.isfinite(beside[:, :1])
+    squares = np.where(is_known, beside - field[:, cells], 0) ** 2
     mean = squares.sum(0) / np.maximum(is_known.sum(0, np.float32), 1)
     return np.asarray(np.sqrt(np.fmax(mean - NOISE_VARIANCE_FACTOR * variance[:, cells], 0)))
 

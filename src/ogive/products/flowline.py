@@ -13,6 +13,7 @@ from ..core import grid, ground
 from ..core._advice import advise
 from ..core._affine import apply_affine
 from ..core._attrs import ATTRIBUTES, with_attrs
+from ..core._bilinear import sample_bilinear
 from ..core._datasets import When, standard_input
 from ..core._inputs.off_map import is_on_grid, suggest_coordinate_fix
 from ..core._jit.cache import njit
@@ -248,34 +249,6 @@ def _direction(field: Float, row: float, column: float, slowest: float) -> tuple
     if not speed >= slowest or speed == 0:
         return np.nan, np.nan
     return total[0] / speed, total[1] / speed
-
-
-def sample_bilinear(values: NDArray[Any], row: NDArray[Any], column: NDArray[Any]) -> Float:
-    """Values between pixel centres; NaN outside and where a pixel that contributes is NaN.
-
-    Parameters
-    ----------
-    values : array (y, x)
-    row, column : float array (n,)
-        Positions in pixel centres: 0 = centre of the first pixel.
-
-    Examples
-    --------
-    >>> sample_bilinear(np.array([[0.0, 2.0], [np.nan, 4.0]]), np.array([0.0, 0.5]), np.array([0.5, 1.0])).tolist()
-    [1.0, 3.0]
-    """
-    height, width = values.shape
-    inside = (row >= 0) & (row <= height - 1) & (column >= 0) & (column <= width - 1)
-    r, c = np.where(inside, row, 0.0), np.where(inside, column, 0.0)
-    r0, c0 = np.floor(r).astype(int), np.floor(c).astype(int)
-    total = np.zeros(r.shape)
-    for dr in (0, 1):
-        for dc in (0, 1):
-            weight = np.abs(1 - dr - (r - r0)) * np.abs(1 - dc - (c - c0))
-            pixel = values[np.minimum(r0 + dr, height - 1), np.minimum(c0 + dc, width - 1)]
-            # A neighbour with weight 0 must not make the sum NaN.
-            total += np.where(weight > 0, weight * pixel, 0.0)
-    return np.where(inside, total, np.nan)
 
 
 @standard_input(of_run="series")

@@ -21,6 +21,7 @@ from odc.geo.geobox import GeoBox
 
 from ..core import grid as grids
 from ..core._advice import advise
+from ..core._bilinear import sample_bilinear
 from ..cube._pixel_sizes import OWN_PIXEL, find_native_grid
 from ..cube._window_reader import Blocks, Span, Windows
 from ..errors import ParameterError
@@ -109,7 +110,7 @@ class OwnPixels:
         nearest_column = np.floor(x + 0.5).astype(int)
         sampled = {name: values[:, nearest_row, nearest_column] for name, values in outputs.items()}
         for name in _LENGTHS:
-            linear = _interpolate_bilinearly(outputs[name], y, x)
+            linear = sample_bilinear(outputs[name], y, x, dtype=np.float32)
             sampled[name] = np.where(np.isfinite(linear), linear, sampled[name]) * np.float32(self.scale)
         sampled["chip"] = np.rint(sampled["chip"] * self.scale).astype(np.uint16)
         return sampled
@@ -117,18 +118,6 @@ class OwnPixels:
     @property
     def _cells(self) -> tuple[int, int]:
         return self.grid.height // self.kernel.step, self.grid.width // self.kernel.step
-
-
-def _interpolate_bilinearly(
-    maps: NDArray[np.float32], y: NDArray[np.float64], x: NDArray[np.float64]
-) -> NDArray[np.float32]:
-    """Interpolate maps (pairs, ny, nx) at fractional rows y (m, 1) and columns x (1, n); NaN beside a gap."""
-    total = np.zeros((len(maps), y.size, x.size), np.float32)
-    for row, row_weight in ((np.floor(y), 1 - y % 1), (np.ceil(y), y % 1)):
-        for column, column_weight in ((np.floor(x), 1 - x % 1), (np.ceil(x), x % 1)):
-            weight = (row_weight * column_weight).astype(np.float32)
-            total += weight * maps[:, row.astype(int), column.astype(int)]
-    return total
 
 
 def list_pixel_sizes(cube: xr.Dataset, *, has_prior: bool) -> NDArray[np.float64]:

@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 from ..core import grid
 from ..core._advice import advise
 from ..core._affine import apply_affine
+from ..core._bilinear import sample_bilinear
 from ..core._datasets import standard_input
 from ..core._datasets.lengths import convert_to_ground, match_lengths
 from ..core._velocity import not_asked
@@ -252,13 +253,7 @@ def _sample(layers: Float, row: float, column: float, how: Sampling) -> Float:
         return nothing
     if how == "bilinear":
         # Beyond the outermost centres the map goes on as it ends.
-        row = min(max(row, 0.0), height - 1.0)
-        column = min(max(column, 0.0), width - 1.0)
-        r = min(int(row), max(height - 2, 0))
-        c = min(int(column), max(width - 2, 0))
-        four = layers[:, r : r + 2, c : c + 2]
-        weights = np.outer([1 - row + r, row - r][: four.shape[1]], [1 - column + c, column - c][: four.shape[2]])
-        return np.asarray((np.where(weights > 0, four, 0.0) * weights).sum((1, 2)))
+        return sample_bilinear(layers, np.clip(row, 0, height - 1), np.clip(column, 0, width - 1))
     r = int(row + 0.5)
     c = int(column + 0.5)
     if how == "point":

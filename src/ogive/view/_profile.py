@@ -13,6 +13,7 @@ from odc.geo.geobox import GeoBox
 
 from ..core import grid, ground
 from ..core._affine import apply_affine
+from ..core._bilinear import sample_bilinear
 from ..core._datasets import When, standard_input
 from ..core._inputs.off_map import is_on_grid, suggest_coordinate_fix
 from ..core._statistics import MAD_TO_SIGMA
@@ -21,7 +22,6 @@ from ..core._velocity.median_map import map_at, time_dimension
 from ..cube.places import read_line
 from ..errors import ParameterError
 from ..invert._apply_map import average_pairs
-from ..products.flowline import sample_bilinear
 from . import style
 from ._band import draw_band
 from ._panels import Panels

@@ -9,6 +9,8 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from .._bilinear import sample_at_offsets
+
 Complex = NDArray[np.complex128]
 
 PATH_CELLS = 2
@@ -85,20 +87,8 @@ def _measure_change(gradient: Any, distance: Any) -> Any:
 
 def _interpolate(flow: Complex, step: Complex) -> Complex:
     """Interpolate a map bilinearly at a step from each cell; NaN where cells without a value have much weight."""
-    padded = np.pad(flow, PATH_CELLS + 1, constant_values=np.nan)
-    rows, columns = np.indices(flow.shape) + PATH_CELLS + 1
-    down = np.clip(-step.imag, -PATH_CELLS, PATH_CELLS)
-    right = np.clip(step.real, -PATH_CELLS, PATH_CELLS)
-    total = np.zeros(flow.shape, complex)
-    weights = np.zeros(flow.shape)
-    for corner_row, corner_column in np.ndindex(2, 2):
-        row = np.floor(down).astype(np.intp) + corner_row
-        column = np.floor(right).astype(np.intp) + corner_column
-        values = padded[rows + row, columns + column]
-        weight = (1 - np.abs(down - row)) * (1 - np.abs(right - column)) * np.isfinite(values)
-        total += weight * np.nan_to_num(values)
-        weights += weight
-    return np.asarray(total * (1 / np.where(weights > 0.75, weights, np.nan)))
+    offsets = np.clip([-step.imag, step.real], -PATH_CELLS, PATH_CELLS)
+    return sample_at_offsets(flow, np.indices(flow.shape), offsets, min_weight=0.75)
 
 
 def _limit_slope(ahead: NDArray[np.float64], behind: NDArray[np.float64]) -> NDArray[np.float64]:

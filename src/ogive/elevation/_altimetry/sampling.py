@@ -10,6 +10,7 @@ from numpy.typing import NDArray
 
 from ...core import grid as grids
 from ...core._affine import apply_affine
+from ...core._bilinear import sample_bilinear
 
 Float = NDArray[np.float64]
 _WINDOW_PX = 512
@@ -31,13 +32,7 @@ class PointTile(NamedTuple):
 
     def interpolate(self, values: NDArray[Any]) -> Any:
         """Interpolate arrays of the window's size bilinearly at its points."""
-        positions = self.rows, self.columns
-        up, down, left, right = (snap(axis).astype(int) for axis in positions for snap in (np.floor, np.ceil))
-        v = self.rows - up
-        u = self.columns - left
-        upper = values[..., up, left] * (1 - u) + values[..., up, right] * u
-        lower = values[..., down, left] * (1 - u) + values[..., down, right] * u
-        return upper * (1 - v) + lower * v
+        return sample_bilinear(values, self.rows, self.columns)
 
 
 def read_windows(maps: xr.DataArray, x: Float, y: Float, halo: int = 0) -> Iterator[PointTile]:

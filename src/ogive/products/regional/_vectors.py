@@ -17,6 +17,7 @@ from ...clean._parallax.offsets import remove_parallax
 from ...clean._scales import scales_of
 from ...core import grid as grids
 from ...core._attrs import GEOMETRIES
+from ...core._bilinear import sample_bilinear
 from ...core._crs import get_transformer
 from ...core._storage import storage_of
 from ...core._velocity import error_parts
@@ -212,20 +213,13 @@ def _collect_maps(velocity: xr.Dataset) -> dict[str, NDArray[Any]]:
 
 
 def _interpolate(maps: dict[str, NDArray[Any]], rows: Float, columns: Float) -> dict[str, NDArray[Any]]:
-    """Interpolate linearly where all four cells around a point have a vector, and else take the nearest."""
-    (top, down), (left, right) = (np.divmod(k, 1) for k in (rows, columns))
-    last_row, last_column = (n - 1 for n in maps["vx"].shape[1:])
-    corners = [
-        (np.minimum(top + k, last_row).astype(int), np.minimum(left + m, last_column).astype(int), along * across)
-        for k, along in enumerate((1 - down, down))
-        for m, across in enumerate((1 - right, right))
-    ]
+    """Interpolate linearly where the cells around a point have a vector, and else take the nearest."""
     nearest = _round(rows), _round(columns)
-    is_whole = np.all([np.isfinite(maps["vx"][:, row, column]) for row, column, _ in corners], 0)
+    is_whole = np.isfinite(sample_bilinear(maps["vx"], rows, columns, dtype=np.float32))
     sampled = {"flag": maps["flag"][:, *nearest]}
     for name in maps.keys() - {"flag"}:
         values = maps[name]
-        linear = sum(weight.astype(np.float32) * values[:, row, column] for row, column, weight in corners)
+        linear = sample_bilinear(values, rows, columns, dtype=np.float32)
         sampled[name] = np.where(is_whole & np.isfinite(linear), linear, values[:, *nearest])
     return sampled
 
