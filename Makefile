@@ -26,10 +26,16 @@ READERS := .readers
 PYENV_ROOT ?= $(HOME)/.pyenv
 npm = PATH="$(CURDIR)/$(BIN):$$PATH" npm install --no-audit --no-fund --loglevel error
 
+# The share of the test files that a target runs, such as 1/2.
+PART ?= 1/1
+# `make changed` looks at the changes since this commit.
+BASE ?= main
+
 # One process for each core, but four at most: each takes up to 3 GB. A test that hangs ends the run, and is named.
 TEST_TIMEOUT_S = $(if $(OGIVE_LONG),7500,900)
 pytest = $(BIN)/python -m pytest -q -n logical --maxprocesses 4 --dist loadfile --no-loadscope-reorder --max-worker-restart 0 \
-	-o faulthandler_timeout=$(TEST_TIMEOUT_S) -o faulthandler_exit_on_timeout=true --junitxml build/$@.xml $(ARGS)
+	-o faulthandler_timeout=$(TEST_TIMEOUT_S) -o faulthandler_exit_on_timeout=true --junitxml build/$@.xml \
+	--passed=build/passed.txt --part=$(PART) $(ARGS)
 
 # One environment grows with the targets that are run: `make demo` and `make test` need the small one, all others the whole.
 # The versions are those that CI has tested, in deploy/versions.txt: those of the image, too.
@@ -67,20 +73,25 @@ hub: $(VENV)/.installed $(PROXY)  ## start JupyterHub with Dask Gateway and a sc
 	$(BIN)/python -m ogive.testing.hub --folder .hub/users $(if $(PORT),--port $(PORT))
 
 ##@ Tests
-.PHONY: test slow long data data-check
+.PHONY: test slow long changed data data-check
 
 # Several processes share the cores here, and threads of BLAS and OpenMP that wait for work would burn them.
-test slow compiled: export OPENBLAS_NUM_THREADS := 1
-test slow compiled: export OMP_WAIT_POLICY := passive
+test slow long chaos compiled: export OPENBLAS_NUM_THREADS := 1
+test slow long chaos compiled: export OMP_WAIT_POLICY := passive
+long chaos: export OGIVE_LONG := 1
 
 test: lint  ## run the linter and the default tests, in a small environment; ARGS go to pytest
 	$(pytest)
 
 slow: compiled torch proxy  ## install all packages, and run the default and the slow tests
-	$(pytest) --slow --durations 20
+	$(pytest) --slow
 
-long: azurite readers  ## run all tests with all their cases; takes three to four hours on two cores
-	OGIVE_LONG=1 $(MAKE) slow
+long: compiled torch proxy azurite readers  ## run all three tiers with all their cases; takes hours, so use PART=1/2, then PART=2/2
+	$(pytest) --durations 20 $(TESTS)
+
+changed: $(VENV)/.small  ## run `make long` for the folders that have changed since BASE, by default main
+	@tests=$$(PYTHONPATH=tests $(BIN)/python -m support.changes "$(BASE)") && \
+	  if [ -n "$$tests" ]; then $(MAKE) long TESTS="$$tests"; else echo "The changes since $(BASE) concern no test."; fi
 
 data: $(VENV)/.small  ## download and convert the real test data into OGIVE_DATA, and verify them
 	PYTHONPATH=tests $(BIN)/python -m support.real_data
@@ -91,8 +102,9 @@ data-check: $(VENV)/.small  ## fail if a set that `make data` makes is missing; 
 ##@ Tests before a release, and on other systems
 .PHONY: chaos versions windows gpu
 
-chaos: $(VENV)/.installed  ## inject every kind of fault by the hundred; takes under two hours
-	NUMBA_NUM_THREADS=1 $(BIN)/python -m ogive.testing.chaos
+chaos: compiled torch  ## run the endurance tests, and inject every kind of fault by the hundred; takes about three hours
+	$(pytest) -m chaos
+	$(if $(filter 1/%,$(PART)),NUMBA_NUM_THREADS=1 $(BIN)/python -m ogive.testing.chaos)
 
 versions: $(VENV)/.installed  ## test the wheel with the lowest and with the newest versions of all packages
 	OGIVE_LONG=1 $(BIN)/python -m pytest tests/project/test_wheel.py

@@ -21,8 +21,13 @@ concurrency:
 jobs:
   tests:
     runs-on: ubuntu-24.04
-    timeout-minutes: 300
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [1/2, 2/2]
     env:
+      PART: ${{ matrix.part }}
       OGIVE_DATA: /tmp/ogive-data
       IS_LONG: ${{ github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' }}
     steps:

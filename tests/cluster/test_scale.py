@@ -19,7 +19,7 @@ pytestmark = pytest.mark.long
     ("options", "blocks"),
     [
         pytest.param(["--quick"], 200, id="quick"),
-        pytest.param([], 100_000, id="full", marks=pytest.mark.long(minutes=25)),
+        pytest.param([], 100_000, id="full", marks=pytest.mark.chaos(minutes=25)),
     ],
 )
 def test_every_block_of_a_run_is_in_the_ledger_and_the_scheduler_holds_few(tmp_path, options, blocks) -> None:

@@ -99,7 +99,7 @@ print(len(kills))
 
 @pytest.mark.slow
 @pytest.mark.parametrize("is_update", [False, True])
-@pytest.mark.parametrize("most_kills", [2, pytest.param(1000, marks=pytest.mark.long(minutes=25))])
+@pytest.mark.parametrize("most_kills", [2, pytest.param(1000, marks=pytest.mark.chaos(minutes=25))])
 def test_the_same_call_finishes(tmp_path: Path, is_update: bool, most_kills: int) -> None:
     script = SCRIPT.format(is_update=is_update, most_kills=most_kills)
     assert int(programs.run(script, folder=tmp_path, timeout=7200)) >= min(most_kills, 50)

@@ -116,7 +116,7 @@ def cube_of(bands: int) -> xr.Dataset:
     return xr.Dataset(coords={"y": range(300), "x": range(300), "band": range(bands)})
 
 
-@pytest.mark.long(minutes=35)
+@pytest.mark.chaos(minutes=35)
 @pytest.mark.skipif(not Path("/proc/self/clear_refs").exists(), reason="this system does not say the peak of a process")
 def test_no_process_takes_more_than_was_announced(monkeypatch) -> None:
     monkeypatch.delenv("MALLOC_TRIM_THRESHOLD_", raising=False)  # a nanny leaves it in the process that starts it
