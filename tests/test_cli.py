@@ -193,7 +193,7 @@ def test_version() -> None:
 
 
 def test_full_memory_is_one_line(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
-    def full(path: str) -> None:
+    def full(*_, **__):
         np.empty(2**60, np.uint8)
 
     monkeypatch.setattr("ogive.store.status", full)

@@ -19,6 +19,7 @@ from ogive import elevation, flags, view
 from ogive.core._velocity import not_asked
 from public_calls import CALLS, GATE, LEFT, LINE, SPEED, SUMMER, TOP, X, Y, content, make_inputs
 from support import LONG
+from support.wording import read_numbers
 
 EDGE = LEFT + 800
 """The run has matched the west of the ice, and the rock in the south. `X`, `GATE` and the stakes lie beyond."""
@@ -161,7 +162,9 @@ def test_a_neighbour_gets_no_mean_from_its_rim_and_the_glacier_keeps_its_own(who
     rows = og.areas.table(data, {"own": OWN, "neighbour": NEIGHBOUR}, min_cover=0)
     own, other = (rows[rows["name"] == name] for name in ("own", "neighbour"))
     assert other["v"].isna().all()
-    assert set(other["note"]) == {"93 % lies in cells that were not asked for (set all_cells in a new run)"}
+    (note,) = set(other["note"])
+    assert read_numbers(note) == [93]
+    assert "all_cells" in note
     expected = og.areas.table(getattr(whole, kind), {"own": OWN}, min_cover=0)
     assert own["v"].notna().any()
     pd.testing.assert_frame_equal(own, expected, check_exact=True)

@@ -168,7 +168,7 @@ def steps(folder: Path, make) -> dict[str, xr.Dataset]:
 def fake_pixels(monkeypatch: pytest.MonkeyPatch) -> None:
     """The scenes of pickled tasks were files of that day."""
     monkeypatch.setattr(OdcReader, "read", lambda _, *asked: FakeReader(READER.pixels).read(*asked))
-    monkeypatch.setattr("ogive.cube._io.decode.read_aligned", lambda *_: None)
+    monkeypatch.setattr("ogive.cube._io.decode.read_aligned", lambda *_, **__: None)
 
 
 def test_pickled_tasks_run(matches: xr.Dataset, fake_pixels: None) -> None:

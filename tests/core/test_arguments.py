@@ -90,7 +90,7 @@ def test_an_empty_run_file_is_refused(tmp_path, text):
     "text", ["title: Aletsch", "search: {source: usgs, datetime: 2021, limit: 5}", "search: {aoi: ''}"]
 )
 def test_a_public_archive_is_not_asked_without_an_area(tmp_path, monkeypatch, text):
-    monkeypatch.setattr(run._search, "search", lambda **query: pytest.fail(f"asked for {query}"))
+    monkeypatch.setattr(run._search, "search", lambda *_, **query: pytest.fail(f"asked for {query}"))
     with pytest.raises(ParameterError, match=r"search.aoi: must name an area"):
         run.run(load(tmp_path, text), progress=False)
     assert [path.name for path in tmp_path.iterdir()] == ["run.yaml"]

@@ -13,6 +13,7 @@ from ogive.invert import invert
 from ogive.store import open_velocity, write
 from ogive.testing.velocity_cubes import velocity_cube
 from ogive.view.maps import reasons
+from support.spies import spy
 
 
 @pytest.mark.slow
@@ -24,14 +25,9 @@ def test_maps_are_the_same_in_small_blocks_and_no_block_is_larger(monkeypatch: p
     max_bytes = 4 * velocity.sizes["mid_date"] * 9  # nine cells
     monkeypatch.setattr(_chunks, "BLOCK_BYTES", max_bytes)
     monkeypatch.setattr(_chunks, "MAX_BATCH_BYTES", 2 * max_bytes)
-    sizes, median = [], median_map.median_valid
-
-    def recording_median(values: np.ndarray) -> np.ndarray:
-        sizes.append(values.nbytes)
-        return median(values)
-
-    monkeypatch.setattr(median_map, "median_valid", recording_median)
+    medians = spy(monkeypatch, median_map, "median_valid")
     xr.testing.assert_identical(map_at(lazy, ["vx", "vy", "v"]), expected)
+    sizes = [call.arguments[0].nbytes for call in medians]
     assert 0 < max(sizes) <= max_bytes
     assert sum(sizes) == 2 * velocity["vx"].nbytes
 

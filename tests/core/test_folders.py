@@ -24,7 +24,7 @@ def test_objects_are_whole_where_the_system_takes_a_part_at_a_time(tmp_path, mon
 
 def test_no_object_has_its_name_before_all_are_on_the_disk(tmp_path, monkeypatch) -> None:
     folder, named = Folder(tmp_path), []
-    monkeypatch.setattr(objects, "_wait_for_disk", lambda _: named.append(held(folder).keys() & OBJECTS.keys()))
+    monkeypatch.setattr(objects, "_wait_for_disk", lambda *_, **__: named.append(held(folder).keys() & OBJECTS.keys()))
     folder.put_batch(OBJECTS)
     assert named == [set()] * len(OBJECTS)
 

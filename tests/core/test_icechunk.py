@@ -253,8 +253,8 @@ def test_blocks_that_fail_leave_main_alone_and_the_others_saved(tmp_path, monkey
     path, run_block = tmp_path / "v.icechunk", store._runner.run_block
 
     def broken(*which):
-        def block(key, blob, span, **how):
-            return run_block(key, b"no graph" if not which or key in which else blob, span, **how)
+        def block(key, blob, *arguments, **how):
+            return run_block(key, b"no graph" if not which or key in which else blob, *arguments, **how)
 
         monkeypatch.setattr(store._runner, "run_block", block)
 

@@ -59,8 +59,8 @@ def test_no_store_is_replaced_while_another_machine_puts_a_block(ledger: Folder)
 def test_a_lock_that_went_with_its_ledger_is_taken_anew(ledger: Folder, monkeypatch: pytest.MonkeyPatch) -> None:
     opened, gone = _lock._open_lock_file, []
 
-    def replaced(path: Path) -> int | None:
-        number = opened(path)
+    def replaced(path, *arguments, **options):
+        number = opened(path, *arguments, **options)
         if not gone:  # between opening and locking another run takes the ledger away and makes its own
             gone.append(path)
             ledger.clear()

@@ -28,6 +28,7 @@ from ogive.testing.render.items import make_item
 from ogive.testing.textures import fractal
 from ogive.track import _block_matcher
 from support.servers import Faults, Server, remote_range_server
+from support.spies import spy
 
 GRID = GeoBox((1024, 1024), Affine(10, 0, 420000, 0, -10, 5150000), "EPSG:32632")
 TILE_PX = 256
@@ -148,9 +149,9 @@ def test_only_tiles_near_wanted_cells_are_downloaded_and_each_once(scenes, tmp_p
 def test_threads_that_share_one_block_give_the_same_bits_from_one_download(scenes, tmp_path: Path, monkeypatch) -> None:
     threads, match = set(), _block_matcher.match
 
-    def note_thread(*arguments):
+    def note_thread(*arguments, **options):
         threads.add(threading.get_ident())
-        return match(*arguments)
+        return match(*arguments, **options)
 
     def track(items):
         cube = og.open_cube(items)
@@ -173,9 +174,9 @@ def test_a_run_matches_the_tiles_of_its_survey_and_previews_once(scenes, tmp_pat
     previewed = []
     preview_scenes = og.run._fallbacks.preview_scenes
 
-    def preview(items, *arguments):
+    def preview(items, *arguments, **options):
         previewed.extend(item.id for item in items)
-        return preview_scenes(items, *arguments)
+        return preview_scenes(items, *arguments, **options)
 
     monkeypatch.setattr(og.run._fallbacks, "preview_scenes", preview)
     with serve(scenes) as (remote, server):
@@ -208,13 +209,7 @@ def test_a_share_that_an_earlier_version_rounded_to_zero_is_previewed_again() ->
 @pytest.mark.slow
 def test_an_image_is_not_late_for_taking_longer_than_masks(scenes, monkeypatch) -> None:
     """Otherwise a slow line would carry many images twice."""
-    kinds, hedge = {}, files.hedge
-
-    def note_kind(href, fetch, *, kind, pixels=0):
-        if pixels:
-            kinds[Path(href).stem[-3:]] = kind
-        return hedge(href, fetch, kind=kind, pixels=pixels)
-
-    monkeypatch.setattr(files, "hedge", note_kind)
+    calls = spy(monkeypatch, files, "hedge")
     og.open_cube(scenes[:1]).load()
+    kinds = {Path(call.arguments[0]).stem[-3:]: call.options["kind"] for call in calls if call.options.get("pixels")}
     assert kinds["nir"] != kinds["scl"]

@@ -31,7 +31,7 @@ def items(tmp_path):
 def test_a_missing_driver_is_named_before_a_file_is_read(items, tmp_path, monkeypatch):
     cube = og.open_cube(items)
     assert (usable_share(items, cube) > 0.9).all()
-    monkeypatch.setattr(drivers, "_list_drivers", lambda: {"GTiff"})
+    monkeypatch.setattr(drivers, "_list_drivers", lambda *_, **__: {"GTiff"})
     with pytest.raises(ReadError) as caught:
         usable_share(items, cube)
     assert PACKAGE in caught.value.fix

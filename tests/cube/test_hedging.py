@@ -34,6 +34,7 @@ from ogive.scenes._remote.signing import S3Signer
 from support import long
 from support.held import TIMEOUT_S, HeldServer, held_server
 from support.servers import remote_range_server, sign
+from support.spies import spy
 
 GRID = GeoBox((512, 512), Affine(10, 0, 600000, 0, -10, 5100000), "EPSG:32632")
 WINDOW = GRID[300:400, 300:400]
@@ -75,8 +76,12 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[HeldServ
     hosts._host.cache_clear()
     spend = hosts.Host.spend
     with held_server(tmp_path) as server:
-        monkeypatch.setattr(hosts.Host, "delay", lambda *_: DELAY_S)
-        monkeypatch.setattr(hosts.Host, "spend", lambda host: bool(server.held) and not race._stalled and spend(host))
+        monkeypatch.setattr(hosts.Host, "delay", lambda *_, **__: DELAY_S)
+        monkeypatch.setattr(
+            hosts.Host,
+            "spend",
+            lambda *arguments, **options: bool(server.held) and not race._stalled and spend(*arguments, **options),
+        )
         yield server
     assert_soon(lambda: not race._stalled and not handles.CLOSER._pending and not handles.CLOSER._late_reads)
 
@@ -114,7 +119,7 @@ def test_a_stalled_request_is_overtaken(scene: Path, server: HeldServer, how: di
 @pytest.mark.parametrize("may_hedge", [False, True])
 def test_an_abandoned_reader_does_not_wait_for_a_silent_server(scene: Path, server: HeldServer, monkeypatch, may_hedge):
     """That is how Ctrl-C reaches the threads that read previews."""
-    monkeypatch.setattr(hosts.Host, "spend", lambda _: may_hedge)
+    monkeypatch.setattr(hosts.Host, "spend", lambda *_, **__: may_hedge)
     server.rule = lambda arrival: "hold" if PARTS["tiles"](arrival) else ""
     n_requests = 1 + may_hedge
     with abandon_when(lambda: len(server.held) == n_requests), pytest.raises(Abandoned):
@@ -144,8 +149,8 @@ def test_the_header_of_a_stack_is_asked_for_again(scene: Path, server: HeldServe
 
 @pytest.mark.slow
 def test_a_signature_stays_valid_and_out_of_the_log(scene: Path, monkeypatch, caplog) -> None:
-    monkeypatch.setattr(hosts.Host, "delay", lambda *_: DELAY_S)
-    monkeypatch.setattr(hosts.Host, "spend", lambda _: True)
+    monkeypatch.setattr(hosts.Host, "delay", lambda *_, **__: DELAY_S)
+    monkeypatch.setattr(hosts.Host, "spend", lambda *_, **__: True)
     with held_server(scene.parent, secret="key") as server, caplog.at_level("INFO", "ogive"):
         server.hold_once(PARTS["tiles"])
         values = pixels(f"{server.url}/a.tif", partial(sign, secret="key", life=60))
@@ -229,8 +234,10 @@ def test_a_server_that_is_slow_for_all_gets_two_more_requests(scene: Path, serve
         scene.with_name(name).write_bytes(scene.read_bytes())
     refused, spend = set(), hosts.Host.spend
 
-    def spend_and_note(host: hosts.Host) -> bool:
-        return len(server.held) >= len(names) and (spend(host) or bool(refused.add(threading.get_ident())))
+    def spend_and_note(*arguments, **options):
+        return len(server.held) >= len(names) and (
+            spend(*arguments, **options) or bool(refused.add(threading.get_ident()))
+        )
 
     monkeypatch.setattr(hosts.Host, "spend", spend_and_note)
     server.rule = lambda arrival: "hold" if arrival.start else ""
@@ -260,13 +267,13 @@ def test_the_delay_follows_the_host_and_the_budget_its_answers() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("status", ["429", "503"])
 def test_a_refused_request_is_not_doubled_during_its_pause(scene: Path, server: HeldServer, status, monkeypatch):
-    running, requests, start = [], [], race.run_in_background
+    running = []
+    requests = spy(monkeypatch, race, "run_in_background")
 
-    def pause(_: float) -> None:
-        running.append(sum(not request.done() for request in requests))
+    def pause(*_, **__):
+        running.append(sum(not request.result.done() for request in requests))
         server.rule = lambda _: ""
 
-    monkeypatch.setattr(race, "run_in_background", lambda call: requests.append(start(call)) or requests[-1])
     monkeypatch.setattr("ogive.core._runtime.retries.pause", pause)
     server.rule = lambda arrival: status if arrival.start else ""
     np.testing.assert_array_equal(pixels(f"{server.url}/scenes/a.tif"), pixels(scene))

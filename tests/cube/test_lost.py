@@ -47,7 +47,7 @@ def test_an_archive_out_of_reach_is_an_error(behind, tmp_path, monkeypatch, befo
     for image in images:
         image.rename(tmp_path / image.name)
     if not before:
-        monkeypatch.setattr("ogive.store._runner.assert_readable", lambda ds, spread: None)
+        monkeypatch.setattr("ogive.store._runner.assert_readable", lambda *_, **__: None)
     with pytest.raises(StoreError, match=said):
         og.write(lazy, tmp_path / "v.zarr", progress=False)
     assert not (tmp_path / "v.zarr").exists()

@@ -63,8 +63,8 @@ def decoded(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     counts = []
     usual = aligned.LazyFile.read
 
-    def read(self, rows, columns):
-        values = usual(self, rows, columns)
+    def read(*arguments, **options):
+        values = usual(*arguments, **options)
         counts.append(values.size)
         return values
 
@@ -158,10 +158,10 @@ def test_a_file_that_changes_is_read_anew_by_the_next_run(asset: Asset) -> None:
 def test_a_read_that_fails_leaves_nobody_waiting(asset: Asset, monkeypatch: pytest.MonkeyPatch) -> None:
     usual, failures = aligned.LazyFile.read, iter([OSError("lost")])
 
-    def read(self, rows, columns):
+    def read(*arguments, **options):
         if error := next(failures, None):
             raise error
-        return usual(self, rows, columns)
+        return usual(*arguments, **options)
 
     monkeypatch.setattr(aligned.LazyFile, "read", read)
     with cache_policy.run_scope("torn", TileCachePolicy(2**28, margins=WHOLE)), ThreadPoolExecutor(3) as pool:

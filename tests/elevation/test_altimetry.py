@@ -15,6 +15,7 @@ from ogive.core.grid import georeference
 from ogive.cube._dem_stack import DemStack
 from ogive.errors import ParameterError
 from support.dems import GRID, geoid_height, plane, save, slope, write_geoid
+from support.spies import spy
 
 FILL = np.finfo(np.float32).max
 
@@ -145,14 +146,13 @@ def test_heights_are_bilinear_and_read_around_the_points_alone(tmp_path, monkeyp
     heights = plane()
     heights[10, 10] = np.nan
     dems = elevation.open_dems(save(tmp_path / "a_20150701.tif", heights))
-    shapes, read = [], DemStack._read
-    monkeypatch.setattr(DemStack, "_read", lambda *args: shapes.append((out := read(*args)).shape) or out)
+    reads = spy(monkeypatch, DemStack, "_read")
     # Anywhere, on the centre beside the void, between that and the void, and off the map.
     x, y = np.array([600407.0, 600345, 600335, 500000]), np.array([5099611.0, 5099685, 5099685, 5099685])
     sampled = elevation.sample_heights(dems, points_at(x, y, 0.0).to_crs(4326))
     assert sampled.dims == ("time", "point")
     np.testing.assert_allclose(sampled[0], [*slope(x, y)[:2], np.nan, np.nan], atol=1e-3)
-    assert shapes == [(1, 4, 5)]
+    assert [read.result.shape for read in reads] == [(1, 4, 5)]
     with pytest.raises(ParameterError, match="must lie on the map"):
         elevation.sample_heights(dems, points_at(y, x, 0.0))
 

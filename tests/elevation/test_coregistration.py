@@ -28,6 +28,7 @@ from ogive.elevation._coregistration.moving import Move
 from ogive.elevation._coregistration.reading import WindowedArray
 from ogive.errors import GridError, ItemError, MaskError, ParameterError
 from support import long
+from support.spies import spy
 
 PIXEL, WEST, NORTH, CRS = 30.0, 500_000.0, 5_000_000.0, "EPSG:32632"
 SHAPE = (96, 120)
@@ -195,14 +196,13 @@ def test_files_on_other_pixels_are_resampled_once(tmp_path, opener):
 
 @pytest.mark.slow
 def test_xdem_finds_the_shift_that_the_linear_fit_refines(monkeypatch):
-    starts, run = [], comparing._run_nuth_kaab
-    monkeypatch.setattr(comparing, "_run_nuth_kaab", lambda *arrays: starts.append(run(*arrays)) or starts[-1])
+    starts = spy(monkeypatch, comparing, "_run_nuth_kaab")
     handlers = list(logging.getLogger().handlers)
     dems = make_stack(SHIFTS[1:2])
-    monkeypatch.setattr(comparing.DemComparison, "search", lambda self: Move())
+    monkeypatch.setattr(comparing.DemComparison, "search", lambda *_, **__: Move())
     align(make_stack(SHIFTS[:2]))
     align(dems, reference=make_points(1500))
-    np.testing.assert_allclose(starts, [[17 / PIXEL, 41 / PIXEL]] * 2, atol=0.05)
+    np.testing.assert_allclose([call.result for call in starts], [[17 / PIXEL, 41 / PIXEL]] * 2, atol=0.05)
     assert logging.getLogger().handlers == handlers
 
 

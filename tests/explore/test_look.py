@@ -410,10 +410,10 @@ def test_a_large_store_gets_its_overview_first(folder: Path, tmp_path: Path, mon
     og.write(og.open_velocity(folder / "other.zarr"), store, progress=False)
     waiting, may_begin, make_overview = threading.Event(), threading.Event(), ViewedStore.make_overview
 
-    def held_back(source: ViewedStore) -> None:
+    def held_back(*arguments, **options):
         waiting.set()
         may_begin.wait(60)
-        make_overview(source)
+        make_overview(*arguments, **options)
 
     monkeypatch.setattr(ViewedStore, "make_overview", held_back)
     look = Look(Session(stores={"series": str(store)}))
@@ -432,7 +432,7 @@ def test_a_large_store_gets_its_overview_first(folder: Path, tmp_path: Path, mon
 
 @pytest.mark.slow
 def test_an_overview_that_fails_is_reported(folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    def fail(source: ViewedStore) -> None:
+    def fail(*_, **__):
         raise ParameterError("overview", rule="needs room on the disk")
 
     monkeypatch.setattr(sys.modules["ogive.products.overview"], "SMALL", 10)

@@ -47,7 +47,9 @@ def front(bucket, monkeypatch):
     """The bucket's endpoint, with short heartbeats and without obstore's own retries, which take seconds."""
     settings_for = credentials.settings_for
     monkeypatch.setattr(
-        credentials, "settings_for", lambda *at: settings_for(*at) | {"retry_config": {"max_retries": 0}}
+        credentials,
+        "settings_for",
+        lambda *at, **options: settings_for(*at, **options) | {"retry_config": {"max_retries": 0}},
     )
     monkeypatch.setattr(lock, "HEARTBEAT_INTERVAL_S", HEARTBEAT_S)
     monkeypatch.setattr(retries, "_outage_until", {})

@@ -35,7 +35,7 @@ def broken(moving, monkeypatch):
         # What `read` raises: the tests of reading show when it is permanent.
         monkeypatch.setattr(
             "ogive.cube._io.decode.read",
-            lambda r, asset, *rest: _raise(error) if asset.scene == scene else r.read(asset, *rest[:2]),
+            lambda r, asset, *rest, **__: _raise(error) if asset.scene == scene else r.read(asset, *rest[:2]),
         )
         return cube, scene
 

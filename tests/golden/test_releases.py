@@ -288,7 +288,7 @@ def test_an_unfinished_job_is_finished_as_it_was_begun(results, job: str) -> Non
 @answer_only()
 def test_a_finished_job_keeps_its_matches(results, job: str, step: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """A second run reads the run file; an update reads the settings that the release saved, and finds a new scene."""
-    monkeypatch.setattr("ogive.run.region._run.write_report", lambda *_: None)
+    monkeypatch.setattr("ogive.run.region._run.write_report", lambda *_, **__: None)
     before = {path: (open_whole(path), ledger(path)) for path in list_matches(job)}
     if step == "again":
         result = run.run(run.load(f"{job}.yaml"), progress=False)

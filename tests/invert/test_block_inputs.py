@@ -16,6 +16,6 @@ SMOOTHING = {f"{name}_smoothing_{kind}": MAPS for kind in ("error", "estimate") 
 
 @pytest.mark.parametrize(("flag", "guide", "smoothing"), list(product(({}, FLAG), ({}, GUIDE), ({}, SMOOTHING))))
 def test_a_task_of_an_earlier_release_gets_the_names_of_its_arrays(monkeypatch, flag, guide, smoothing):
-    monkeypatch.setattr(_invert, "_invert_block", lambda inputs, *_: inputs)
+    monkeypatch.setattr(_invert, "_invert_block", lambda inputs, *_, **__: inputs)
     inputs = dict.fromkeys(("vx", "vy", "ex", "ey"), MAPS) | flag | guide | smoothing
     assert list(_invert._block(*inputs.values(), fixed=(None,) * 5)) == list(inputs)

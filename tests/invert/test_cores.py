@@ -37,12 +37,12 @@ def watch_threads(monkeypatch, module, name, *, meet=False):
     """Return the threads that call a function; with `meet`, the first call returns only once a second thread calls."""
     threads, has_met, function = set(), threading.Event(), getattr(module, name)
 
-    def watched(*arguments):
+    def watched(*arguments, **options):
         threads.add(threading.get_ident())
         if len(threads) > 1:
             has_met.set()
         assert not meet or has_met.wait(60)
-        return function(*arguments)
+        return function(*arguments, **options)
 
     monkeypatch.setattr(module, name, watched)
     return threads

@@ -225,7 +225,7 @@ def test_large_chips_find_the_same_when_they_are_searched_everywhere(monkeypatch
 
     sparing = both_pairs()
     assert {16, 32, 64} <= set(sparing[1]["chip"].flat)
-    monkeypatch.setattr(_ncc_cpu, "erode", lambda settled, reach: np.zeros_like(settled))
+    monkeypatch.setattr(_ncc_cpu, "erode", lambda settled, *_, **__: np.zeros_like(settled))
     np.testing.assert_equal(sparing, both_pairs())
 
 

@@ -70,7 +70,7 @@ def test_a_card_that_cannot_match_is_not_taken_and_asking_for_it_says_why(fault,
 
 def test_a_worker_that_has_promised_a_card_warns_once(monkeypatch, caplog) -> None:
     worker = SimpleNamespace(state=SimpleNamespace(total_resources={"GPU": 1}))
-    monkeypatch.setattr(ncc, "this_worker", lambda: worker)
+    monkeypatch.setattr(ncc, "this_worker", lambda *_, **__: worker)
     with caplog.at_level(logging.WARNING, "ogive"):
         assert [NCC()._backend() for _ in range(3)] == ["numba"] * 3
     assert caplog.text.count("no GPU works") == 1
@@ -104,7 +104,7 @@ def test_a_store_of_usual_batches_goes_on_and_what_is_made_of_it_needs_no_card(m
     pairs, path = og.make_pairs(cube, days=(0.5, 30)), tmp_path / "v.zarr"
     kernel = NCC(8, 4, 8, refine="quadric", backend="cupy")
     with monkeypatch.context() as earlier_release:
-        earlier_release.setattr("ogive.store._identity.graph.source_stamp", lambda _: "earlier")
+        earlier_release.setattr("ogive.store._identity.graph.source_stamp", lambda *_, **__: "earlier")
         og.write(og.track(cube, pairs, kernel, batch=32), path, progress=False)
     stored = og.open_velocity(og.write(og.track(cube, pairs, kernel), path, progress=False))
     assert stored["vx"].chunks[0] == (32, 4)

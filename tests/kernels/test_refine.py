@@ -674,7 +674,7 @@ def test_a_wrong_guess_of_the_sheared_chips_changes_no_bit(guess: bool, monkeypa
     expected = kernel.match(*scenes)
     corners = 15.5 * np.abs(np.gradient(expected["dx"], 8, axis=0))
     assert corners.min() < _refine.SHEAR < corners.max()
-    monkeypatch.setattr(_refine, "_looks_sheared", lambda dy, *_: np.full(dy.shape, guess))
+    monkeypatch.setattr(_refine, "_looks_sheared", lambda dy, *_, **__: np.full(dy.shape, guess))
     np.testing.assert_equal(dict(kernel.match(*scenes)), dict(expected))
 
 

@@ -222,13 +222,13 @@ def test_held_out_scenes_are_never_learned_from(cube, pairs, start, tmp_path, mo
     read: dict[bool, set[int]] = {True: set(), False: set()}
     tile, window = scenes.Scenes.tile, blocks.Windows.__call__
 
-    def recorded(self: Any, dates: Any, rng: Any, *, back: bool) -> Any:
-        asked.append((back, dates))
-        return tile(self, dates, rng, back=back)
+    def recorded(self, dates, *arguments, **options):
+        asked.append((options["back"], dates))
+        return tile(self, dates, *arguments, **options)
 
-    def opened(self: Any, scene: int, *where: Any) -> Any:
+    def opened(self, scene, *where, **options):
         read[asked[-1][0]].add(scene)
-        return window(self, scene, *where)
+        return window(self, scene, *where, **options)
 
     monkeypatch.setattr(scenes.Scenes, "tile", recorded)
     monkeypatch.setattr(blocks.Windows, "__call__", opened)
@@ -275,7 +275,7 @@ def test_an_interruption_changes_no_bit(cube, pairs, start, tmp_path, monkeypatc
 
 @pytest.mark.long
 def test_files_appear_together_or_not_at_all(cube, pairs, start, tmp_path, monkeypatch) -> None:
-    def torn(net: Any, recipe: Any, stem: Path) -> Any:
+    def torn(net, recipe, stem, *_, **__):
         files.write(net, stem)
         raise KeyboardInterrupt
 

@@ -258,11 +258,11 @@ def test_more_tiles_than_a_shard_holds(source, tmp_path, monkeypatch) -> None:
 def test_an_export_that_fails_leaves_nothing(source, tmp_path, monkeypatch) -> None:
     real, calls = tiles.tiles_of, []
 
-    def failing(*arguments):
+    def failing(*arguments, **options):
         calls.append(arguments)
         if len(calls) > 2:
             raise KeyboardInterrupt
-        yield from real(*arguments)
+        yield from real(*arguments, **options)
 
     monkeypatch.setattr(tiles, "tiles_of", failing)
     with pytest.raises(KeyboardInterrupt):
@@ -276,7 +276,7 @@ def test_an_export_that_fails_leaves_nothing(source, tmp_path, monkeypatch) -> N
     assert list(tmp_path.iterdir()) == []
 
 
-def full_disk(_: Any) -> None:
+def full_disk(*_, **__):
     raise OSError(28, "No space left on device")
 
 

@@ -159,7 +159,7 @@ def test_smaller_chips_see_the_same_motion(raw: xr.Dataset, trunk: xr.DataArray,
 def test_the_report_reads_well(finished: run.RunResult) -> None:
     text = finished.report.read_text()
     assert "1 pair of 2 scenes" in text
-    assert "Surface speed, median" not in text
+    assert finished.summary["Speed"] in text
     assert "Pairs in time" not in text
     assert (finished.report.parent / "profile.png").stat().st_size > 10_000
     assert (finished.report.parent / "map.png").stat().st_size > 100_000

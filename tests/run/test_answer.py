@@ -148,7 +148,7 @@ def test_without_outlines_there_is_no_mean_and_no_table(copy):
     (copy / "run.json").write_text(json.dumps(settings), encoding="utf-8")
     again = run.report(copy)
     assert not (copy / "glaciers.csv").exists()
-    assert "on average" not in again.summary["Speed"]
+    assert again.tables["Speed"]["v"].isna().all()
     assert again.tables["Speed"]["v_fastest"].item() == pytest.approx(SPEEDS[0], rel=0.03)
     assert "of the area" in again.summary["Measured"]
 

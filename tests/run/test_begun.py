@@ -24,7 +24,7 @@ pytestmark = pytest.mark.slow
 def _without_report():
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(run._reporting, "_report_stores", lambda *_, **__: None)
-        patch.setattr(import_module("ogive.run.update"), "report", lambda output: None)
+        patch.setattr(import_module("ogive.run.update"), "report", lambda *_, **__: None)
         yield
 
 
@@ -111,7 +111,7 @@ def test_an_edit_of_the_saved_settings_is_refused_by_the_store(job, cube):
 def test_matches_that_name_no_band_are_guarded_by_the_saved_settings(tmp_path, monkeypatch):
     acquire(tmp_path, 0, 1)
     with monkeypatch.context() as patch:
-        patch.setattr(og.cube._open, "band_attributes", lambda items, band: {})
+        patch.setattr(og.cube._open, "band_attributes", lambda *_, **__: {})
         start(settings(tmp_path))
     assert _bands.PREFIX not in og.open_velocity(tmp_path / "result" / run.MATCHES).attrs["provenance"]
     acquire(tmp_path, 2)

@@ -170,7 +170,7 @@ def test_a_run_file_its_script_and_overwrite_work_in_the_hubs_bucket(bucket, tmp
 
 
 def test_a_missing_bucket_is_named_before_the_search(bucket, tmp_path, monkeypatch):
-    monkeypatch.setattr(run._search, "search", lambda **_: pytest.fail("searched"))
+    monkeypatch.setattr(run._search, "search", lambda *_, **__: pytest.fail("searched"))
     with pytest.raises(StoreError, match="s3://no-such-bucket/run"):
         og.measure(source=tmp_path, output="s3://no-such-bucket/run", progress=False)
 

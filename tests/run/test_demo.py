@@ -129,7 +129,7 @@ def test_report_stands_alone(result: run.RunResult) -> None:
     assert not re.search(r"url\((?!['\"]?data:)|@import", text)
     for title in ("Pairs against truth", "Series against truth", "Stable ground", "Flags"):
         assert title in text
-    assert not re.search("in 68 %|its days|vx_nmad", text)
+    assert not re.search("in 68 %|vx_nmad", text)
 
 
 @pytest.mark.long

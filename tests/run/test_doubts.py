@@ -18,6 +18,7 @@ from ogive.run._guide import BIASED_KERNEL
 from ogive.run._html import reasons
 from ogive.run.result import DOUBTS
 from support.changing import BOX, WEST, make_changing
+from support.wording import read_numbers
 
 SHAPE = (176, 200)
 
@@ -78,16 +79,18 @@ def test_stagnant_ice_without_rock_gets_no_significant_mean():
 
 
 @pytest.mark.parametrize(
-    ("speed", "expected"),
+    ("speed", "bound", "numbers"),
     [
-        (Speed(0.0, 8.2, 54.0, 19.0, 0.9, 4e6), "under 16 m/yr on average, 54 ± 19 m/yr on the fastest ice"),
-        (Speed(0.3, 1.0, np.nan, np.nan, 0.9, 4e6), "under 2.3 m/yr on average; no single cell moves by clearly more"),
-        (Speed(30.4, 2.6, 40.0, 0.2, 0.9, 4e6, "stuck"), "at least 30.4 ± 2.6 m/yr on average"),
-        (Speed(1.0, 2.6, 40.0, 0.2, 0.9, 4e6, "stuck"), "unknown on average"),
+        (Speed(0.0, 8.2, 54.0, 19.0, 0.9, 4e6), "under", [16, 54, 19]),
+        (Speed(0.3, 1.0, np.nan, np.nan, 0.9, 4e6), "under", [2.3]),
+        (Speed(30.4, 2.6, 40.0, 0.2, 0.9, 4e6, "stuck"), "at least", [30.4, 2.6, 40, 0.2]),
+        (Speed(1.0, 2.6, 40.0, 0.2, 0.9, 4e6, "stuck"), "unknown", [40, 0.2]),
     ],
 )
-def test_a_mean_in_doubt_is_given_as_a_bound(speed, expected):
-    assert describe_speed(speed, has_outlines=True).startswith(expected)
+def test_a_mean_in_doubt_is_given_as_a_bound(speed, bound, numbers):
+    headline = describe_speed(speed, has_outlines=True)
+    assert headline.startswith(bound)
+    assert read_numbers(headline) == numbers
 
 
 def test_only_raft_gets_a_warning_of_its_bias():

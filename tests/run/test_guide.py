@@ -65,7 +65,7 @@ def make_mean(**first_cell):
 
 def test_every_warning_of_a_run_has_a_link(monkeypatch):
     assert set(result.DOUBTS) <= set(WARNINGS)
-    monkeypatch.setattr("ogive.core.provenance.correction", lambda _: Correction("none"))
+    monkeypatch.setattr("ogive.core.provenance.correction", lambda *_, **__: Correction("none"))
     notes = {topic: f"On {topic}." for topic in WARNINGS}
     chapter = Chapter("Structure", "Structure", warnings=["The fronts are missing."])
     warnings = doubts.list_warnings(make_mean(), make_mean(), notes, [chapter])
@@ -97,7 +97,7 @@ def test_a_doubt_about_cells_has_a_link_and_the_page_no_other_section(cell, word
 
 @pytest.mark.parametrize(("on_rock", "words"), [(None, "to its errors too"), (object(), "Do not apply that factor")])
 def test_a_failed_check_says_briefly_whether_it_concerns_the_answer(monkeypatch, on_rock, words):
-    monkeypatch.setattr(doubts, "read_check", lambda _: on_rock)
+    monkeypatch.setattr(doubts, "read_check", lambda *_, **__: on_rock)
     (warning,) = doubts.list_warnings(make_mean(), make_mean(), {result.FAILED_CHECK: "A long text. " * 50}, [])
     assert words in warning.text
     assert len(warning.text.split()) < 40

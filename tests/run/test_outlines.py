@@ -42,7 +42,7 @@ def measure(valley, area=None, output="out", **settings):
 def resolve(valley, area=None, **settings):
     """Return the ice that strips know, the stable ground, and what was decided about the area."""
 
-    def prepare(config, **_):
+    def prepare(config, *_, **__):
         config, cube, matching, _ = run.prepare_run(config)
         stable = run.stable_mask(config, matching)
         return (

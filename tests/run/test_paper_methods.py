@@ -30,7 +30,9 @@ def describe(**history) -> Methods:
 @pytest.mark.parametrize("name", KERNELS)
 def test_every_kernel_has_its_sentence(name):
     text = describe(kernel=describe_kernel(KERNELS[name]())).text
-    assert "matched by the method" not in text
+    opening = re.split(r"\[@|\{", phrases.KERNELS[name])[0]
+    assert opening
+    assert opening in text
     assert f" {KERNELS[name]().step} px" in text
 
 

@@ -315,10 +315,10 @@ def test_an_interrupted_run_goes_on(
 ) -> None:
     real = store.write
 
-    def interrupted(ds: Any, path: Path, **how: Any) -> Path:
+    def interrupted(ds, path, *arguments, **how):
         if Path(path).name == run.VELOCITY:
             raise KeyboardInterrupt
-        return real(ds, path, **how)
+        return real(ds, path, *arguments, **how)
 
     monkeypatch.setattr(store, "write", interrupted)
     with pytest.raises(KeyboardInterrupt):
@@ -474,8 +474,8 @@ def test_nothing_remains_when_no_block_could_be_written(
     config = make(search={"source": "gone.json"}, unreadable="fail")
     real = run._prepare.prepare_matching
 
-    def then_removed(config: run.RunConfig, **options: Any) -> Any:  # the scenes were there when the run looked at them
-        prepared = real(config, **options)
+    def then_removed(*arguments, **options):  # the scenes were there when the run looked at them
+        prepared = real(*arguments, **options)
         shutil.rmtree(gone)
         return prepared
 

@@ -114,7 +114,7 @@ def test_any_run_has_later_steps_compiled_from_its_start(tmp_path, monkeypatch, 
         own = [one.info["cmdline"] for one in commands if one.info["ppid"] == os.getpid()]
         return [command[-1] for command in own if command and command[:-1] == warmup._COMMAND]
 
-    def before_any_matching(*_):
+    def before_any_matching(*_, **__):
         compile_something()
         raise CancelledError(f"helpers for {' and '.join(helpers())}")
 

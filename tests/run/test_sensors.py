@@ -59,7 +59,7 @@ def test_an_update_adds_a_coarser_sensor_on_its_own_pixels(valley):
 @pytest.mark.long
 def test_a_run_that_was_begun_with_enlarged_pixels_keeps_them_and_says_so(valley, caplog):
     items = valley.landsat(0, 64) + valley.sentinel(20, 50)
-    with mock.patch("ogive.cube._open.mark_own_pixels", lambda cube: cube):
+    with mock.patch("ogive.cube._open.mark_own_pixels", lambda cube, *_, **__: cube):
         before = contents(measure(valley, items, invert=None).matches)
     assert contents(measure(valley, items, invert=None).matches) == before
     assert "was begun with pixels of 30 m enlarged to 10 m" in caplog.text

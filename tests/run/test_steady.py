@@ -14,6 +14,7 @@ from ogive.run._answer import describe_speed, measure_speed
 from support.coasts import COLUMN, ROW, SHAPE, VALLEY, matches, scatter
 from support.runs import blank_pictures
 from support.snow import PER_YEAR, make_patches
+from support.wording import read_numbers
 
 ICEFALL = 200 + 800 * np.exp(-((ROW - 20) ** 2 + (COLUMN - 50) ** 2) / 128)
 """Speeds [meter/year] that peak at 1000 amid slow ice."""
@@ -38,7 +39,8 @@ def describe(mean):
 
 def test_the_fastest_ice_and_its_place_do_not_depend_on_the_box():
     whole = make_map(ICEFALL)
-    assert describe(whole) == "975 ± 3 m/yr on the fastest ice that was measured, at 46.039° N 9.000° E"
+    assert read_numbers(describe(whole))[:2] == [975, 3]
+    assert "46.039° N 9.000° E" in describe(whole)
     assert describe(whole.isel(y=slice(11, 30), x=slice(40, 57))) == describe(whole)
 
 
@@ -59,7 +61,8 @@ def test_under_two_pixels_of_travel_give_an_upper_bound():
     speed = np.where(abs(ROW - 30) < 8, 60.0, 1.0)
     brief = make_map(speed, end="2020-04-15")
     assert np.isnan(measure(brief).v_fastest)
-    assert re.fullmatch(r"under 66 m/yr .* Give outlines or a longer period", describe(brief))
+    assert measure(brief).upper_bound == pytest.approx(66, abs=0.5)
+    assert re.match(r"under 66 .*outlines", describe(brief))
     assert measure(make_map(speed, end="2020-05-15")).v_fastest == 60
 
 

@@ -67,7 +67,7 @@ def test_a_snowy_mountain_gets_no_glacier(data, name):
     ice = folder / "outline.geojson"
     result = measure_outlined(folder)
     assert result.summary["Speed"].startswith("under ")
-    assert "fastest" not in result.summary["Speed"]
+    assert result.tables["Speed"]["v_fastest"].isna().all()
     assert "Change" not in result.summary
     assert "Moving ground" not in result.notes
     assert "On stable ground the map scatters by" in result.summary["Errors"]

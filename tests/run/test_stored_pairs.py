@@ -49,7 +49,7 @@ def test_a_run_begun_with_every_tile_and_midnight_is_finished(tmp_path: Path, ca
     config = configured(tmp_path, scenes)
     path = Path(config.output) / run.MATCHES
     with counted_run():
-        with mock.patch.object(_time_of_day, "fill_times", lambda scenes: [scene.item for scene in scenes]):
+        with mock.patch.object(_time_of_day, "fill_times", lambda scenes, *_, **__: [scene.item for scene in scenes]):
             cube, _ = run.prepare(config, check=False)
         cube.encoding[EVERY_TILE] = True
         begun = og.track(cube, run.pairs_of(config, cube), config.make_kernel()).drop_vars(ORBITS)

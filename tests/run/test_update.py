@@ -290,7 +290,7 @@ def test_the_cluster_of_a_run_ends_with_it_and_secrets_are_not_kept(
     assert "https://host.org/search" in text
     assert "password" not in text
     assert "signature" not in text
-    monkeypatch.setattr(run._run, "connect", lambda where, workers: Workers())
+    monkeypatch.setattr(run._run, "connect", lambda *_, **__: Workers())
     job = copied(extended.result, tmp_path / "job")
     with pytest.raises(StoreError, match="was extended since"):
         run.run(run.load(run_file(job, FIRST, cluster="local")), progress=False)

@@ -1,6 +1,7 @@
 """A run does its work once, and says how long it took."""
 
 import re
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -15,9 +16,13 @@ from support.sample import shared_sample
 @pytest.mark.long
 def test_a_run_opens_each_store_once_and_writes_the_report_of_its_folder(tmp_path, monkeypatch, capsys):
     sample, opened = shared_sample(), []
+
+    def open_and_note(function, path, *arguments, **options):
+        opened.append(Path(path).name)
+        return function(path, *arguments, **options)
+
     for name in ("open_velocity", "open_store"):
-        real = getattr(store, name)
-        monkeypatch.setattr(store, name, lambda path, real=real: opened.append(Path(path).name) or real(path))
+        monkeypatch.setattr(store, name, partial(open_and_note, getattr(store, name)))
     capsys.readouterr()
     result = og.measure(source=sample.catalog, output=tmp_path, pairs={"days": (10, 40)})
     assert opened == [runs.MATCHES, FILTERED, runs.VELOCITY, runs.SERIES, runs.MAP]

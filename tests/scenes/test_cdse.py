@@ -63,7 +63,7 @@ def test_its_files_are_read_with_the_users_key(found, tmp_path, monkeypatch) -> 
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "planted")
     with keyed_server(tmp_path, {"MINE"}) as server, options.using(timeout=20):
         known = catalog.signers() | {"cdse": catalog.signers()["cdse"] | {"endpoint": server.url}}
-        monkeypatch.setattr(endpoints, "signers", lambda: known)
+        monkeypatch.setattr(endpoints, "signers", lambda *_, **__: known)
         assert signing.signer("cdse").endpoint == server.url  # the archive itself is never asked
         cube = og.open_cube(items, sign="cdse")
         np.testing.assert_allclose(cube["image"][0, 20:90, 30:200], GRADIENT[20:90, 30:200] * 1e-4 - 0.1, atol=1e-6)

@@ -38,7 +38,7 @@ def add_sensor(tmp_path, monkeypatch):
         forget()
 
     shutil.copytree(sensors.catalog_folder() / "sensors", tmp_path / "catalogs/sensors")
-    monkeypatch.setattr(_sensor_files, "catalog_folder", lambda: tmp_path / "catalogs")
+    monkeypatch.setattr(_sensor_files, "catalog_folder", lambda *_, **__: tmp_path / "catalogs")
     yield add
     forget()
 

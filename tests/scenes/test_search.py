@@ -183,7 +183,7 @@ def test_named_endpoint_sends_its_own_collections(monkeypatch):
     with stac_server([make(1), make(2, collection="sentinel-2-l1c"), make(3)]) as server:
         name = {"sentinel-2-l2a": "sentinel-2-l2a", "sentinel-2-l1c": "sentinel-2-l1c"}
         own = catalog.Endpoint("usgs", server.url, name, None)
-        monkeypatch.setattr("ogive.scenes._remote.endpoints.endpoints", lambda: {**endpoints, "usgs": own})
+        monkeypatch.setattr("ogive.scenes._remote.endpoints.endpoints", lambda *_, **__: {**endpoints, "usgs": own})
         assert ids(search((10, 46, 11, 47), source="usgs", sensor="sentinel-2-l1c")) == ["S2A_32TPS_20210103_0_L1C"]
         assert ids(search((10, 46, 11, 47), source="usgs")) == ["S2A_32TPS_20210102_0_L2A", "S2A_32TPS_20210104_0_L2A"]
         with pytest.raises(SearchError, match=r"collection of landsat"):

@@ -58,7 +58,7 @@ def test_a_store_with_whole_blocks_keeps_them(tmp_path, monkeypatch) -> None:
     pairs = make_pairs(44)
     first = pairs.isel(mid_date=slice(40))
     with monkeypatch.context() as earlier:
-        earlier.setattr(_schema, "_choose_pair_chunks", lambda shape, block, is_small: block)
+        earlier.setattr(_schema, "_choose_pair_chunks", lambda shape, block, *_, **__: block)
         path, remains = (og.write(first, tmp_path / name, progress=False) for name in ("v.zarr", "w.zarr"))
     before = contents(path)
     (tmp_path / "v.zarr.ledger/template.zip").unlink()

@@ -18,6 +18,7 @@ from ogive.kernels._correlation import search
 from ogive.track import blocks
 from support.chaos.archive import scenes
 from support.servers import remote_range_server
+from support.spies import spy
 
 KERNEL = og.NCC(chip=16, search=4, step=4, refine="quadric")
 
@@ -50,7 +51,7 @@ def test_a_store_in_the_usual_tiles_is_finished_and_extended_by_wide_ones(items,
             raise CancelledError("enough")
 
     with monkeypatch.context() as earlier_release, pytest.raises(CancelledError):
-        earlier_release.setattr("ogive.store._identity.graph.source_stamp", lambda _: "earlier")
+        earlier_release.setattr("ogive.store._identity.graph.source_stamp", lambda *_, **__: "earlier")
         og.write(og.track(cube, pairs.iloc[:1], KERNEL), path, workers=1, progress=False, watch=interrupt)
     monkeypatch.setattr(blocks, "_LEAST_WIDE_TILES", 1)
     first, second = (og.track(cube, pairs.iloc[[k]], KERNEL) for k in (0, 1))
@@ -69,16 +70,16 @@ def test_scenes_are_fetched_while_the_kernel_compiles(items, folder, tmp_path, m
     missing, fetched, cache = {item.id for item in items}, threading.Event(), get_gdal_config("GDAL_CACHEMAX")
     fill, prepare, caches = prefetch.fill_cache, og.NCC.prepare, []
 
-    def noted(href, *arguments):
-        fill(href, *arguments)
+    def noted(href, *arguments, **options):
+        fill(href, *arguments, **options)
         caches.append(get_gdal_config("GDAL_CACHEMAX"))
         missing.difference_update(item.id for item in remote if item.assets["nir"].href == href)
         if not missing:
             fetched.set()
 
-    def compiling(*arguments):
+    def compiling(*arguments, **options):
         assert fetched.wait(60)
-        return prepare(*arguments)
+        return prepare(*arguments, **options)
 
     monkeypatch.setattr(prefetch, "fill_cache", noted)
     monkeypatch.setattr(og.NCC, "prepare", compiling)
@@ -113,17 +114,16 @@ def test_each_byte_of_an_archive_is_fetched_once(tile, batch, tmp_path) -> None:
 @pytest.mark.slow
 def test_a_scene_is_prepared_once_and_its_tables_are_freed_before_the_refinement(items, monkeypatch) -> None:
     cube, allocate, refined, tables, kept = og.open_cube(items), search.allocate_table, _ncc_cpu._refine_matches, [], []
-    scenes, prepare = [], og.NCC.prepare
-    monkeypatch.setattr(og.NCC, "prepare", lambda *given: scenes.append(prepare(*given)) or scenes[-1])
+    scenes = spy(monkeypatch, og.NCC, "prepare")
 
-    def noted_table(*given):
-        table = allocate(*given)
+    def noted_table(*given, **options):
+        table = allocate(*given, **options)
         tables.append(weakref.ref(table.values))
         return table
 
-    def noted_refinement(*given) -> None:
+    def noted_refinement(*given, **options):
         kept.append([table() is not None for table in tables])
-        refined(*given)
+        refined(*given, **options)
 
     monkeypatch.setattr(search, "allocate_table", noted_table)
     monkeypatch.setattr(_ncc_cpu, "_refine_matches", noted_refinement)

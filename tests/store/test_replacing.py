@@ -126,12 +126,12 @@ def stopping_swap(last_step: int):
 
         return step
 
-    def swap(target):
+    def swap(*arguments, **options):
         with pytest.MonkeyPatch.context() as patch:
             for owner, names in ((Folder, "rename delete clear"), (Bucket, "delete delete_all"), (drafts, "copy_all")):
                 for name in names.split():
                     patch.setattr(owner, name, counted(getattr(owner, name)))
-            drafts.finish_swap(target)
+            drafts.finish_swap(*arguments, **options)
 
     with mock.patch.object(_write, "finish_swap", swap), suppress(KeyboardInterrupt):
         yield
@@ -169,10 +169,10 @@ def test_a_store_that_is_swapped_while_it_is_opened_opens_as_the_new_one(folder,
     path = write(OLD, f"{folder}/v.zarr")
     read_plan = _opening._read_plan
 
-    def swap_first(ledger):
+    def swap_first(*arguments, **options):
         monkeypatch.setattr(_opening, "_read_plan", read_plan)
         write(lazy_velocity(), path, overwrite=True)
-        return read_plan(ledger)
+        return read_plan(*arguments, **options)
 
     monkeypatch.setattr(_opening, "_read_plan", swap_first)
     xr.testing.assert_equal(og.open_store(path), lazy_velocity())

@@ -388,7 +388,7 @@ def test_another_version_of_ogive_goes_on_and_says_so(
 ) -> None:
     path = tmp_path / "v.zarr"
     interrupted(times(1), path, 3)
-    monkeypatch.setattr(graph, "source_stamp", lambda file: "another release")
+    monkeypatch.setattr(graph, "source_stamp", lambda *_, **__: "another release")
     write(times(1), path)
     assert told(caplog, "another version of ogive .*overwrite=True")
     COMPUTED.clear()

@@ -189,7 +189,7 @@ def test_a_store_with_an_earlier_hash_resumes_with_a_warning(tmp_path, monkeypat
     path = tmp_path / "m.zarr"
     with monkeypatch.context() as patch:
         patch.setattr(graph, "VERSION", 2)
-        patch.setattr(graph, "_hash_arrays", lambda *_: "another checksum")
+        patch.setattr(graph, "_hash_arrays", lambda *_, **__: "another checksum")
         with pytest.raises(KeyboardInterrupt):
             write(masked(*DIAGONAL), path, workers=1, watch=interrupt)
     write(masked(*DIAGONAL), path)

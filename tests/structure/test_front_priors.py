@@ -112,7 +112,7 @@ def test_a_velocity_of_another_place_is_refused():
 def follow(monkeypatch):
     """Find the fronts of scenes that have equally good edges at given columns; ice flows a pixel a day at most."""
 
-    def choose(evidence, prior):
+    def choose(evidence, prior, *_, **__):
         score = (evidence + prior).mean(0)
         is_clear = np.sum(score > score.max() - 1) == 1 and evidence[0, score.argmax()] == 0
         return edge.Edge(np.full(len(evidence), score.argmax() if is_clear else np.nan), "", 1.0)
@@ -130,7 +130,7 @@ def follow(monkeypatch):
         edges = sequence.find_edges(read, np.array(days or range(len(scenes)), float), 46.0, None)
         return [None if np.isnan(front.columns[0]) else front.columns[0] for front in edges]
 
-    monkeypatch.setattr(edge, "weigh", lambda image: image)
+    monkeypatch.setattr(edge, "weigh", lambda image, *_, **__: image)
     monkeypatch.setattr(edge, "find_edge", choose)
     return find
 

@@ -18,6 +18,7 @@ from ogive.structure import track_rift
 from ogive.structure._rifts.pixels import RiftScene
 from ogive.testing.fractures import Rift
 from support import long
+from support.spies import spy
 
 RIFT = Rift(scenes=2)
 
@@ -219,10 +220,10 @@ def test_only_tiles_around_the_rift_are_read(cube, first, monkeypatch):
     wide = np.pad(cube["image"].values[0], ((1950, 2000), (1950, 2000)), constant_values=np.nan)
     corner = RIFT.grid.affine
     geobox = GeoBox(wide.shape, Affine(30, 0, corner.c - 1950 * 30, 0, -30, corner.f + 1950 * 30), "EPSG:3031")
-    tiles, read = [], RiftScene._read
-    monkeypatch.setattr(RiftScene, "_read", lambda scene, *tile: tiles.append(tile) or read(scene, *tile))
+    reads = spy(monkeypatch, RiftScene, "_read")
     table = track_rift(xr.DataArray(wide, georeference(geobox), ("y", "x")), RIFT.point())
     assert table["length"][0] == pytest.approx(first["length"], abs=first["length_error"])
+    tiles = [read.arguments[1:] for read in reads]
     assert len(tiles) == len(set(tiles)) < 0.15 * wide.size / 256**2
 
 

@@ -20,6 +20,7 @@ from ogive.testing.fakes.readers import FakeReader
 from ogive.track._search_range import check
 from support import buckets
 from support.items import GRID, make_item
+from support.spies import spy
 
 pytestmark = pytest.mark.slow
 
@@ -100,8 +101,7 @@ def test_an_area_that_fails_for_other_reasons_is_no_warning(ice, tmp_path, caplo
 
 @pytest.mark.long
 def test_sound_matches_and_finished_stores_read_no_image_again(tmp_path, monkeypatch, caplog) -> None:
-    reads, read = [], FakeReader.read
-    monkeypatch.setattr(FakeReader, "read", lambda *arguments: reads.append(1) or read(*arguments))
+    reads = spy(monkeypatch, FakeReader, "read")
     cube, _ = scenes(sliding(0.5))
     og.write(tracked(cube), tmp_path / "sound.zarr", progress=False)
     assert len(reads) == 2
@@ -175,7 +175,7 @@ def test_the_range_lies_around_a_prior(tmp_path) -> None:
 
 
 def test_a_probe_that_cannot_read_leaves_the_store_finished(tmp_path, monkeypatch, caplog) -> None:
-    def gone(parts: Any) -> None:
+    def gone(*_, **__):
         raise OSError("the archive is gone")
 
     monkeypatch.setattr(check, "_read_windows", gone)
@@ -196,7 +196,9 @@ def test_repositories_buckets_and_clusters(tmp_path: Path, monkeypatch, caplog) 
     threads = []
     find = check.find_patches
     monkeypatch.setattr(
-        check, "find_patches", lambda *window: threads.append(distributed.get_worker()) or find(*window)
+        check,
+        "find_patches",
+        lambda *window, **options: threads.append(distributed.get_worker()) or find(*window, **options),
     )
     with (
         buckets.bucket_server() as bucket,

@@ -14,6 +14,7 @@ from odc.geo.geobox import GeoBox
 from PIL import Image
 
 from ogive import flags, grid, view
+from ogive.core._velocity import not_asked
 from ogive.products.regional.layout import PYRAMID_VARIABLES, Quality
 from ogive.run._html import figures
 from ogive.view import layers, style
@@ -162,7 +163,7 @@ def test_cells_that_were_not_asked_for_have_their_colour_in_the_legend():
     mean = make_map(50.0, is_other)
     mean = mean.where(~is_other).assign(flag=(("y", "x"), (is_other * flags.NOT_ASKED).astype(np.uint16)))
     figure = view.speed_map(mean)
-    (entry,) = (entry for entry in figure.legends[0].legend_handles if "not asked for" in entry.get_label())
+    (entry,) = (entry for entry in figure.legends[0].legend_handles if not_asked.LABEL in entry.get_label())
     figure.canvas.draw()
     pixels = np.asarray(figure.canvas.buffer_rgba())
     x, y = figure.axes[0].transData.transform((499_000, 5_001_000))
@@ -214,8 +215,8 @@ def test_the_map_of_a_run_dots_seasonal_cells_among_annual_ones(tmp_path, monkey
     seasonal = make_mask(20, slice(rows), slice(None))
     mean = make_map(50.0, make_mask(20, 15, 15)).assign(quality=(("y", "x"), seasonal.astype(np.uint8)))
     drawn = []
-    monkeypatch.setattr(figures, "read_run_background", lambda *_: (None, None))
-    monkeypatch.setattr(figures, "_save_figure", lambda figure, _: drawn.append(figure))
+    monkeypatch.setattr(figures, "read_run_background", lambda *_, **__: (None, None))
+    monkeypatch.setattr(figures, "_save_figure", lambda figure, *_, **__: drawn.append(figure))
     exhibit = figures.speed_map(tmp_path, SimpleNamespace(profile=()), mean, {}, None)
     ax, words = drawn[0].axes[0], [text.get_text() for text in drawn[0].legends[0].texts]
     assert find_dots(ax)

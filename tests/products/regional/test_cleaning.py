@@ -78,9 +78,10 @@ def test_runs_and_regions_give_the_same_errors_also_with_a_new_part(unit, tmp_pa
     new = replace(error_parts.GEOMETRY, sharing=error_parts.Sharing.IMAGE, variable="v_new_error")
     add_smoothing_error, filters = _error_parts.add_smoothing_error, {"local_median": {}, "fill": PARAMETERS["fill"]}
 
-    def produce(pairs):
+    def produce(pairs, *arguments, **options):
         sigma = xr.Variable("mid_date", np.full(pairs.sizes["mid_date"], 7, "f4"))
-        return add_smoothing_error(pairs if new.variable in pairs else error_parts.add_part(pairs, new, sigma))
+        pairs = pairs if new.variable in pairs else error_parts.add_part(pairs, new, sigma)
+        return add_smoothing_error(pairs, *arguments, **options)
 
     # Noisy chips with a false match, and one pair of two geometries.
     raw, rock = unit[1].isel(mid_date=slice(6)).drop_encoding().copy(deep=True), xr.ones_like(unit[1]["vx"][0], bool)

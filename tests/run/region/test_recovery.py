@@ -135,7 +135,7 @@ def test_a_unit_that_fails_leaves_the_others_and_is_tried_again(project, clean):
 
 def test_a_run_after_a_fault_gives_the_bytes_of_a_run_without_one(scenes, tmp_path, monkeypatch):
     """The shortest way through a fault: two images of each tile, large cells, and no figures."""
-    monkeypatch.setattr("ogive.run.region._run._renew_report", lambda *_: None)
+    monkeypatch.setattr("ogive.run.region._run._renew_report", lambda *_, **__: None)
     first = min(item.datetime for item in scenes.items)
     faulty, sound = (make_project(scenes, tmp_path / name) for name in ("faulty", "sound"))
     for project in (faulty, sound):
