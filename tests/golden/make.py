@@ -271,7 +271,7 @@ def write_scenes() -> None:
 @contextmanager
 def stop_in_second_block() -> Iterator[None]:
     """Leave exactly one block written; `interrupt` lets a running block finish, which may be the last."""
-    target, effects = "ogive.store._tasks.compute_keys", chain([mock.DEFAULT], repeat(KeyboardInterrupt))
+    target, effects = "ogive.store._tasks.encode_block", chain([mock.DEFAULT], repeat(KeyboardInterrupt))
     with mock.patch(target, wraps=pkgutil.resolve_name(target), side_effect=effects), suppress(KeyboardInterrupt):
         yield
 

@@ -12,6 +12,7 @@ from uuid import uuid4
 
 import cloudpickle
 import dask.array as da
+import dask.core
 import numpy as np
 import xarray as xr
 from dask.highlevelgraph import HighLevelGraph
@@ -44,7 +45,6 @@ from ..cube._io import cache_policy
 from ..cube._window_reader import restrict_to_scenes, stack_behind
 from ..errors import StoreError
 from ._append_state import fill_up_batch
-from ._graph import compute_keys, gather_futures
 from ._template import encode_block
 
 _BLOCKS_PER_CULL = 16
@@ -144,11 +144,19 @@ class BlockGrid(BlockLayout):
                 culled.update(dict.fromkeys(group, graph.cull(group_keys).to_dict()))
             keys = self.keys(todo[key])
             file = io.BytesIO()
-            block_graph = gather_futures(cull(culled.pop(key), list(keys.values()))[0])
+            block_graph = _gather_futures(cull(culled.pop(key), list(keys.values()))[0])
             _Packer(file, packed_sources, run, _find_scenes_read(block_graph)).dump((block_graph, keys))
             return key, file.getvalue(), where[key]
 
         return pack
+
+
+def _gather_futures(graph: dict[Any, Any]) -> dict[Any, Any]:
+    """Replace the chunks of persisted arrays by their values: a worker that computes a block alone cannot get them."""
+    distributed = sys.modules.get("distributed")
+    if distributed is None:
+        return graph
+    return graph | {key: node.result() for key, node in graph.items() if isinstance(node, distributed.Future)}
 
 
 def _find_scenes_read(graph: Mapping[Any, Any]) -> dict[int, frozenset[int] | None]:
@@ -312,7 +320,8 @@ def run_block(
             collect_unreadable() as notes,
             collect_warnings() as warnings,
         ):
-            values = dict(zip(keys, compute_keys(graph, list(keys.values())), strict=True))
+            # Unlike `dask.get`, this leaves Dask's global callbacks alone, which are not safe among threads.
+            values = dict(zip(keys, dask.core.get(graph, list(keys.values())), strict=True))
         # Scenes that can never be read: their pairs are flagged, and the row records why.
         row |= {"unreadable": notes} if notes else {}
         row |= {"warnings": warnings} if warnings else {}
