@@ -32,7 +32,7 @@ from ogive.testing.drifting import drifting
 from ogive.testing.fakes.stores import contents
 from ogive.testing.velocity_cubes import velocity_cube
 from support.images import valley, write_images
-from support.runs import plain_report
+from support.runs import blank_pictures, plain_report
 
 pytestmark = pytest.mark.slow
 
@@ -82,7 +82,8 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def result(folder: Path) -> run.RunResult:
-    return run.run(load(folder), progress=False)
+    with blank_pictures():
+        return run.run(load(folder), progress=False)
 
 
 @pytest.fixture

@@ -132,7 +132,7 @@ def test_the_current_year_and_its_updates(tmp_path):
 def test_a_run_of_an_earlier_version_borrows_nothing(tmp_path):
     arguments = write_images(tmp_path, list_summers(2020))
     with answer_only():
-        og.measure(None, "2020", **arguments)
+        og.measure(None, "2020", invert=None, **arguments)
         path = arguments["output"] / "choices.json"
         choices = json.loads(path.read_text())
         del choices["borrowed"], choices["search"]

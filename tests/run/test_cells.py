@@ -52,7 +52,7 @@ def measure(valley, **settings):
 
 
 @pytest.mark.slow
-def test_a_glacier_gets_its_speed_and_its_neighbour_a_flag(valley, caplog):
+def test_a_glacier_gets_its_speed_and_its_neighbour_a_flag(valley):
     result = measure(valley, points={"beside": (POINT["x"], POINT["y"])})
     pairs, mean, series = (data.compute() for data in (result.open_velocity(), result.open_map(), result.open_series()))
     assert pairs["stable_shift_flag"].all()
@@ -69,7 +69,10 @@ def test_a_glacier_gets_its_speed_and_its_neighbour_a_flag(valley, caplog):
     assert "all_cells" in og.why(series, NEIGHBOUR, TOP - 3000, time="2022-06-15")
     assert result.tables["Pairs"]["valid on ice"].min() > 0.8
 
-    # An update keeps the cells, even if their file is lost, and a new place is not silently empty.
+
+@pytest.mark.long
+def test_an_update_keeps_the_cells_even_if_their_file_is_lost(valley, caplog):
+    pairs = measure(valley, points={"beside": (POINT["x"], POINT["y"])}).open_velocity().compute()
     (valley.folder / "out" / "cells.npz").unlink()
     valley.images(90)
     longer = og.update(valley.folder / "out", progress=False).open_velocity()

@@ -30,7 +30,7 @@ from ogive.testing.mass import GlacierMass
 from ogive.testing.scenes import make_surface
 from support import long
 from support.advice import assert_can_be_followed
-from support.runs import plain_report
+from support.runs import blank_pictures, plain_report
 from support.sample import shared_sample
 from support.scripts import read_settings
 
@@ -112,7 +112,8 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def result(folder: Path) -> run.RunResult:
-    return run.run(run.load(change(folder, WHOLE)), progress=False)
+    with blank_pictures():
+        return run.run(run.load(change(folder, WHOLE)), progress=False)
 
 
 @pytest.fixture

@@ -2,6 +2,7 @@
 
 import shutil
 import sys
+from contextlib import chdir
 from pathlib import Path
 from unittest import mock
 
@@ -54,20 +55,45 @@ def delete_matches() -> None:
         shutil.rmtree(f"out/{name}")
 
 
+def write_inputs() -> None:
+    gpd.GeoSeries([shapely.box(420450, 5148400, 421150, 5150000)], crs=32632).to_file("ice.gpkg")
+    add_images(range(4))
+
+
 @pytest.fixture(autouse=True)
 def _glacier(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    gpd.GeoSeries([shapely.box(420450, 5148400, 421150, 5150000)], crs=32632).to_file("ice.gpkg")
-    add_images(range(4))
+    write_inputs()
     with answer_only():
         yield
 
 
-def test_results_without_matches_and_images_are_replaced_only_on_request() -> None:
-    first = measure().open_velocity().load()
+@pytest.fixture(scope="module")
+def saved_run(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("kept") / "work"
+    folder.mkdir()
+    with chdir(folder), answer_only():
+        write_inputs()
+        result = measure()
+    return result, folder, shutil.copytree(folder, folder.with_name("backup"))
+
+
+@pytest.fixture
+def result(saved_run, monkeypatch):
+    """Work in the folder of a finished run. It is restored in its place, because the run names its images by path."""
+    result, folder, backup = saved_run
+    shutil.rmtree(folder)
+    monkeypatch.chdir(shutil.copytree(backup, folder))
+    return result
+
+
+def test_deleted_matches_are_made_again(result) -> None:
+    first = result.open_velocity().load()
     delete_matches()
     np.testing.assert_array_equal(measure().open_velocity()["vx"], first["vx"])
 
+
+def test_results_without_matches_and_images_are_replaced_only_on_request(result) -> None:
     shutil.rmtree("images")
     add_images(range(4, 7))
     with raises_with(StoreError, rule="4 of its 4 scenes can no longer be found", fix="ogive update"):
@@ -82,8 +108,8 @@ def test_results_without_matches_and_images_are_replaced_only_on_request() -> No
     assert measure(overwrite=True).open_velocity()["acquisition_date_img1"].min() >= DATES[4]
 
 
-def test_a_rerun_needs_no_images(caplog) -> None:
-    first = measure().open_velocity().load()
+def test_a_rerun_needs_no_images(result, caplog) -> None:
+    first = result.open_velocity().load()
     shutil.rmtree("images")
     for name in (run.VELOCITY, run.SERIES):
         shutil.rmtree(f"out/{name}")
@@ -100,9 +126,9 @@ def test_a_rerun_needs_no_images(caplog) -> None:
 
 def test_images_that_are_listed_but_deleted_count_as_gone() -> None:
     write_items(og.local_items("images"), "items.json")
-    first = measure("items.json").open_velocity().load()
+    first = measure("items.json", invert=None).open_velocity().load()
     shutil.rmtree("images")
-    np.testing.assert_array_equal(measure("items.json").open_velocity()["vx"], first["vx"])
+    np.testing.assert_array_equal(measure("items.json", invert=None).open_velocity()["vx"], first["vx"])
     add_images(range(1, 4))
     Path("out/matches.zarr/vx/c/0/0/0").unlink()
     with raises_with(StoreError, rule="cannot make again", value="20220410"):
@@ -116,8 +142,7 @@ def test_an_update_keeps_the_analysis_of_a_deleted_image() -> None:
         og.update("out", progress=False)
 
 
-def test_a_series_that_an_update_did_not_reach_stays_and_is_called_older(caplog, capsys) -> None:
-    result = measure()
+def test_a_series_that_an_update_did_not_reach_stays_and_is_called_older(result, caplog, capsys) -> None:
     series = result.open_series()
     before = series.compute()
     add_images([4])

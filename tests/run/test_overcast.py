@@ -96,7 +96,8 @@ def test_no_clear_scene_is_lost(case, tmp_path):
 
 
 @pytest.mark.slow
-def test_an_unreadable_scene_is_not_called_overcast(tmp_path):
+def test_an_unreadable_scene_is_not_called_overcast(tmp_path, monkeypatch):
+    monkeypatch.setattr("ogive.core._runtime.retries.pause", lambda *_, **__: None)
     items = og.local_items(write(tmp_path, {0: GROUND, 10: GROUND, 20: GROUND}))
     (tmp_path / f"{name_of(10)}.tif").write_bytes(b"damaged")
     assert find_overcast(items, og.open_cube(items), None) == []

@@ -189,9 +189,9 @@ def test_only_new_pairs_are_matched(finished: Path, extended: Extended) -> None:
 def test_an_update_previews_only_new_scenes_and_states_its_cost(tmp_path: Path, capsys: pytest.CaptureFixture) -> None:
     """The scene of 2020 is in no pair, so only the run's record of its previews knows it."""
     scenes = ["2020-07-01", *FIRST[:3]]
-    done(tmp_path, scenes)
+    run.run(run.load(run_file(tmp_path, scenes, invert=None)), progress=False)
     READER.reads.clear()
-    og.update(run_file(tmp_path, [*scenes, BETWEEN]))
+    og.update(run_file(tmp_path, [*scenes, BETWEEN], invert=None))
     assert not [read for read in READER.reads if "20200701" in str(read)]
     assert [read for read in READER.reads if "20210716" in str(read)]
     line = next(line for line in capsys.readouterr().err.splitlines() if "matching 3 new pairs" in line)

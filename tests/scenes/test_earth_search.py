@@ -26,6 +26,7 @@ from ogive.testing.ranges.lattice import tile_items
 from support import ROOT
 from support.earth_search import LANDSAT, NEW, OLD, earth_search, make_feature
 from support.mirror import ALPS_6, empty_home, make_inventory, mirror
+from support.runs import blank_pictures
 from support.sample import shared_sample
 from support.servers import Faults, remote_range_server
 
@@ -77,6 +78,7 @@ def interrupt(*_, **__):
 
 
 @pytest.mark.slow
+@blank_pictures()
 def test_the_first_example_runs_to_its_map_without_a_sensor(archive, sample, caplog, tmp_path):
     statuses = cycle([429, 429, 0])
     archive.refuse = lambda _: next(statuses)

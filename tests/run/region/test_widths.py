@@ -10,6 +10,7 @@ import ogive as og
 from ogive import flags
 from ogive.products.regional._table import UNRESOLVED
 from ogive.testing.ranges import RangeSpec, make_range, scores
+from support.runs import blank_pictures
 
 pytestmark = [pytest.mark.real, pytest.mark.slow]
 
@@ -29,6 +30,7 @@ def test_small_glaciers_have_the_right_mean_or_a_reason(data, tmp_path):
     assert (result.open_mosaic()["flag"] == flags.TOO_NARROW).any()
 
 
+@blank_pictures()
 def test_rock_stays_stable_ground_although_the_scenes_are_tilted(data, tmp_path):
     """The ends of this tile lie as far apart in a pair as those of a tile twice as wide usually do."""
     inventory = gpd.read_file(data / "outlines/rgi7_alps_montblanc/Alpes_RGI7.shp")
