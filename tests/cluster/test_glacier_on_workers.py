@@ -21,7 +21,7 @@ from support.pods import HOME, pods
 from support.runs import answer_only
 from support.valley import LEFT, TOP, Valley
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="pods and peaks need Linux")]
+pytestmark = [pytest.mark.long, pytest.mark.skipif(sys.platform != "linux", reason="pods and peaks need Linux")]
 WAIT = 240.0
 SETTINGS = {
     "area": "RGI2000-v7.0-G-11-00001",
@@ -87,7 +87,6 @@ def test_workers_with_disks_of_their_own_share_the_steps(folder, tmp_path):
     assert_same_bits(folder, output)
 
 
-@pytest.mark.long
 def test_scenes_that_only_the_notebook_sees_are_previewed_there(folder, tmp_path):
     with pods(tmp_path) as client, client.as_current():
         shutil.copytree(folder / "images", HOME / "images")
@@ -137,7 +136,6 @@ with og.cluster.connect("gateway", workers=2, **options) as client:
 """
 
 
-@pytest.mark.long
 def test_a_small_notebook_runs_on_a_gateway_into_a_bucket_though_workers_die(folder, tmp_path):
     with bucket_server() as bucket, gateway_server(timeout=WAIT, start_timeout=WAIT) as server:
         keys = {name: value for name, value in os.environ.items() if name.startswith("AWS_")}

@@ -34,7 +34,6 @@ from ogive.errors import GridError, ParameterError, ReadError
 from ogive.scenes._remote import signing
 from ogive.scenes._remote.signing import S3Signer, TokenSigner
 from ogive.testing.fakes.readers import FakeReader
-from support import long
 from support.buckets import s3_server
 from support.servers import Faults, range_server
 
@@ -373,8 +372,8 @@ def test_any_fault_that_passes_leaves_the_pixels_as_they_are(scenes, reader, kin
         assert server.faults[kind] >= 2
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("reader", [READERS[0], *long(READERS[1])], ids=["odc", *long("stackstac")])
+@pytest.mark.long
+@pytest.mark.parametrize("reader", READERS, ids=["odc", "stackstac"])
 def test_a_short_answer_never_becomes_no_data(tmp_path, reader, monkeypatch) -> None:
     """Cut every answer in turn. Many small tiles: their index alone takes several answers."""
     grid = GeoBox((1500, 1400), SENTINEL.affine, SENTINEL.crs)

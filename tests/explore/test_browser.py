@@ -222,6 +222,7 @@ def reload(seen: Watched, folder: Path) -> None:
     until(lambda: len(running_in(folder)) == len(processes))
 
 
+@pytest.mark.guard
 def test_from_the_name_of_a_glacier_to_its_downloaded_map(world: World, tmp_path: Path) -> None:
     archive = os.path.relpath(world.items_file, tmp_path)
     options = ("--no-browser", f"--archive={archive}", f"--outlines={world.outlines}")

@@ -4,7 +4,7 @@ import pytest
 
 from support import LONG, chaos
 
-SHORT = ["drivers", "objects", "disk", "again", "update", "reads", "tilings"]
+SHORT = ["drivers", "objects", "disk", "again", "reads", "tilings"]
 
 
 @pytest.mark.slow

@@ -4,10 +4,6 @@ import pytest
 from benchmarks.maps import kernels
 
 from ogive.kernels import KERNELS
-from support import long
-
-ONCE_WRONG = ["hs_reference", "flow_net", "raft"]
-OTHERS = [name for name in KERNELS if name not in ONCE_WRONG]
 
 
 @pytest.fixture(scope="module")
@@ -15,9 +11,9 @@ def folder(tmp_path_factory):
     return tmp_path_factory.mktemp("kernels")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.real(kernels.YAHTSE)
-@pytest.mark.parametrize("name", [*ONCE_WRONG, *long(*(name for name in OTHERS if name != kernels.DEFAULT))])
+@pytest.mark.parametrize("name", [name for name in KERNELS if name != kernels.DEFAULT])
 def test_the_icefall_of_yahtse_is_measured_and_not_stopped(name, folder):
     scores = kernels.score_yahtse(name, folder)
     # The chips of `phase` are as wide as the icefall.

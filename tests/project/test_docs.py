@@ -82,7 +82,15 @@ def test_there_is_python_to_run() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("page", [p for p in PAGES[1:] if blocks(p, "python", "python run")], ids=identifier)
+@pytest.mark.parametrize(
+    "page",
+    [
+        pytest.param(page, marks=pytest.mark.long if page.name == "tracking.md" else ())
+        for page in PAGES[1:]
+        if blocks(page, "python", "python run")
+    ],
+    ids=identifier,
+)
 def test_python_runs_as_written(page: Path, names: dict[str, Any]) -> None:
     for line, text in blocks(page, "python", "python run"):
         if "og.sample()" in text:

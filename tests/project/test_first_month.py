@@ -119,7 +119,7 @@ def follow(title, changes, **names):
     return SimpleNamespace(**names)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_seasons_of_jakobshavn_are_the_same_by_every_route(data, tmp_path, monkeypatch, caplog):
     monkeypatch.chdir(tmp_path)
     with answer_only():
@@ -142,7 +142,7 @@ def test_the_seasons_of_jakobshavn_are_the_same_by_every_route(data, tmp_path, m
     assert caplog.text.count("may be melange") == 1
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_two_summers_of_fiescher_and_its_published_map(data, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     folder = data / "imagery/swiss_s2_fiescher_be"

@@ -123,6 +123,7 @@ def run_all(page: Any) -> None:
 
 @pytest.mark.slow
 @pytest.mark.real
+@pytest.mark.guard
 def test_a_day_in_the_browser(hub: hubs.Hub, user: HubUser) -> None:
     """Log in, land where to begin, map Yahtse on a cluster into the bucket; then a colleague opens the result."""
     before = set(running_in(hub.folder))

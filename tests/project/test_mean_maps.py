@@ -5,14 +5,13 @@ import pytest
 from benchmarks.maps import mean_maps
 
 import ogive as og
-from support import long
 from support.runs import answer_only, blank_pictures
 
-pytestmark = [pytest.mark.real, pytest.mark.slow]
+pytestmark = [pytest.mark.real, pytest.mark.long]
 
 
 @pytest.mark.real("imagery/swiss_s2_fiescher_be", "imagery/swiss_s2_oberaletsch")
-@pytest.mark.parametrize(("name", "slow", "fast"), [("Fiescher", 9, 19), *long(("Oberaletsch", 4.2, 22))])
+@pytest.mark.parametrize(("name", "slow", "fast"), [("Fiescher", 9, 19), ("Oberaletsch", 4.2, 22)])
 def test_icefalls_flow_and_basins_are_no_noise(tmp_path, name, slow, fast):
     with answer_only():
         data, run = mean_maps.run_swiss(name, tmp_path)
@@ -29,13 +28,11 @@ def test_icefalls_flow_and_basins_are_no_noise(tmp_path, name, slow, fast):
     assert "left out, because they were stuck on standing relief" in result.report.read_text(encoding="utf-8")
 
 
-@pytest.mark.long
 def test_rock_stands_still_in_hillshades(tmp_path):
     row = mean_maps.tabulate_khumbu(tmp_path).iloc[0]
     assert row["median miss"] < 1
     assert row["inside [%]"] > 90
 
 
-@pytest.mark.long
 def test_halves_of_the_images_agree_within_their_errors(tmp_path):
     assert mean_maps.tabulate_perito_moreno(tmp_path)["inside [%]"].min() > 90

@@ -27,7 +27,7 @@ from nbclient import NotebookClient
 from PIL import Image
 
 import ogive as og
-from support import LONG, ROOT, long
+from support import ROOT
 from support.mirror import ALPS_6, make_inventory, mirror
 from support.notebooks import check_scaling_out, check_whole_range
 from support.rhone import NEEDS_DATA, run_study
@@ -44,7 +44,6 @@ ON_CLUSTERS = ("scaling_out", "whole_range")
 ON_REAL_DATA = ("spring_speed", "crevasses")
 """They fetch the files of the tutorial, here from a mirror of the folder OGIVE_DATA."""
 ON_THE_SAMPLE = ("quickstart", REAL)
-"""`make slow` runs these and the study, `make long` all."""
 STUDY = "rhone"
 """It warns, as its text says, and has a test of its own. It finds the download and the matches of its page."""
 ANNOUNCED = {
@@ -274,12 +273,12 @@ def numbers(notebook: Any, start: str, pattern: str) -> list[float]:
     return [float(part) for part in (found if isinstance(found, tuple) else (found,))]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     "name",
     [
         pytest.param(name, marks=[pytest.mark.real] * (name in ON_REAL_DATA))
-        for name in (PATHS if LONG else ON_THE_SAMPLE)
+        for name in PATHS
         if name not in (*ON_CLUSTERS, STUDY)
     ],
 )
@@ -290,23 +289,21 @@ def test_runs_without_error_or_warning(executed: Callable[[str], Any], name: str
     assert [re.split("[,.]", line)[0] for line in list_warnings(notebook)] == ANNOUNCED.get(name, [])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("name", "start"),
     [
         ("quickstart", "og.view.tile_map"),
         ("quickstart", "og.view.plot_series"),
         (REAL, "og.view.plot_series"),
-        *long(
-            ("spring_speed", "Mean speed in April"),
-            ("spring_speed", "Speed on the trunk"),
-            ("annual_velocities", "og.view.speed_map"),
-            ("annual_velocities", "og.view.stakes_scatter"),
-            ("ice_discharge", "og.view.dhdt_map"),
-            ("ice_discharge", "og.view.ice_profile"),
-            ("ice_discharge", "og.view.plot_discharge"),
-            ("ice_discharge", "og.view.balance_map"),
-        ),
+        ("spring_speed", "Mean speed in April"),
+        ("spring_speed", "Speed on the trunk"),
+        ("annual_velocities", "og.view.speed_map"),
+        ("annual_velocities", "og.view.stakes_scatter"),
+        ("ice_discharge", "og.view.dhdt_map"),
+        ("ice_discharge", "og.view.ice_profile"),
+        ("ice_discharge", "og.view.plot_discharge"),
+        ("ice_discharge", "og.view.balance_map"),
     ],
 )
 def test_draws(executed: Callable[[str], Any], name: str, start: str) -> None:
@@ -330,7 +327,7 @@ def test_the_whole_range_needs_no_gateway(executed: Callable[[str], Any]) -> Non
     check_whole_range(executed("whole_range"), "local")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_quickstart_tells_what_it_found(executed: Callable[[str], Any]) -> None:
     notebook = executed("quickstart")
     assert text(notebook, "og.measure").startswith("Place:      Ogive Glacier")
@@ -341,7 +338,7 @@ def test_quickstart_tells_what_it_found(executed: Callable[[str], Any]) -> None:
     assert "pairs" in text(notebook, "og.why")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", ON_THE_SAMPLE)
 def test_the_sample_comes_out_right_and_fills_the_map(executed: Callable[[str], Any], name: str) -> None:
     rmse, bias, valid = numbers(executed(name), "RMSE", r"RMSE (\S+) px, bias (\S+) px, valid (\S+)")
@@ -350,7 +347,7 @@ def test_the_sample_comes_out_right_and_fills_the_map(executed: Callable[[str], 
     assert valid > 0.95
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @NEEDS_DATA
 def test_the_study_prints_what_its_page_prints(executed: Callable[[str], Any]) -> None:
     """`test_rhone.py` judges these values."""

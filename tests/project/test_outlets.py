@@ -8,15 +8,15 @@ import ogive as og
 from support.runs import answer_only
 
 
-def make_case(name, worst_median, *marks):
+def make_case(name, worst_median):
     needs = pytest.mark.real(name, f"{name}/autorift.npz", "timeseries")
-    return pytest.param(name, worst_median, marks=[needs, *marks])
+    return pytest.param(name, worst_median, marks=needs)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("name", "worst_median"),
-    [make_case("outlets/jakobshavn_2011", 7), make_case("outlets/jakobshavn_2009", 8, pytest.mark.long)],
+    [make_case("outlets/jakobshavn_2011", 7), make_case("outlets/jakobshavn_2009", 8)],
 )
 def test_fast_ice_keeps_its_speed_although_most_long_pairs_stick(data, tmp_path, name, worst_median):
     with answer_only():

@@ -20,6 +20,7 @@ SEASONAL, MAYBE_STUCK = 1, 32
 
 
 @pytest.mark.slow
+@pytest.mark.guard
 def test_the_files_come_as_published_and_with_their_credit() -> None:
     study = run_study()
     files = list(PUBLISHED.glob("*/*"))

@@ -22,7 +22,7 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 from packaging.version import Version
 
-from support import LONG, ROOT, long
+from support import ROOT
 from support.errors import MissingError
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
@@ -44,8 +44,6 @@ QUICK = {
 }
 """Tests that ask much of other packages and little of the machine, for `make versions`: file -> which."""
 
-KERNELS = {"quick": "og.kernels.OrientationCorrelation(chip=16, step=8)", "long": "og.NCC(chip=16, search=4, step=8)"}
-"""To compile the default kernel takes most of a minute."""
 
 SMOKE = """
 import sys
@@ -73,7 +71,7 @@ dates = {"start": "2022-07-01", "end": "2022-08-01"}
 spec = WorldSpec(size_km=(1.2, 1.5), n_sentinel2=2, n_landsat=0, cloud=0, speed=60, **dates)
 world = make_world("world", spec)
 cube = og.open_cube(og.search(None, source=world.items_file))
-kernel = KERNEL
+kernel = og.NCC(chip=16, search=4, step=8)
 written = []
 for _ in range(2):  # the second call knows the first one's work, and changes no file
     lazy = og.track(cube, og.make_pairs(cube, days=(1, 60), same_orbit=False), kernel)
@@ -204,8 +202,8 @@ def test_wheel_holds_everything(wheel: Path) -> None:
     assert any(n.endswith("licenses/LICENSE") for n in names)
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("versions", ["lowest", *long("newest")])
+@pytest.mark.long
+@pytest.mark.parametrize("versions", ["lowest", "newest"])
 def test_wheel_works_in_an_empty_environment(
     wheel: Path, home: Path, tmp_path: Path, versions: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -225,13 +223,10 @@ def test_wheel_works_in_an_empty_environment(
         assert_lowest_versions(python, requirements)
     else:
         call(*install, cwd=elsewhere)
-    kernel = KERNELS["long" if LONG else "quick"]
-    assert "valid" in call(python, "-c", SMOKE.replace("KERNEL", kernel), cwd=elsewhere)
+    assert "valid" in call(python, "-c", SMOKE, cwd=elsewhere)
     command = home / "bin" / "ogive"
     assert "Glacier velocity" in call(command, "--help", cwd=elsewhere)
     assert "source: earth-search" in (elsewhere / "run.yaml").read_text()
-    if not LONG:
-        return
     chosen = " or ".join(f"({Path(file).name} and ({which}))" for file, which in QUICK.items())
     # stackstac holds pandas below 3, and is not installed here.
     which = [*(ROOT / "tests" / file for file in QUICK), "-k", f"({chosen}) and not stackstac"]

@@ -165,6 +165,7 @@ def test_the_report_reads_well(finished: run.RunResult) -> None:
     assert (finished.report.parent / "map.png").stat().st_size > 100_000
 
 
+@pytest.mark.long
 def test_the_tutorial_shows_what_its_code_gives(
     data: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str], caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -81,6 +81,7 @@ def test_other_dates_given_baselines_and_fast_ice_borrow_nothing(tmp_path):
     assert not list_borrowed(plan_pairs(tmp_path, "2020", stable={"ice": str(tmp_path / "ice.gpkg")}))
 
 
+@pytest.mark.long
 def test_a_year_between_faster_ones_in_a_run_and_a_region(tmp_path):
     arguments = write_images(tmp_path, list_summers(2019, 2020, 2021), speeds=(300, 200, 300))
     with blank_pictures():
@@ -105,6 +106,7 @@ def test_a_year_between_faster_ones_in_a_run_and_a_region(tmp_path):
         assert "(26 July 2019, 25 August 2019," in " ".join((tmp_path / name / "methods.txt").read_text().split())
 
 
+@pytest.mark.long
 def test_the_current_year_and_its_updates(tmp_path):
     arguments = write_images(tmp_path, list_summers(2019, 2020))
     with answer_only():
@@ -164,6 +166,7 @@ def test_the_search_also_follows_a_single_pair(tmp_path):
 
 
 @pytest.mark.real("imagery/swiss_s2_rhone", "truth/glamos_stakes")
+@pytest.mark.long
 def test_rhone_in_2017(data, tmp_path):
     ice = data / "imagery/swiss_s2_rhone/outline.geojson"
     options = {"source": ice.with_name("images"), "progress": False}

@@ -95,6 +95,7 @@ def invoke(*words):
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("no_pictures")
+@pytest.mark.guard
 def test_a_bucket_gets_the_files_of_a_folder_and_another_machine_goes_on(bucket, tmp_path, monkeypatch):
     valley = make_valley(tmp_path)
     valley.outlines().to_file(tmp_path / "ice.shp")

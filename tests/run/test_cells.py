@@ -146,7 +146,7 @@ def test_a_dense_run_is_thinned_in_each_orbit_and_a_new_image_adds_pairs():
     assert thin_run_pairs(sparse, cube, choices) is sparse
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_thinned_run_is_resumed_and_updated(tmp_path):
     valley = Valley(tmp_path, [(16, 32, 30.0)], (64, 64))
     valley.images(*range(0, 140, 10))

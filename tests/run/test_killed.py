@@ -97,7 +97,7 @@ print(len(kills))
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("is_update", [False, True])
 @pytest.mark.parametrize("most_kills", [2, pytest.param(1000, marks=pytest.mark.chaos(minutes=25))])
 def test_the_same_call_finishes(tmp_path: Path, is_update: bool, most_kills: int) -> None:

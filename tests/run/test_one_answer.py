@@ -17,7 +17,7 @@ import ogive as og
 from ogive.cli import app
 from support.runs import blank_pictures, correct_as_in_version_0_3
 
-pytestmark = [pytest.mark.slow, pytest.mark.real("imagery/swiss_s2_rhone")]
+pytestmark = [pytest.mark.long, pytest.mark.real("imagery/swiss_s2_rhone")]
 
 
 @pytest.fixture(scope="module")

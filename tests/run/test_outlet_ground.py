@@ -23,13 +23,13 @@ def write_outline(is_glacier, transform, crs, path):
     return str(path)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     "name",
     [
         pytest.param("jakobshavn_2009", marks=pytest.mark.real("outlets/jakobshavn_2009")),
-        pytest.param("jakobshavn_2011", marks=[pytest.mark.real("outlets/jakobshavn_2011"), pytest.mark.long]),
-        pytest.param("crane", marks=[pytest.mark.real("outlets/crane"), pytest.mark.long]),
+        pytest.param("jakobshavn_2011", marks=pytest.mark.real("outlets/jakobshavn_2011")),
+        pytest.param("crane", marks=pytest.mark.real("outlets/crane")),
     ],
 )
 def test_an_outlet_keeps_its_shortest_pairs_and_finds_its_rock(name, data, tmp_path):

@@ -152,6 +152,7 @@ def test_an_unlisted_neighbour_is_not_subtracted_and_the_doubt_comes_first(tmp_p
     assert "Moving ground" not in complete.notes
 
 
+@pytest.mark.long
 def test_an_update_finds_the_neighbour_that_one_short_pair_could_not_show(tmp_path):
     valley = Valley(tmp_path, [(20, 40, 40.0), (130, 170, 15.0)], (144, 380), power=20)
     valley.images(0, 5)

@@ -83,6 +83,7 @@ def test_files_of_the_user_stay(tmp_path: Path) -> None:
     assert list_place_files(tmp_path) == []
 
 
+@pytest.mark.long
 def test_the_scene_is_read_once_renewed_by_overwrite_and_no_input(tmp_path: Path, caplog: Any) -> None:
     valley = make_valley(tmp_path)
     images = valley.images(0, 30)

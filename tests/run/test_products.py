@@ -78,6 +78,7 @@ def test_without_a_readable_product_the_best_one_is_flagged(items, caplog):
     assert f"scene {best.id} is unreadable" in caplog.text
 
 
+@pytest.mark.long
 def test_a_run_keeps_its_products_until_it_is_overwritten(items):
     back, late, dead = (reprocess(item) for item in (items[1], items[2], items[3]))
     Path(back.assets["nir"].href).unlink()

@@ -21,7 +21,6 @@ from ogive.areas._period_map import map_period
 from ogive.core._velocity.map_variables import Remark
 from ogive.run._answer import list_histories
 from ogive.run._change import describe_change
-from support import LONG
 from support.changing import BOX, START, WEST, Changing, keep_year, make_changing, season
 
 OUTLINE = gpd.GeoDataFrame({"name": [""], "id": ["1"]}, geometry=[shapely.box(*BOX)], crs=32632)
@@ -236,10 +235,10 @@ def describe_faults(worlds):
     return f"{failed.round(2).to_string()}\n{totals.round(2).to_string()}\n"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_random_glaciers_seldom_get_a_confident_wrong_answer():
     """Each answer may be wrong in 1 % of all worlds. A sample of this size then breaks its bound once in 100 draws."""
-    count = 432 if LONG else 24
+    count = 432
     worlds = score_worlds(range(count))
     report = describe_faults(worlds)
     faults = find_faults(worlds).sum()

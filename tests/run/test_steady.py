@@ -89,7 +89,7 @@ def test_small_changes_keep_the_ground_and_the_headline(seed, offset_px, has_gla
         assert speed.v_fastest == pytest.approx(truth, rel=0.04, nan_ok=True)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.real("imagery/still_landsat_tatara")
 def test_an_update_finds_the_ground_of_a_still_mountain(data, tmp_path):
     paths = sorted((data / "imagery/still_landsat_tatara/images").glob("*.tif"), key=lambda path: path.name[17:])

@@ -61,7 +61,8 @@ def test_one_patch_that_may_be_false_counts_as_one_observation_of_the_pace():
 
 
 @pytest.mark.real("imagery/still_s2_planchon_clear", "imagery/still_s2_planchon_nir")
-@pytest.mark.parametrize("name", ["clear", pytest.param("nir", marks=pytest.mark.long)])
+@pytest.mark.parametrize("name", ["clear", "nir"])
+@pytest.mark.long
 def test_a_snowy_mountain_gets_no_glacier(data, name):
     folder = data / f"imagery/still_s2_planchon_{name}"
     ice = folder / "outline.geojson"

@@ -207,6 +207,7 @@ def test_changing_the_section_matches_nothing_and_leaves_nothing_stale(restored:
     assert times_of(output / run.MATCHES) == matches
 
 
+@pytest.mark.long
 def test_an_interrupted_update_resumes_and_equals_a_fresh_run(restored: Path) -> None:
     path = change(restored, FRONTS | {"strain": True}, end=DATES[3])
     with mock.patch("ogive.structure.front_positions", side_effect=KeyboardInterrupt), pytest.raises(KeyboardInterrupt):

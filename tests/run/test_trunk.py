@@ -143,7 +143,7 @@ def test_a_new_run_holds_the_front_and_an_old_one_keeps_its_box(name, front, tmp
     assert find_outlet(FORMER_BOXES[name]).name == name
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_with_a_former_box_resumes_and_updates_with_the_speed_of_its_trunk(tmp_path):
     name = "Humboldt Glacier"
     pixels = make_grid(find_known(name)[0], "EPSG:32620", 10)

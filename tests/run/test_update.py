@@ -146,6 +146,7 @@ def files(folder: Path) -> dict[Path, int]:
     return {p: p.stat().st_mtime_ns for p in folder.rglob("*") if p.is_file()}
 
 
+@pytest.mark.guard
 def test_new_scenes_before_between_and_after(job: Path, complete: Path) -> None:
     path = run_file(job, [LATE, *FIRST, BETWEEN, BEFORE])
     result = update(path)

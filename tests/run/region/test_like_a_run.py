@@ -14,7 +14,7 @@ from ogive.areas._period_map import map_period
 from support.real_runs import measure_outlined
 from support.runs import answer_only, blank_pictures
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 WEST, NORTH, CRS, SHAPE = 420_000, 5_150_000, "EPSG:32632", (200, 200)
 DATES = pd.to_datetime([f"{year}-{month}-20" for year in (2020, 2021, 2022) for month in (6, 7, 8, 9)])

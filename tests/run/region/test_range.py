@@ -45,6 +45,7 @@ def owners_of(result, mosaic):
     return result.find_owners(mosaic["x"].values, mosaic["y"].values[:, None], mosaic.odc.crs)
 
 
+@pytest.mark.guard
 def test_the_range_spans_two_zones_two_orbits_and_two_sensors(mapped):
     _, result, _ = mapped
     tiles = result.units[result.units["sensor"] == "sentinel-2"]

@@ -133,6 +133,7 @@ def test_a_unit_that_fails_leaves_the_others_and_is_tried_again(project, clean):
     assert_same(project.products(), clean.products())
 
 
+@pytest.mark.long
 def test_a_run_after_a_fault_gives_the_bytes_of_a_run_without_one(scenes, tmp_path, monkeypatch):
     """The shortest way through a fault: two images of each tile, large cells, and no figures."""
     monkeypatch.setattr("ogive.run.region._run._renew_report", lambda *_, **__: None)
