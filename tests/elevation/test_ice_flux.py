@@ -14,6 +14,8 @@ from odc.geo.geobox import GeoBox
 import ogive as og
 from ogive import elevation
 from ogive.core import grid
+from ogive.elevation._flux.continuity import _fill_gaps
+from ogive.elevation._flux.smoothing import Smoother
 from ogive.errors import GridError, MaskError, ParameterError
 from ogive.testing.mass import GlacierMass
 from ogive.testing.velocity_cubes import velocity_cube
@@ -586,3 +588,11 @@ def test_helheim_closes_within_its_scatter():
     assert -2.2 < scores["median"] < -1.2
     assert scores["coverage"] > 0.95
     assert scores["valid"] > 0.99
+
+
+@pytest.mark.parametrize(("scatter", "error"), [(0, 3), (4, 5)])
+def test_a_filled_gap_adds_the_scatter_of_its_neighbours_to_their_error(scatter, error):
+    smoother = Smoother(np.ones((1, 3), bool), np.full((1, 3), 200.0), (100.0, 100.0))
+    values_and_errors = np.array([[[100 - scatter, np.nan, 100 + scatter]], [[3, np.nan, 3]]])
+    filled, _ = _fill_gaps(smoother, values_and_errors)
+    np.testing.assert_allclose(filled[:, 0, 1], [100, error])

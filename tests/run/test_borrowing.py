@@ -14,6 +14,7 @@ from scipy import ndimage
 import ogive as og
 from ogive.errors import ParameterError
 from ogive.run import RunConfig, prepare
+from ogive.run._defaults import borrowing
 from ogive.run._steps.changed_settings import read_saved_config
 from ogive.run.update import update
 from support.runs import answer_only, blank_pictures
@@ -129,6 +130,15 @@ def test_the_current_year_and_its_updates(tmp_path):
     assert wider.summary["Period"].startswith("2020-01-01 to 2021-09-21")
     assert "3 scenes are borrowed" in wider.summary["Images"]
     assert wider.tables["Speed"]["v"].item() == pytest.approx(30, abs=3)
+
+
+def test_an_update_borrows_no_further_scene_that_is_only_a_little_better(tmp_path):
+    arguments = write_images(tmp_path, list_summers(2019, 2020))
+    cube = og.open_cube(og.search(None, source=arguments["source"]))
+    pairs = borrowing.list_annual_pairs(RunConfig(), cube, cube["time"].dt.year.values == 2020, {})
+    best, second, *_ = pairs["borrowed"].unique()
+    assert borrowing.choose_scenes(pairs, cube, count=1) == {best}
+    assert borrowing.choose_scenes(pairs, cube, kept=[second], count=1) == {second}
 
 
 def test_a_run_of_an_earlier_version_borrows_nothing(tmp_path):

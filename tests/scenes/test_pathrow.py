@@ -9,6 +9,7 @@ from typing import Any
 import numpy as np
 import pyproj
 import pytest
+import shapely
 from hypothesis import example, given
 from hypothesis import strategies as st
 from shapely.geometry import Point, shape
@@ -99,6 +100,10 @@ def test_every_real_sentinel_2_tile_is_found_and_its_grid_is_exact(real: list[di
                 assert tile_bounds(zone, north, square) == corner
                 assert corner[0] <= x <= corner[2]
                 assert corner[1] <= y <= corner[3]
+                to_edge_m = min(x - corner[0], corner[2] - x, y - corner[1], corner[3] - y)
+                assert found.loc[name[1], "inside"] == pytest.approx(to_edge_m / 1000, abs=0.001)
+                outline = shapely.get_coordinates(found.loc[name[1], "geometry"])
+                assert utm.transform(*outline.T)[1].max() == pytest.approx(corner[3], abs=1)
                 seen.add(name[1])
     assert seen >= {"47XML", "47XMJ", "46XES", "46XER", "06VVN", "28QCH", "27VWK", "19DEE"}
 

@@ -16,6 +16,7 @@ from scipy import ndimage
 import ogive as og
 from ogive.errors import PairError
 from ogive.testing.fakes.readers import FakeReader
+from ogive.track._overpasses import number_overpasses
 from ogive.track.ladder import ladder_pairs
 from support.items import make_item
 
@@ -252,3 +253,10 @@ def test_a_transform_in_either_order_gives_one_grid(level, affine) -> None:
     for numbers in (affine.to_gdal(), tuple(affine)):
         (item.properties if level == "item" else fields)["proj:transform"] = list(numbers)
         assert og.catalog.scene_geobox(item, "nir").affine == affine
+
+
+@pytest.mark.parametrize(("sensor", "n_overpasses"), [("sentinel-2", 1), ("sentinel-1", 2)])
+def test_only_optical_scenes_are_joined_into_an_overpass(sensor, n_overpasses):
+    times = pd.to_datetime(["2021-07-01T10:20", "2021-07-01T10:21"])
+    scenes = pd.DataFrame({"sensor": sensor, "platform": f"{sensor}a", "datetime": times})
+    assert len(set(number_overpasses(scenes))) == n_overpasses
