@@ -86,7 +86,7 @@ test: lint  ## run the linter and the default tests, in a small environment; ARG
 slow: compiled torch proxy  ## install all packages, and run the default and the slow tests
 	$(pytest) --slow
 
-long: compiled torch proxy azurite readers  ## run all three tiers with all their cases; takes hours, so use PART=1/2, then PART=2/2
+long: compiled torch proxy azurite readers  ## run all three tiers with all their cases; PART=1/2 and PART=2/2 take up to 90 minutes each
 	$(pytest) --durations 20 $(TESTS)
 
 changed: $(VENV)/.small  ## run `make long` for the folders that have changed since BASE, by default main

@@ -23,7 +23,7 @@ def test_the_icefall_of_yahtse_is_measured_and_not_stopped(name, folder):
     assert scores["median 1σ"] < 250
 
 
-@pytest.mark.long
+@pytest.mark.long(minutes=1.5)
 @pytest.mark.real("truth/glamos_stakes", "imagery/swiss_s2_rhone")
 @pytest.mark.parametrize("name", KERNELS)
 def test_the_map_of_rhone_holds_most_stakes(name, folder):
