@@ -107,6 +107,7 @@ def test_the_reason_is_told(caplog) -> None:
 @given(
     kernel=st.sampled_from([*DENSE, *SPARSE]), seed=st.integers(0, 10**6), holes=st.sampled_from([0, 0.001, 0.03, 0.3])
 )
+@pytest.mark.guard
 def test_every_engine_agrees_with_the_reference(kernel, seed, holes) -> None:
     kernel = plain(kernel)
     assert _search.engine_of(kernel._geometry) == ("dense" if kernel.step == 1 else "fft")

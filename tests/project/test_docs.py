@@ -85,7 +85,7 @@ def test_there_is_python_to_run() -> None:
 @pytest.mark.parametrize(
     "page",
     [
-        pytest.param(page, marks=pytest.mark.long if page.name == "tracking.md" else ())
+        pytest.param(page, marks=pytest.mark.long if page.name in ("others.md", "tracking.md") else ())
         for page in PAGES[1:]
         if blocks(page, "python", "python run")
     ],

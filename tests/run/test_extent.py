@@ -17,7 +17,6 @@ from ogive.errors import MaskError
 from ogive.run import summary
 from ogive.run._steps.extent import ice_outlines
 from ogive.run.config import RunConfig
-from support import long
 from support.runs import answer_only, plain_report
 from support.valley import LEFT, TEXTURE, TOP, Valley, write
 
@@ -65,23 +64,22 @@ def read_speeds(result):
     return speed["v"], pd.read_csv(result.report.parent / "glaciers.csv")["v"].item(), speed["v_fastest"]
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("overwrite", [False, *long(True)])
-def test_a_calving_glacier_is_in_doubt_until_the_advice_is_followed(fjord, tmp_path, overwrite):
+@pytest.mark.long
+def test_a_calving_glacier_is_in_doubt_until_the_advice_is_followed(fjord, tmp_path):
     before = measure(fjord, "RGI60-07.00001", tmp_path, outlines=fjord / "rgi.gpkg")
     assert read_speeds(before)[0] > 600
     assert "ends in the sea, and drifting ice inside its outline of 2007" in before.summary["Take care"]
     assert "stable.water" in before.summary["Take care"]
-    settings = {"outlines": fjord / "rgi.gpkg", "stable": {"water": fjord / "sea.gpkg"}, "overwrite": overwrite}
-    result = measure(fjord, "RGI60-07.00001", tmp_path, check_errors=overwrite, **settings)
-    assert read_speeds(result) == pytest.approx((365, 365, 365), rel=0.1)
-    assert result.tables["Speed"]["area"].item() == pytest.approx(1.024e6, rel=0.01)
-    assert "0.51 km² lie in stable.water" in result.summary["Ice"]
-    assert "Calving front" not in result.notes
-    for source in (result.open_map(), result.open_velocity()):
-        assert og.areas.table(source, fjord / "rgi.gpkg")["v"].item() == pytest.approx(365, rel=0.1)
-    if overwrite:
-        assert "Take care" not in result.summary
+    for overwrite in (False, True):
+        settings = {"outlines": fjord / "rgi.gpkg", "stable": {"water": fjord / "sea.gpkg"}, "overwrite": overwrite}
+        result = measure(fjord, "RGI60-07.00001", tmp_path, check_errors=overwrite, **settings)
+        assert read_speeds(result) == pytest.approx((365, 365, 365), rel=0.1)
+        assert result.tables["Speed"]["area"].item() == pytest.approx(1.024e6, rel=0.01)
+        assert "0.51 km² lie in stable.water" in result.summary["Ice"]
+        assert "Calving front" not in result.notes
+        for source in (result.open_map(), result.open_velocity()):
+            assert og.areas.table(source, fjord / "rgi.gpkg")["v"].item() == pytest.approx(365, rel=0.1)
+    assert "Take care" not in result.summary
     assert not result.open_map()["glacier"].sel(y=slice(TOP - 1480, None)).any()
 
 

@@ -79,6 +79,7 @@ def interrupt(*_, **__):
 
 @pytest.mark.slow
 @blank_pictures()
+@pytest.mark.guard
 def test_the_first_example_runs_to_its_map_without_a_sensor(archive, sample, caplog, tmp_path):
     statuses = cycle([429, 429, 0])
     archive.refuse = lambda _: next(statuses)
