@@ -155,7 +155,7 @@ def _decode(raw: xr.Dataset) -> xr.Dataset:
     named = {*_COORDINATES, *str(raw.attrs.get(LABELS, "")).split()}
     out = out.set_coords([n for n in named if n in out.data_vars])
     # Of pairs `v_error` was added with these attributes, and would not be true after a correction.
-    added = "time" not in raw.variables and {*FOR_OTHERS, "projection"} <= raw.attrs.keys()
+    added = "mid_date" in raw.variables and {*FOR_OTHERS, "projection"} <= raw.attrs.keys()
     return restore_labels(out.drop_vars("v_error", errors="ignore") if added else out)
 
 
