@@ -10,6 +10,7 @@ import xarray as xr
 import ogive as og
 from ogive import flags
 from ogive.errors import PairError, ParameterError
+from ogive.store.explain import UNUSED
 from support.error_fields import raises_with
 from support.places import scale_factor
 
@@ -129,6 +130,14 @@ def test_a_plain_function_is_a_kernel(moving) -> None:
 
 
 @pytest.mark.slow
+def test_explain_counts_the_largest_chunk_of_a_cube(moving) -> None:
+    cube = moving()[0].compute()
+    pairs = og.make_pairs(cube)[:1]
+    small, whole = (og.explain(og.track(cube.chunk(time=n), pairs, og.NCC())).block_gigabytes for n in (1, 3))
+    two_scenes = 2 * (cube["image"][0].nbytes + cube["mask"][0].nbytes)
+    assert whole - small == pytest.approx(UNUSED * two_scenes / 1e9)
+
+
 def test_explain_counts_without_reading(moving) -> None:
     cube, reader = moving()
     velocity = og.track(cube, og.make_pairs(cube), og.NCC(chip=16, search=4, step=8), tile=10, batch=2)

@@ -5,6 +5,7 @@
 Dask's own `overlap` would hand each block all dates, so reads and memory would grow with the length of the cube.
 """
 
+import math
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import product
 from typing import Any, NamedTuple
@@ -87,6 +88,13 @@ def cut_windows(
             add_task((name, batch, y, x), _collect, used, *(windows[scene] for scene in used))
     layers = HighLevelGraph.from_collections(name, graph, [] if variable.chunks is None else [pixels])
     return da.Array(layers, name, tuple((1,) * count for count in n_blocks), meta=np.empty((0, 0, 0), object))
+
+
+def measure_largest_chunk(graph: HighLevelGraph, name: str) -> int:
+    """Return the size of the largest chunk that the array of this name is cut from [bytes]; 0 if it has no source."""
+    sources = [graph.layers[source].collection_annotations or {} for source in graph.dependencies[name]]
+    sizes = [math.prod(about["chunksize"]) * about["dtype"].itemsize for about in sources if "chunksize" in about]
+    return int(max(sizes, default=0))
 
 
 def _find_overlaps(edges: NDArray[np.int64], span: Span) -> Iterator[_Overlap]:

@@ -22,8 +22,13 @@ _COPIES_WHILE_WRITING = 3.0
 makes of them, and one compressed variable."""
 
 
-def estimate_cost(job: BlockMatcher, groups: Sequence[NDArray[np.int64]], velocity: xr.Dataset) -> BlockCost:
-    """Return the cost of a job. `groups` holds the scenes of each layer, and `velocity` is the job's lazy result."""
+def estimate_cost(
+    job: BlockMatcher, groups: Sequence[NDArray[np.int64]], velocity: xr.Dataset, chunk_bytes: int
+) -> BlockCost:
+    """Return the cost of a job. `groups` holds the scenes of each layer, and `velocity` is the job's lazy result.
+
+    `chunk_bytes` is the size of the cube's largest Dask chunk, which is loaded whole even for a small window.
+    """
     blocks = job.blocks
     batch_sizes = blocks.chunks[0]
     n_batches = len(batch_sizes)
@@ -50,7 +55,7 @@ def estimate_cost(job: BlockMatcher, groups: Sequence[NDArray[np.int64]], veloci
     if job.source is None:  # Dask brings the windows of all scenes of a block before it begins
         n_scenes = max(_count_scenes(groups[blocks.rows(batch)]) for batch in range(n_batches))
         window_pixels = math.prod(stop - start for start, stop in (blocks.window(0, 0), blocks.window(1, 0)))
-        memory_bytes += read_bytes(blocks.bands) * n_scenes * window_pixels
+        memory_bytes += read_bytes(blocks.bands) * n_scenes * window_pixels + chunk_bytes
 
     return BlockCost(
         blocks=n_wanted_blocks,

@@ -37,7 +37,7 @@ from ..cube._window_reader import read_bytes as read_bytes
 from ..errors import ParameterError
 from ..kernels import NCC, Kernel, Multiband, Multipass
 from ._block_matcher import BlockMatcher
-from ._chunk_windows import cut_windows
+from ._chunk_windows import cut_windows, measure_largest_chunk
 from ._cost import estimate_cost
 from ._cost import memory as memory
 from ._gpu import CARD_FRACTION, why_no_card
@@ -258,7 +258,8 @@ class MatchJob(BlockMatcher, BlockJob):
 
     def cost(self, context: JobContext) -> BlockCost:
         """Count pairs, scenes, pixels and memory; state the precision and the fastest measurable speed."""
-        return estimate_cost(self, self.groups(context), context.dataset)
+        chunk_bytes = sum(measure_largest_chunk(context.graph, array.name) for array in context.inputs)
+        return estimate_cost(self, self.groups(context), context.dataset, chunk_bytes)
 
     def typical_block(self, context: JobContext) -> tuple[BlockIndex, float] | None:
         """Return the block whose window has the median size, and how many such blocks the whole job amounts to.
