@@ -97,6 +97,8 @@ def test_a_year_between_faster_ones_in_a_run_and_a_region(tmp_path):
         assert core["v_error"].median() < 20
     (unit,) = region.units["unit"]
     assert list_borrowed(region.open_unit(unit)) == list_borrowed(run.open_velocity())
+    for pairs in (run, region.open_unit(unit)):
+        assert og.mosaic(pairs, "weighted")["last_date"].to_series().max().year == 2020
     for series in (run.open_series(), og.open_velocity(tmp_path / f"one/units/{unit}/series.zarr")):
         assert set(series["time"].dt.year.values) == {2020}
     assert run.summary["Period"].startswith("2020-01-01 to 2020-12-31")

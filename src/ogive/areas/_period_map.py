@@ -19,6 +19,8 @@ from ..core._datasets.variables import DATES
 from ..core._runtime.words import format_percent
 from ..core._velocity.corrections import read_findings
 from ..core._velocity.map_variables import MAP_VARIABLES, Remark
+from ..core._velocity.period import has_period, read_period
+from ..errors import ParameterError
 from ..invert import invert
 from ..invert._end_windows import quiet_windows
 from ..invert._mean_fit.passes import MIN_ANNUAL_MONTHS
@@ -50,8 +52,17 @@ def map_period(dataset: xr.Dataset, period: Dates, variables: Collection[str]) -
 
     The result is None if the caller must select layers instead: the dataset holds no velocities of pairs or windows,
     only one of them meets the period, or a mean would lack some of the `variables`.
+
+    Raises
+    ------
+    ParameterError
+        Only scenes that the pairs have borrowed reach into the period.
     """
     is_pairs = "mid_date" in dataset.dims
+    measured = read_period(dataset) if has_period(dataset) else None
+    if measured is not None and not _overlap(measured[None], period).any():
+        fix = f"choose a time within {period_text(list(measured))}, or make a run of that year"
+        raise ParameterError("when", rule="must meet the period of the run", value=period_text(list(period)), fix=fix)
     if not _can_average(dataset, variables):
         return None
     if period[1] - period[0] <= _DAY:
@@ -60,6 +71,8 @@ def map_period(dataset: xr.Dataset, period: Dates, variables: Collection[str]) -
         period = np.array([period[0] - _MONTH // 2, period[0] + _MONTH // 2])
     time = "mid_date" if is_pairs else "time"
     bounds = require_bounds(dataset, "when")
+    if measured is not None:
+        bounds = np.clip(bounds, *measured)
     members = np.flatnonzero(_overlap(bounds, period))
     if members.size == 1:
         _warn_if_other(period, bounds[members[0]])

@@ -16,7 +16,7 @@ from ._filtering import add_flags, check_parameters, replace_values, window_medi
 from ._masks import read_mask
 
 
-@standard_input(directions="warn", velocity=("cells", "flags"))
+@standard_input(directions="warn", velocity=("cells", "flags"), all_pairs=True)
 def fill(
     velocity: xr.Dataset, *, min_neighbours: int = 5, max_distance: float | None = None, where: Any = None
 ) -> xr.Dataset:
@@ -95,7 +95,7 @@ def fill(
     return add_flags(result, is_filled.variable * _choose_fill_flags(velocity))
 
 
-@standard_input(directions="warn", velocity=("cells", "flags"))
+@standard_input(directions="warn", velocity=("cells", "flags"), all_pairs=True)
 def median(velocity: xr.Dataset, *, window: int = 9, min_neighbours: int = 5) -> xr.Dataset:
     """Replace every vector by the median of each component in a window around it.
 

@@ -100,7 +100,7 @@ class _IceFit(NamedTuple):
     errors: Float
 
 
-@standard_input(directions="warn")
+@standard_input(directions="warn", all_pairs=True)
 def add_registration_error(velocity: xr.Dataset) -> xr.Dataset:
     """Put the unknown offset between the images into the errors of pairs that have no stable ground.
 

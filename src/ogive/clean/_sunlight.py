@@ -86,7 +86,7 @@ class SunShifts(NamedTuple):
     """The fit of each sensor, for the provenance."""
 
 
-@standard_input(directions="warn", velocity="pairs")
+@standard_input(directions="warn", velocity="pairs", all_pairs=True)
 def sunlight(velocity: xr.Dataset, ice: Any = None) -> xr.Dataset:
     """Subtract from every pair the apparent motion of ice that the change in the sun's height causes.
 

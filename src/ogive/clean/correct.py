@@ -71,7 +71,7 @@ class _StableSample(NamedTuple):
     """Area of stable ground that each vector stands for [m2]."""
 
 
-@standard_input(directions="warn", velocity="pairs")
+@standard_input(directions="warn", velocity="pairs", all_pairs=True)
 def stable_ground(
     velocity: xr.Dataset,
     mask: Any,

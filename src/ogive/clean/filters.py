@@ -53,7 +53,7 @@ SHARE = 0.32
 """Minimum fraction of the vectors in a window that must agree: 8 of 25."""
 
 
-@standard_input(directions="warn", velocity=("pairs", "flags"))
+@standard_input(directions="warn", velocity=("pairs", "flags"), all_pairs=True)
 def patches(velocity: xr.Dataset, *, jump: float | None = None, chips: float = AREA) -> xr.Dataset:
     """Flag chance matches: small patches of vectors among cells that failed or that move differently.
 
@@ -96,7 +96,7 @@ def patches(velocity: xr.Dataset, *, jump: float | None = None, chips: float = A
     return apply_plan(velocity, Plan(scales, links, area=chips))
 
 
-@standard_input(directions="warn", velocity=("pairs", "flags"))
+@standard_input(directions="warn", velocity=("pairs", "flags"), all_pairs=True)
 def outliers(
     velocity: xr.Dataset,
     *,
@@ -155,7 +155,7 @@ def outliers(
     return apply_plan(velocity, plan._replace(steps=steps))
 
 
-@standard_input(directions="warn", velocity=("pairs", "flags"))
+@standard_input(directions="warn", velocity=("pairs", "flags"), all_pairs=True)
 def agreement(
     velocity: xr.Dataset,
     *,
@@ -206,7 +206,7 @@ def agreement(
     return apply_plan(velocity, plan._replace(steps=steps))
 
 
-@standard_input(directions="warn", velocity=("pairs", "flags"))
+@standard_input(directions="warn", velocity=("pairs", "flags"), all_pairs=True)
 def vector_median(
     velocity: xr.Dataset,
     *,
@@ -257,7 +257,7 @@ def vector_median(
     return apply_median_test(velocity, "vector_median", neighbours.vector_median, parameters)
 
 
-@standard_input(directions="warn", velocity=("pairs", "flags"))
+@standard_input(directions="warn", velocity=("pairs", "flags"), all_pairs=True)
 def local_median(
     velocity: xr.Dataset,
     *,
@@ -322,7 +322,7 @@ def local_median(
     return apply_median_test(velocity, "local_median", MEDIANS[form], {"form": form, **parameters})
 
 
-@standard_input(directions="warn", velocity="flags")
+@standard_input(directions="warn", velocity="flags", all_pairs=True)
 def correlation(velocity: xr.Dataset, minimum: float) -> xr.Dataset:
     """Flag LOW_CORRELATION where `corr` is below a minimum.
 
@@ -353,7 +353,7 @@ def correlation(velocity: xr.Dataset, minimum: float) -> xr.Dataset:
     return add_flags(velocity, low.variable * np.uint16(flags.LOW_CORRELATION))
 
 
-@standard_input(directions="warn", velocity="flags")
+@standard_input(directions="warn", velocity="flags", all_pairs=True)
 def speed_limit(velocity: xr.Dataset, maximum: float) -> xr.Dataset:
     """Flag OUTLIER where the speed exceeds a plausible maximum [meter/year].
 

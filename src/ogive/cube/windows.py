@@ -46,7 +46,7 @@ _SCENE_COORDINATES = ("time", "time_bnds", "scene_id", "y", "x", "mapping")
 _OUTPUTS_EXAMPLE = 'such as {"slope": "float32"}, or {"slope": ("float32", {"units": "degree"})}'
 
 
-@standard_input(decode=False)
+@standard_input(decode=False, all_pairs=True)
 def map_windows(
     cube: xr.Dataset | xr.DataArray,
     function: WindowFunction,

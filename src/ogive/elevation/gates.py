@@ -73,7 +73,7 @@ def _drop_repeated(gates: gpd.GeoDataFrame) -> gpd.GeoDataFrame:
     return gates[~is_dropped]
 
 
-@standard_input(of_run="map")
+@standard_input(of_run="map", all_pairs=True)
 def lay_gates(
     velocity: xr.Dataset, line_or_point: Any, *, at: float | Sequence[float] | None = None, ice: Any = None
 ) -> gpd.GeoDataFrame:

@@ -33,7 +33,7 @@ from ..core._velocity.corrections import (
 from ..core._velocity.error_parts import OFFSETS, STUCK, find_parts, read_parts
 from ..core._velocity.map_variables import COARSE_STUCK, GAIN_ERROR, GLACIER, MAP_VARIABLES, OUTLINE
 from ..core._velocity.path import measure_gradient
-from ..core._velocity.period import read_period
+from ..core._velocity.period import drop_borrowed, read_period
 from ..core._velocity.rock_check import MAP_CHECK, STILL_GROUND, read_check
 from ..errors import GridError, ParameterError
 from ._carried_map import COPIED_ATTRIBUTES, copy_layers
@@ -68,7 +68,7 @@ _ATTRIBUTES: dict[str, Mapping[str, Any]] = {
 }
 
 
-@standard_input(directions="warn", velocity="pairs")
+@standard_input(directions="warn", velocity="pairs", all_pairs=True)
 def apply_mean_map(velocity: xr.Dataset, mean: xr.Dataset | None = None, *, ice: Any = None) -> xr.Dataset:
     """Correct pairs by their mean map: subtract the offsets of whole images, and remove false vectors.
 
@@ -161,13 +161,14 @@ def _correct(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
 def average_pairs(dataset: xr.Dataset, when: int | None = None) -> xr.Dataset:
     """Return the mean map of a dataset of several pairs that `apply_mean_map` has corrected.
 
-    Any other dataset is returned as it is, and so is one of which `when` chooses a single time.
+    Other pairs lose those of borrowed scenes, so that their median is of their period. Any other dataset is returned
+    as it is, and so is one of which `when` chooses a single time.
     """
     is_complete = {"vx", "vy", "vx_error", "vy_error", *DATES} <= set(dataset.variables)
     has_several = when is None and dataset.sizes.get("mid_date", 0) > 1
     if has_several and is_complete and corrections.read_findings(dataset) is not None:
         return mean_map(dataset)
-    return dataset
+    return drop_borrowed(dataset) if when is None else dataset
 
 
 def _find_corrections(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:

@@ -18,6 +18,7 @@ from ..core._columns import read_in_columns
 from ..core._datasets import standard_input
 from ..core._runtime.cores import PART_VECTORS, map_cells, use_cores
 from ..core._velocity.baselines import Baselines, baselines_of, has_vector_flags
+from ..core._velocity.period import drop_borrowed
 from ..core.blocks import BlockCost, BlockJob, JobContext, get_output
 from ..core.provenance import without_versions
 from ..errors import ParameterError, enough_memory
@@ -38,7 +39,7 @@ from ._jumps import JumpEstimator
 from ._mean_map import mean_map
 from ._observations import Method, Observations, Screening, Variable
 from ._on_rock import check_and_widen_series, inherit_map_error
-from ._own_years import choose_span, drop_borrowed
+from ._own_years import choose_span
 from ._pace.curve import Pace, describe_paces
 from ._pairs import flatten_pixels, make_operands, read_pair_fields, to_epoch_days
 from ._screen import drop_decorrelated
@@ -61,7 +62,7 @@ _SMOOTHING = ("vx_smoothing_error", "vy_smoothing_error", "vx_smoothing_estimate
 
 
 @enough_memory("invert")
-@standard_input(directions="warn")
+@standard_input(directions="warn", all_pairs=True)
 def invert(
     velocity: xr.Dataset,
     *,

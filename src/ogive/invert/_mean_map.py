@@ -169,7 +169,7 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None, when: When = None) -> xr.
     return map_time(velocity, when=when)
 
 
-@standard_input(directions="warn", velocity="pairs")
+@standard_input(directions="warn", velocity="pairs", all_pairs=True)
 def _map_pairs(velocity: xr.Dataset, *, ice: Any) -> xr.Dataset:
     """Return the map that pairs carry, or else fit one."""
     read_pair_fields(velocity)  # refuses pairs without dates

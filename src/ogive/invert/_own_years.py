@@ -17,13 +17,3 @@ def choose_span(velocity: xr.Dataset, start: Any, end: Any) -> tuple[Any, Any]:
     if end is None and last < t2.max():
         end = last
     return start, end
-
-
-def drop_borrowed(velocity: xr.Dataset) -> xr.Dataset:
-    """Leave out the pairs of borrowed images, unless there are no others. Only a pace can tell their years apart."""
-    _, t1, t2 = read_pair_fields(velocity)
-    first, last = read_period(velocity)
-    is_own = (t1 >= first) & (t2 <= last)
-    if is_own.all() or not is_own.any():
-        return velocity
-    return velocity.isel(mid_date=is_own)

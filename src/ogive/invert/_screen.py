@@ -23,7 +23,7 @@ from .screening import MEANINGS, check_groups
 _DEFAULT_SCREENING = Screening()
 
 
-@standard_input(directions="warn")
+@standard_input(directions="warn", all_pairs=True)
 def screen(velocity: xr.Dataset, screening: Screening = _DEFAULT_SCREENING) -> xr.Dataset:
     """Mark the pairs that an inversion would leave out, pixel by pixel; nothing is deleted.
 

@@ -122,7 +122,7 @@ class Finetuned:
         return bool(self.after["step"])
 
 
-@standard_input()
+@standard_input(all_pairs=True)
 def finetune(
     cube: Images,
     pairs: pd.DataFrame,

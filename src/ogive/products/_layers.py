@@ -19,6 +19,7 @@ from ..core._advice import advise
 from ..core._attrs import ESTIMATOR, MEAN_OF_WINDOWS
 from ..core._datasets.variables import DATES
 from ..core._velocity.median_map import Block, compute_map_blocks, time_dimension
+from ..core._velocity.period import drop_borrowed
 from ..cube import masks
 from ..cube.places import read_polygons
 from ..errors import ParameterError
@@ -63,7 +64,8 @@ def describe_estimator(dataset: xr.Dataset, when: int | None = None, *, all_date
     """Say in a few words how the values of a map came about."""
     time = time_dimension(dataset)
     if time is not None and when is None and not all_dates and dataset.sizes[time] > 1:
-        return f"median over time of {dataset.sizes[time]} {'pairs' if time == 'mid_date' else 'time windows'}"
+        count = drop_borrowed(dataset).sizes[time]
+        return f"median over time of {count} {'pairs' if time == 'mid_date' else 'time windows'}"
     if "mid_date" in dataset.coords:
         return str(dataset.attrs.get(ESTIMATOR, "single image pair"))
     if "time" in dataset.coords and dataset.attrs.get("kind") == "series" and "method" in dataset.attrs:
@@ -78,8 +80,8 @@ def describe_estimator(dataset: xr.Dataset, when: int | None = None, *, all_date
 
 
 def period_of(dataset: xr.Dataset, when: int | None = None) -> NDArray[np.datetime64] | None:
-    """Return the first and last date (2,) of one position in time, or of all; None if unknown."""
-    bounds = bounds_of(dataset)
+    """Return the first and last date (2,) of one position in time, or of the median of all; None if unknown."""
+    bounds = bounds_of(drop_borrowed(dataset) if when is None else dataset)
     if bounds is None:
         return None
     bounds = bounds if when is None else bounds[[when]]

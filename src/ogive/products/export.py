@@ -75,7 +75,7 @@ def _log_uncorrected(dataset: xr.Dataset, path: str | Path, when: int | None = N
         log.warning("%s: %s", Path(path).name, sentence)
 
 
-@standard_input(directions="unused", dataset="cells", of_run="map")
+@standard_input(directions="unused", dataset="cells", of_run="map", all_pairs=True)
 def to_geotiff(
     dataset: xr.Dataset,
     path: str | Path,
@@ -182,7 +182,7 @@ def _period(dataset: xr.Dataset, when: int | None) -> dict[str, str]:
     return {tag: str(date.astype("M8[us]")) for tag, date in zip(PERIOD, dates, strict=True)}
 
 
-@standard_input(dataset="cells", of_run="map")
+@standard_input(dataset="cells", of_run="map", all_pairs=True)
 def to_geopackage(
     dataset: xr.Dataset,
     path: str | Path,
@@ -237,7 +237,7 @@ def _assert_placed(dataset: xr.Dataset, layout: str) -> None:
         raise ParameterError("dataset", rule=rule, fix="write netCDF, a GeoTIFF or a GeoPackage instead")
 
 
-@standard_input(dataset="cells", of_run="map")
+@standard_input(dataset="cells", of_run="map", all_pairs=True)
 def to_netcdf(dataset: xr.Dataset, path: str | Path, *, overwrite: bool | None = None) -> Path:
     """Write a velocity or a series as CF netCDF-4, block by block.
 
@@ -271,7 +271,7 @@ def to_netcdf(dataset: xr.Dataset, path: str | Path, *, overwrite: bool | None =
     return Path(expand_home(path))
 
 
-@standard_input(velocity=("cells", "pairs"), of_run="pairs")
+@standard_input(velocity=("cells", "pairs"), of_run="pairs", all_pairs=True)
 def to_itslive(velocity: xr.Dataset, path: str | Path, *, author: str = "ogive", overwrite: bool | None = None) -> Path:
     """Write a velocity as a Zarr version 2 store in the layout of the ITS_LIVE datacubes.
 
@@ -320,7 +320,7 @@ def to_itslive(velocity: xr.Dataset, path: str | Path, *, author: str = "ogive",
     return Path(expand_home(path))
 
 
-@standard_input(dataset=("cells", "times"), of_run="pairs")
+@standard_input(dataset=("cells", "times"), of_run="pairs", all_pairs=True)
 def to_ticoi(dataset: xr.Dataset, path: str | Path, *, author: str = "ogive", overwrite: bool | None = None) -> Path:
     """Write a velocity or a series so that the generic loader of TICOI opens it: netCDF (`.nc`) or Zarr (`.zarr`).
 
@@ -421,7 +421,7 @@ def _write_zarr(
             raise store.error
 
 
-@standard_input(dataset="cells", of_run="series")
+@standard_input(dataset="cells", of_run="series", all_pairs=True)
 def to_points(
     dataset: xr.Dataset,
     path: str | Path,

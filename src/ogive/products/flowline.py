@@ -41,7 +41,7 @@ _FAST_END = 0.25
 """A line that ends at a larger share of the speed of its start has not reached the end of the glacier."""
 
 
-@standard_input(of_run="map")
+@standard_input(of_run="map", all_pairs=True)
 def flowline(
     velocity: xr.Dataset,
     x: Any,

@@ -51,7 +51,7 @@ _CODES = tuple(f"{kind}_img{k}" for kind in ("mission", "satellite", "sensor") f
 _IDS = ("image_id1", "image_id2")
 
 
-@standard_input(velocities="times")
+@standard_input(velocities="times", all_pairs=True)
 def fuse(
     velocities: Sequence[xr.Dataset],
     *,
@@ -237,7 +237,7 @@ def _number_runs(origins: Sequence[dict[str, Any]], boxes: Sequence[GeoBox]) -> 
     return np.array(runs, np.int64)
 
 
-@standard_input(of_run="map")
+@standard_input(of_run="map", all_pairs=True)
 def regrid(velocity: xr.Dataset, like: xr.Dataset | GeoBox, *, when: When = None) -> xr.Dataset:
     """Put one map of a velocity or series on another grid, in memory, so that two maps can be subtracted.
 

@@ -22,6 +22,7 @@ from ..core._statistics import nmad
 from ..core._velocity import not_asked
 from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated, read_stated_errors
 from ..core._velocity.median_map import median_valid
+from ..core._velocity.period import drop_borrowed
 from ..core._velocity.vector_errors import total_error
 from ..core.provenance import correction_attributes, record, without_versions
 from ..errors import ParameterError
@@ -49,7 +50,7 @@ _AT_ONCE = 2**20
 """Number of vectors that are processed together; their median takes some 50 MB."""
 
 
-@standard_input(directions="warn", velocity="pairs")
+@standard_input(directions="warn", velocity="pairs", all_pairs=True)
 def mosaic(
     velocity: xr.Dataset, method: str | None = None, *, dt_max: float | Literal["auto"] | None = "auto"
 ) -> xr.Dataset:
@@ -59,6 +60,7 @@ def mosaic(
 
     Components are averaged, never speeds: the mean of speeds is too large wherever there is noise. Where one source
     holds a pair of acquisitions several times, as overlapping tiles do, a cell takes the first copy that has a vector.
+    Pairs of scenes that a run has borrowed from other years count only in the `mean_map`.
 
     Parameters
     ----------
@@ -97,7 +99,7 @@ def mosaic(
     """
     if method is None and dt_max == "auto":
         mean = average_pairs(velocity)
-        if mean is not velocity:  # the pairs have a mean map
+        if "mid_date" not in mean.dims:  # the pairs have a mean map
             scatter = mosaic(velocity, "mean")
             return mean.assign({name: scatter.variables[name] for name in VARIABLES if name not in mean})
     if method is None:
@@ -108,7 +110,7 @@ def mosaic(
         raise ParameterError("dt_max", rule="must be 'auto', a positive number of days, or None", value=repr(dt_max))
     if not velocity.sizes.get("mid_date"):
         raise ParameterError("velocity", rule="needs pairs along mid_date", value=dict(velocity.sizes))
-    velocity = add_geometry_error(velocity)
+    velocity = add_geometry_error(drop_borrowed(velocity))
     velocity = _count_once(velocity)
     inputs: list[Any] = [velocity[name].transpose("y", "x", "mid_date") for name in ("vx", "vy")]
     inputs += [velocity[f"acquisition_date_img{k}"].variable for k in (1, 2)]

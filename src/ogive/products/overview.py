@@ -226,7 +226,7 @@ def _choose_factor(ds: xr.Dataset, max_cells: int) -> int:
     return next((n for n in range(minimum, 2 * minimum) if not any(block % n for block in blocks)), minimum)
 
 
-@standard_input(north_up=True)
+@standard_input(north_up=True, all_pairs=True)
 def coarse(velocity: xr.Dataset, factor: int) -> xr.Dataset:
     """Average a dataset over cells of `factor` pixels, lazily if it is lazy; incomplete cells at the edge are kept.
 

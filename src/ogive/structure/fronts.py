@@ -42,7 +42,7 @@ _MIN_SLOPE = 0.5
 """The least slope assumed for a front where it is not seen: metres along the box for each metre across."""
 
 
-@standard_input(directions="unused")
+@standard_input(directions="unused", all_pairs=True)
 def find_fronts(
     image: Any,
     centreline: Any,
@@ -205,7 +205,7 @@ def front_positions(
     return advance.check_advance(series, advance.measure_speed(flow, box, float(np.nanmedian(position))))
 
 
-@standard_input(velocity=("times", "flags"))
+@standard_input(velocity=("times", "flags"), all_pairs=True)
 def flag_beyond_front(
     velocity: xr.Dataset,
     fronts: Any,

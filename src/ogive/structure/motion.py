@@ -28,9 +28,11 @@ from ..core._attrs import RATE
 from ..core._datasets import standard_input
 from ..core._velocity import not_asked
 from ..core._velocity.median_map import median_valid
+from ..core._velocity.period import has_period
 from ..core.kinds import Kind, register_own_kind
 from ..cube.windows import map_windows
 from ..errors import MaskError, ParameterError
+from ..invert._apply_map import average_pairs
 from ._outlines import common, typical
 from ._outlines.common import MOVES, NEIGHBOURS, STILL, UNKNOWN, Labels, Mask
 
@@ -76,7 +78,7 @@ _UNITS = {"area": "km2", "moving_outside": "km2", "reach": "m", "speed": "m/yr"}
 _OTHER_CAUSES = "or a landslide, a rock glacier or drifting ice"
 
 
-@standard_input(directions="unused", north_up=True, velocity=("cells", "flags"))
+@standard_input(directions="unused", north_up=True, velocity=("cells", "flags"), all_pairs=True)
 def classify_motion(
     velocity: xr.Dataset,
     *,
@@ -129,6 +131,8 @@ def classify_motion(
     _check_velocity(velocity, needs_errors=error is None and stable is None)
     geobox = grids.geobox_of(velocity)
     chip = typical.find_chip(velocity) if chip is None else float(chip)
+    if has_period(velocity):  # slow ice needs the borrowed pairs, and only the mean map tells their years apart
+        velocity = average_pairs(velocity)
     maps = xr.Dataset(typical.reduce_to_map(velocity, error), grids.georeference(geobox))
     is_lazy = bool(maps.chunks)
     settings: dict[str, Any] = {"error": error, "still_below": float(still_below), "chip": chip}
@@ -227,7 +231,7 @@ def read_motion(velocity: xr.Dataset | str | PathLike[str]) -> xr.Dataset:
     return dataset.compute()
 
 
-@standard_input(directions="unused")
+@standard_input(directions="unused", all_pairs=True)
 def check_outlines(velocity: xr.Dataset | str | PathLike[str], outlines: Any, *, water: Any = None) -> gpd.GeoDataFrame:
     """Compare glacier outlines with the motion of the ground.
 

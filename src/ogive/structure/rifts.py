@@ -72,7 +72,7 @@ _END_NOTES = {
 _Times = NDArray[np.datetime64]
 
 
-@standard_input()
+@standard_input(all_pairs=True)
 def track_rift(
     image: Any,
     start: Any,

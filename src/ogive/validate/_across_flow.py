@@ -40,7 +40,7 @@ class _Vectors(NamedTuple):
     registration: Float
 
 
-@standard_input(directions="warn", velocity="pairs")
+@standard_input(directions="warn", velocity="pairs", all_pairs=True)
 def across_flow(velocity: xr.Dataset, mask: Any = None, *, cells: int = 2000, pairs: int = 200) -> ErrorCheck:
     """Check the errors of pairs by their motion across the steady direction of flow. Needs neither truth nor rock.
 

@@ -42,7 +42,7 @@ MAX_MISMATCH = 0.05
 """Fraction of a period by which the days of a mean may differ from it."""
 
 
-@standard_input(data="cells", reference="cells")
+@standard_input(data="cells", reference="cells", all_pairs=True)
 def compare(
     data: xr.Dataset | str | Path, reference: xr.Dataset | str | Path, *, where: Any = None, every: Any = None
 ) -> pd.DataFrame:
@@ -55,6 +55,7 @@ def compare(
 
     A single map is compared even if the other side cannot give its period. Corrected pairs and runs then give their
     mean map, and a series the mean of its windows in that period, or else of all. A warning states both periods.
+    Two runs without a common period, such as those of two years, are compared by their mean maps in the same way.
 
     Parameters
     ----------
@@ -80,7 +81,7 @@ def compare(
     GridError
         The two do not overlap.
     ParameterError
-        They share no cell with a value. Or they share no period, and neither is a single map.
+        They share no cell with a value. Or they share no period, and neither is a single map, nor are both runs.
 
     Examples
     --------
@@ -101,11 +102,12 @@ def compare(
     own_windows = [read_windows(data, "data"), read_windows(reference, "reference")]
     is_map = [own is not None and len(own) == 1 for own in own_windows]
     is_dated = not any(own is not None and np.isnat(own).any() for own in own_windows)
-    are_maps = all(is_map) or any(map(_has_map_of, sides, own_windows[::-1]))
+    are_runs_apart = all(map(_has_map, sides)) and _are_apart(*map(read_period, sides))
+    are_maps = all(is_map) or are_runs_apart or any(map(_has_map_of, sides, own_windows[::-1]))
     rows = []
     if is_dated and not (are_maps and every is None):
         rows = _compare_periods(sides, own_windows, every, is_wanted)
-    if not rows and any(is_map) and every is None:
+    if not rows and (any(is_map) or are_runs_apart) and every is None:
         rows = _compare_maps(sides, own_windows, is_wanted)
     if not rows:
         spans = " and ".join(_name_period(period_of(side)) for side in sides)
@@ -115,9 +117,18 @@ def compare(
     return pd.DataFrame(rows, pd.Index(labels, name="period")).rename_axis(columns="data minus reference")
 
 
+def _has_map(data: xr.Dataset) -> bool:
+    """Test whether these are pairs that a mean map has corrected."""
+    return "mid_date" in data.dims and read_findings(data) is not None
+
+
+def _are_apart(first: Dates, second: Dates) -> bool:
+    return bool(first[1] <= second[0] or second[1] <= first[0])
+
+
 def _has_map_of(data: xr.Dataset, periods: Dates | None) -> bool:
     """Test whether these are corrected pairs whose mean map is of the one period of the other side."""
-    if periods is None or len(periods) > 1 or "mid_date" not in data.dims or read_findings(data) is None:
+    if periods is None or len(periods) > 1 or not _has_map(data):
         return False
     return _is_same_period(read_period(data), periods[0])
 
@@ -266,7 +277,7 @@ def read_windows(data: xr.Dataset, name: str) -> Dates | None:
 
 def choose_periods(sides: list[xr.Dataset], own_windows: list[Dates | None], every: Any) -> Dates:
     """Return the periods (K, 2): `every`, else the longer windows of the two sides, else calendar years."""
-    spans = [_pair_dates(side) if own is None else own for side, own in zip(sides, own_windows, strict=True)]
+    spans = [read_period(side) if own is None else own for side, own in zip(sides, own_windows, strict=True)]
     first = max(span.min() for span in spans)
     last = min(span.max() for span in spans)
     given = [own for own in own_windows if own is not None]
@@ -282,8 +293,7 @@ def average(data: xr.Dataset, own: Dates | None, periods: Dates) -> dict[str, ND
     """Return `NAMES` as means (K, y, x) over the periods; NaN where the dataset does not hold these days."""
     out = np.full((len(NAMES), len(periods), data.sizes["y"], data.sizes["x"]), np.nan, np.float32)
     if own is None:
-        dates = _pair_dates(data)
-        cut = np.clip(periods, dates.min(), dates.max())
+        cut = np.clip(periods, *read_period(data))
         if (is_held := (np.diff(cut) / np.diff(periods))[:, 0] >= 1 - MAX_MISMATCH).any():
             with quiet_windows():
                 series = invert(data, every=cut[is_held], partial=False)[list(NAMES)].compute()

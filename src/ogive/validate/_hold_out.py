@@ -18,7 +18,7 @@ _DEFAULT = Screening()
 _DAY = np.timedelta64(86400, "s")
 
 
-@standard_input(directions="warn", velocity="pairs")
+@standard_input(directions="warn", velocity="pairs", all_pairs=True)
 def pairs_hold_out(
     velocity: xr.Dataset,
     fraction: float = 0.2,

@@ -99,7 +99,7 @@ def _have_same_dates(first: xr.Dataset, second: xr.Dataset) -> bool:
     return all(name in second.variables and np.array_equal(first[name], second[name]) for name in names)
 
 
-@standard_input()
+@standard_input(all_pairs=True)
 def stake_table(
     stakes: str | Path | pd.DataFrame, maps: Mapping[str, xr.Dataset], *, at: Place = "path", how: Sampling = "bilinear"
 ) -> pd.DataFrame:

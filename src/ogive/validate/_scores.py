@@ -37,7 +37,7 @@ def nmad(values: ArrayLike) -> float:
     return float(_statistics.nmad(a)) if a.size else float("nan")
 
 
-@standard_input(directions="warn", velocity="flags")
+@standard_input(directions="warn", velocity="flags", all_pairs=True)
 def static_ground(velocity: xr.Dataset, mask: Any) -> pd.DataFrame:
     """Summarise the velocity of each pair, window or mosaic on ground that does not move.
 

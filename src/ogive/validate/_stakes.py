@@ -42,7 +42,7 @@ _DAY = np.timedelta64(86400, "s")
 _MODELLED = ("vx", "vy", "vx_error", "vy_error")
 
 
-@standard_input(series="windows")
+@standard_input(series="windows", all_pairs=True)
 def stakes(
     series: xr.Dataset, table: str | Path | pd.DataFrame, *, velocity: xr.Dataset | None = None, cells: int = 1
 ) -> pd.DataFrame:

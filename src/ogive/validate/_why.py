@@ -70,7 +70,7 @@ class _CellStates(NamedTuple):
     """Valid pairs that the screening left out."""
 
 
-@standard_input(directions="unused", data="cells", velocity="pairs", of_run="map")
+@standard_input(directions="unused", data="cells", velocity="pairs", of_run="map", all_pairs=True)
 def why(
     data: xr.Dataset, x: Any, y: float | None = None, *, time: Any = None, velocity: xr.Dataset | None = None
 ) -> str:

@@ -32,7 +32,7 @@ from ._sample import (
 )
 
 
-@standard_input(directions="warn", matches="pairs")
+@standard_input(directions="warn", matches="pairs", all_pairs=True)
 def ground_hold_out(
     matches: xr.Dataset,
     mask: Any,

@@ -58,7 +58,7 @@ class _Fold(NamedTuple):
     """Pairs between two withheld images, unless an earlier fold has tested them."""
 
 
-@standard_input(directions="warn", velocity="pairs")
+@standard_input(directions="warn", velocity="pairs", all_pairs=True)
 def images_hold_out(
     velocity: xr.Dataset,
     mask: Any = None,
@@ -158,7 +158,7 @@ def images_hold_out(
     return replace(check, scores=check.scores | {"own_fraction": float(own_fraction)})
 
 
-@standard_input(directions="warn", velocity="pairs")
+@standard_input(directions="warn", velocity="pairs", all_pairs=True)
 def series_halves(
     velocity: xr.Dataset,
     mask: Any = None,

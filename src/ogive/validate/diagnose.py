@@ -41,7 +41,7 @@ _OF_CLOSURE = {
 """Long name and unit of what `closure` returns."""
 
 
-@standard_input(directions="unused", data="times")
+@standard_input(directions="unused", data="times", all_pairs=True)
 def coherence(data: xr.Dataset) -> xr.DataArray:
     """Velocity vector coherence: do the vectors of a pixel flow one way?
 
@@ -125,7 +125,7 @@ def _longest_gap(known: NDArray[np.bool_], bounds: Float) -> NDArray[np.float32]
     return out
 
 
-@standard_input(directions="warn", velocity="pairs", series="windows")
+@standard_input(directions="warn", velocity="pairs", series="windows", all_pairs=True)
 def residuals(velocity: xr.Dataset, series: xr.Dataset) -> xr.Dataset:
     """Difference of every pair to the series: measured minus predicted displacement [m].
 
@@ -251,7 +251,7 @@ def _at(values: Float, nodes: Float, t: Float) -> Float:
     return np.where((f >= 0) & (f <= 1), out, np.nan)
 
 
-@standard_input(directions="warn", velocity="pairs")
+@standard_input(directions="warn", velocity="pairs", all_pairs=True)
 def closure(velocity: xr.Dataset, *, triangles: int = 10_000, pixels: int = 400) -> xr.Dataset:
     """Do displacements add up? A to B plus B to C minus A to C, for images A, B, C that are matched three times.
 

@@ -266,7 +266,7 @@ def strain_spread(
     return spread(*along_flow_strain(vx, vy, ice, spacing, published=published), z=z)
 
 
-@standard_input(velocity="flags")
+@standard_input(velocity="flags", all_pairs=True)
 def metrics(velocity: xr.Dataset, still: Any, ice: Any, *, published: bool = False, z: float = 2.0) -> pd.DataFrame:
     """The three metrics of every pair, of every window of a series, or of a mosaic.
 

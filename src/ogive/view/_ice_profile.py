@@ -24,7 +24,7 @@ _ICE, _ROCK, _BED = "#cfe6f5", "#d9cfc0", "#6b4f2a"
 _SAMPLED = ("thickness", "thickness_error", "surface", "bed")
 
 
-@standard_input(directions="warn", of_run="map")
+@standard_input(directions="warn", of_run="map", all_pairs=True)
 def ice_profile(
     velocity: xr.Dataset,
     thickness: xr.Dataset,

@@ -48,7 +48,7 @@ def read_spacing(spacing: Any, geobox: GeoBox) -> float:
     return ground.pixel_size(geobox) if spacing is None else float(spacing)
 
 
-@standard_input(directions="warn", of_run="map")
+@standard_input(directions="warn", of_run="map", all_pairs=True)
 def speed_profile(
     velocity: xr.Dataset,
     line: Any,

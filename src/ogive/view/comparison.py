@@ -38,7 +38,7 @@ _LEAST_TOP = 50.0
 """By default, the colours reach at least this speed [meter/year]."""
 
 
-@standard_input(directions="unused")
+@standard_input(directions="unused", all_pairs=True)
 def comparison_map(
     maps: Mapping[str, xr.Dataset],
     image: Any,

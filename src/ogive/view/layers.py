@@ -225,7 +225,7 @@ def difference(first: xr.Dataset, second: xr.Dataset, *, limit: float | None = N
     return Layer("difference", values, grid.geobox_of(first), label, style.DIFFERENCE_COLOURS, Normalize(-limit, limit))
 
 
-@standard_input(directions="unused", of_run="map")
+@standard_input(directions="unused", of_run="map", all_pairs=True)
 def layer_map(
     dataset: xr.Dataset,
     name: str = "error",

@@ -77,7 +77,7 @@ REASONS: list[tuple[str, str]] = [
 REASON_RGB = np.round(255 * np.array([to_rgba(colour)[:3] for _, colour in REASONS])).astype(np.uint8)
 
 
-@standard_input(directions="unused", of_run="map")
+@standard_input(directions="unused", of_run="map", all_pairs=True)
 def speed_map(
     velocity: xr.Dataset,
     *,
@@ -283,7 +283,7 @@ def flag_map(
     return style.save(panel.figure, path, width_mm)
 
 
-@standard_input(directions="unused")
+@standard_input(directions="unused", all_pairs=True)
 def difference_map(
     first: xr.Dataset,
     second: xr.Dataset | None = None,

@@ -44,7 +44,7 @@ _NEAR_DAYS = 30.0
 """A series resolves about a month. Further from an image, its shape comes from the model and not from the pairs."""
 
 
-@standard_input(directions="unused", series="times", pairs="dates")
+@standard_input(directions="unused", series="times", pairs="dates", all_pairs=True)
 def plot_series(
     series: xr.Dataset | Mapping[str, xr.Dataset],
     points: Any = None,
@@ -390,7 +390,7 @@ def _draw_stakes(ax: Axes, stakes: pd.DataFrame, factor: float) -> float:
     return float(np.nanmax(v + (error if error is not None else 0)))
 
 
-@standard_input(directions="unused", pairs="dates")
+@standard_input(directions="unused", pairs="dates", all_pairs=True)
 def pair_network(
     pairs: pd.DataFrame | xr.Dataset,
     *,

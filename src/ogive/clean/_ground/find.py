@@ -19,7 +19,7 @@ USUAL_OFFSET_PX, LARGE_OFFSET_PX = 0.5, 2.0
 """Largest offsets accepted without a test in time [px]: for ground on one side of flowing ice, and on both sides."""
 
 
-@standard_input(directions="unused")
+@standard_input(directions="unused", all_pairs=True)
 def find_stable_ground(velocity: xr.Dataset) -> xr.DataArray:
     """Find the ground that stands still from the matches alone, where that is safe.
 

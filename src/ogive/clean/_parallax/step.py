@@ -30,7 +30,7 @@ STEP = "correct.parallax"
 """Name of the step in the provenance."""
 
 
-@standard_input(directions="warn", velocity=("pairs", "flags"))
+@standard_input(directions="warn", velocity=("pairs", "flags"), all_pairs=True)
 def parallax(velocity: xr.Dataset) -> xr.Dataset:
     """Subtract from pairs across two orbits the offset that their view angles cause on ice.
 

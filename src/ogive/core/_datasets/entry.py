@@ -10,6 +10,7 @@ import xarray as xr
 
 from .. import registry
 from .._inputs.arguments import accepts_text
+from .._velocity.period import drop_borrowed
 from .axes import (
     Positions,
     even_chunks,
@@ -46,6 +47,7 @@ def standard_input(
     decode: bool = True,
     of_run: Product | None = None,
     averages: bool = True,
+    all_pairs: bool = False,
     **needs: Need | tuple[Need, ...],
 ) -> Callable[[Callable[P, R]], Callable[P, R]]:
     """Decorate a function so that it gets its datasets and arrays, also in lists and mappings, in standard form.
@@ -53,6 +55,9 @@ def standard_input(
     A dataset may be the path of anything that `open_velocity` opens. `when` may be a time: the function then gets its
     velocities as a series of that one window, and other datasets cut to that time. It gets `when=0` if one layer is
     left, else None.
+
+    Pairs arrive without those of the scenes that their run has borrowed from other years, so any mean or median of them
+    is of their period.
 
     An argument with the annotation `Images` arrives as a dataset in the form of `open_cube`.
 
@@ -74,6 +79,9 @@ def standard_input(
         stands for the map. By default, the name of each argument decides; see `sources`.
     averages : bool
         False: `when` only selects pairs or windows, as it does with `all_dates`.
+    all_pairs : bool
+        Keep the pairs of borrowed scenes. This is for functions that correct, check or copy each pair, and for those
+        that reach their numbers through `invert` or `average_pairs`, which keep to the period themselves.
     **needs : Need or tuple of Need
         The function's requirements, by the names of its arguments.
 
@@ -104,8 +112,13 @@ def standard_input(
                 arguments |= _select_when(arguments, averages=averages and not arguments.get("all_dates"))
             axes = _axes_of_result(arguments, names[0])
             # `when` is a position in the dataset as the user has it.
+            has_position = arguments.get("when") is not None
             standardise = partial(
-                _standardise, directions=directions, decode=decode, sort=arguments.get("when") is None
+                _standardise,
+                directions=directions,
+                decode=decode,
+                sort=not has_position,
+                all_pairs=all_pairs or has_position,
             )
             standardised = {
                 name: standardise(value, name, needs_by_argument.get(name, ())) for name, value in arguments.items()
@@ -177,7 +190,7 @@ def _map_period(dataset: xr.Dataset, name: str, when: Any, variables: list[str])
     """Return the mean velocity of a time, with the axes in the order of the dataset; see `map_period`."""
     if "vx" not in dataset:
         return None
-    standard = _standardise(dataset, name, (), directions="unused", decode=True, sort=True)
+    standard = _standardise(dataset, name, (), directions="unused", decode=True, sort=True, all_pairs=True)
     mean: xr.Dataset | None = registry.load("maps", "period")(standard, read_period(when), variables)
     if mean is None:
         return None
@@ -186,7 +199,7 @@ def _map_period(dataset: xr.Dataset, name: str, when: Any, variables: list[str])
 
 
 def _standardise(
-    value: Any, name: str, needs: tuple[Need, ...], *, directions: Directions, decode: bool, sort: bool
+    value: Any, name: str, needs: tuple[Need, ...], *, directions: Directions, decode: bool, sort: bool, all_pairs: bool
 ) -> Any:
     """Return an argument in standard form; the same object if it needs no change."""
     if isinstance(value, xr.Dataset | xr.DataArray):
@@ -201,11 +214,15 @@ def _standardise(
                 for need in needs:
                     out = provide(out, name, need)
                 out = restore_variables(out)
+                if not all_pairs:
+                    out = drop_borrowed(out)
             out = order_dimensions(sort_windows(out) if sort else out)  # type: ignore[type-var]
         out = reorder(out, unusual_axes(out))  # type: ignore[type-var]
         is_changed = out is not value and name not in _GRID_ARGUMENTS
         return make_contiguous(out) if is_changed and isinstance(out, xr.Dataset) else out
-    standardise = partial(_standardise, needs=needs, directions=directions, decode=decode, sort=sort)
+    standardise = partial(
+        _standardise, needs=needs, directions=directions, decode=decode, sort=sort, all_pairs=all_pairs
+    )
     if isinstance(value, Mapping) and any(isinstance(entry, xr.Dataset) for entry in value.values()):
         return {k: standardise(v, f"{name}[{k!r}]") for k, v in value.items()}
     if isinstance(value, list | tuple) and any(isinstance(entry, xr.Dataset) for entry in value):

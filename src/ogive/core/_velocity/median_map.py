@@ -18,6 +18,7 @@ from .._attrs import ATTRIBUTES
 from .._chunks import merge_time_chunks, reduce_in_batches
 from .._inputs.off_map import is_on_grid, suggest_coordinate_fix
 from .baselines import Baselines, baselines_of, find_decorrelated_pairs, read_stated_errors
+from .period import drop_borrowed
 from .speed_anomaly import fit_relative_speed, interpolate_tiles
 
 Block = Mapping[str, slice]
@@ -65,7 +66,7 @@ def map_at(
     Velocities of a series are divided by the relative speed of the surrounding ice (`speed_anomaly`), so that cells
     with gaps at different times are comparable. Speed is the norm of the components, or of their medians if `when` is
     None: noise biases the median or mean of magnitudes high. Values with an invalid flag are NaN. A median of pairs
-    omits those in which the surface has decorrelated (`baselines`).
+    omits those in which the surface has decorrelated (`baselines`), and those of scenes that a run has borrowed.
 
     Parameters
     ----------
@@ -101,6 +102,8 @@ def compute_map_blocks(
     dataset: xr.Dataset, names: Sequence[str], blocks: Iterable[Block], *, when: int | None, adjust_pairs: bool = False
 ) -> Iterator[xr.Dataset]:
     """Yield the values of `map_at` for one block after another. They do not depend on the blocks."""
+    if when is None:
+        dataset = drop_borrowed(dataset)
     time = time_dimension(dataset)
     size = dataset.sizes[time] if time else 1
     if when is not None and not -size <= when < size:

@@ -1,10 +1,10 @@
 """The period that pairs measure: from their first image to their last, unless some images are borrowed.
 
-A run of whole years borrows scenes of the years beside them. Its pairs record those years, and their map and series
-keep to them.
+A run of whole years borrows scenes of the years beside them, and its pairs record its own years. The fits of map and
+series can tell the years apart. Other readers cannot, so `standard_input` gives them only the pairs of the period.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 import numpy as np
@@ -31,6 +31,11 @@ def record_period(velocity: xr.Dataset, start: np.datetime64, end: np.datetime64
     return provenance.record(velocity, BORROW_STEP, start=str(start), end=str(end), scenes=scenes)
 
 
+def record_years(velocity: xr.Dataset, years: Sequence[int]) -> xr.Dataset:
+    """Record that pairs measure the calendar years from the first of these to the last."""
+    return record_period(velocity, *np.array([str(years[0]), str(years[-1] + 1)], "M8[D]"))
+
+
 def read_period(velocity: xr.Dataset) -> NDArray[np.datetime64]:
     """Return the start and the end of the time that pairs measure.
 
@@ -38,11 +43,34 @@ def read_period(velocity: xr.Dataset) -> NDArray[np.datetime64]:
     """
     t1, t2 = (parse_timestamps(velocity[name].values, name) for name in _DATES)
     images = np.array([t1.min(), t2.max()])
-    history = provenance.without_versions(velocity.attrs).get("provenance", {})
-    recorded = np.array([[step["start"], step["end"]] for step in _list_borrowings(history)], "M8[ns]")
+    recorded = _read_recorded(velocity)
     if not recorded.size or t2.min() < recorded.min() or t1.max() >= recorded.max():
         return images
     return np.array([max(recorded.min(), images[0]), min(recorded.max(), images[1])])
+
+
+def has_period(dataset: xr.Dataset) -> bool:
+    """Test whether a dataset holds dated pairs that have recorded a period."""
+    is_dated = all(name in dataset.variables and dataset[name].dims == ("mid_date",) for name in _DATES)
+    return is_dated and dataset.sizes["mid_date"] > 0 and _read_recorded(dataset).size > 0
+
+
+def drop_borrowed(dataset: xr.Dataset) -> xr.Dataset:
+    """Leave out the pairs of borrowed images, unless there are no others. Maps and series stay as they are."""
+    if not has_period(dataset):
+        return dataset
+    t1, t2 = (parse_timestamps(dataset[name].values, name) for name in _DATES)
+    first, last = read_period(dataset)
+    is_own = (t1 >= first) & (t2 <= last)
+    if is_own.all() or not is_own.any():
+        return dataset
+    return dataset.isel(mid_date=is_own)
+
+
+def _read_recorded(dataset: xr.Dataset) -> NDArray[np.datetime64]:
+    """Return the recorded periods (n, 2); a fusion may have several."""
+    history = provenance.without_versions(dataset.attrs).get("provenance", {})
+    return np.array([[step["start"], step["end"]] for step in _list_borrowings(history)], "M8[ns]")
 
 
 def _list_borrowings(history: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:

@@ -22,7 +22,7 @@ _COLUMNS: dict[str, Any] = {
 }
 
 
-@standard_input(directions="unused")
+@standard_input(directions="unused", all_pairs=True)
 def read_pace(mean: xr.Dataset) -> pd.DataFrame:
     """List how fast each glacier of a mean map was in each month, as a multiple of its mean speed.
 

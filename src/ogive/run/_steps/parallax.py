@@ -9,7 +9,7 @@ from ...core._runtime.words import format_count
 from ...track._orbits import TYPICAL_OFFSET_M, describe_assumed
 
 
-@standard_input(directions="warn", velocity="pairs")
+@standard_input(directions="warn", velocity="pairs", all_pairs=True)
 def correct_parallax(velocity: xr.Dataset) -> xr.Dataset:
     """Correct the parallax of pairs across orbits. This needs some pairs whose two images are from the same orbit.
 

@@ -14,7 +14,7 @@ from ...errors import GridError, MaskError
 _STEP = "correct.sunlight"
 
 
-@standard_input(directions="unused", velocity="pairs")
+@standard_input(directions="unused", velocity="pairs", all_pairs=True)
 def correct_sunlight(velocity: xr.Dataset, ice: xr.DataArray | None = None) -> xr.Dataset:
     """Subtract the apparent motion due to the sun's changing height. If the data do not allow it, only record why.
 

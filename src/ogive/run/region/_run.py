@@ -25,7 +25,7 @@ from ...core._runtime.words import format_count
 from ...core._storage import open_ledger, storage_of
 from ...core._storage.lock import only_writer
 from ...core._storage.objects import Folder, Storage
-from ...core._velocity.period import BORROW_STEP, record_period
+from ...core._velocity.period import BORROW_STEP, record_years
 from ...errors import StoreError, command
 from ...products.regional._block import ON_ROCK
 from ...products.regional._cogs import renew_cogs
@@ -183,7 +183,7 @@ def _write_products(
     if borrowing is not None:
         count = format_count(len(borrowing["scenes"]), "scene of other years is", "scenes of other years are")
         notes["Borrowed scenes"] = f"{count} used; methods.txt has the dates. {BORROWING_NOTE}"
-    result = RegionResult(output.name, units, glaciers, notes, cleaning)
+    result = RegionResult(output.name, units, glaciers, notes, cleaning, tuple(config.region.list_years()))
     if series_note := _write_series(plan, result, states, executor):
         result.notes["Series"] = series_note
 
@@ -194,12 +194,6 @@ def _write_products(
     return result
 
 
-def _record_years(pairs: xr.Dataset, config: RunConfig) -> xr.Dataset:
-    """Record in the pairs of a unit that they measure the years of the region."""
-    years = config.region.list_years()
-    return record_period(pairs, *np.array([str(years[0]), str(years[-1] + 1)], "M8[D]"))
-
-
 def _collect_borrowed(plan: RegionPlan, output: Storage, states: Sequence[UnitState]) -> dict[str, Any] | None:
     """Return one `BORROW_STEP` with the scenes that any unit has from other years; None if there are none."""
     steps = []
@@ -208,7 +202,7 @@ def _collect_borrowed(plan: RegionPlan, output: Storage, states: Sequence[UnitSt
             continue
         with only_new_warnings():
             pairs = store.open_store(plan.members[state.area.name].store_in(output))
-        if step := provenance.find_step(_record_years(pairs, plan.config), BORROW_STEP):
+        if step := provenance.find_step(record_years(pairs, plan.config.region.list_years()), BORROW_STEP):
             steps.append(step)
     if not steps:
         return None
@@ -232,7 +226,7 @@ def _write_series(plan: RegionPlan, result: RegionResult, states: Sequence[UnitS
     def open_unit(name: str) -> tuple[xr.Dataset, NDArray[np.bool_], NDArray[np.int32]]:
         unit = plan.members[name]
         outline = np.maximum(number_outlines(unit, plan.outlines, plan.config), 0)
-        return _record_years(result.open_unit(name), plan.config), unit.unpack_ice_cells(), outline
+        return result.open_unit(name), unit.unpack_ice_cells(), outline
 
     with only_new_warnings():
         reasons = renew_series(plan.config, states, open_unit, executor)

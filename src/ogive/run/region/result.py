@@ -15,6 +15,7 @@ from numpy.typing import ArrayLike, NDArray
 from ... import store
 from ...core._storage import storage_of
 from ...core._storage._ledger import is_store
+from ...core._velocity.period import record_years
 from ...core._velocity.rock_check import STABLE_GROUND, label_ground
 from ...errors import ParameterError, StoreError, join_names
 from ...products.regional._matches import MATCHES, UNITS
@@ -50,6 +51,8 @@ class RegionResult:
         What is missing, and how the pairs were registered.
     cleaning : tuple, optional
         The filters and corrections that `open_unit` applies.
+    years : tuple of int, optional
+        The years that the pairs of `open_unit` measure.
     """
 
     output: str
@@ -57,6 +60,7 @@ class RegionResult:
     glaciers: gpd.GeoDataFrame
     notes: dict[str, str]
     cleaning: Cleaning = DEFAULT_CLEANING
+    years: tuple[int, ...] = ()
 
     @property
     def files(self) -> dict[str, str]:
@@ -104,6 +108,8 @@ class RegionResult:
         table = read_table(storage_of(self.output), name, REGISTRATION)
         cleaner = Cleaner(self.output, name, table, self.cleaning)
         pairs = cleaner.clean(raw)
+        if self.years:
+            pairs = record_years(pairs, self.years)
         if cleaner.glaciers is None or not (table["stable_shift_flag"] == ShiftSource.ROCK).any():
             return pairs
         return pairs.assign({STABLE_GROUND: label_ground(cleaner.glaciers.rock)})
