@@ -237,7 +237,7 @@ def _assert_placed(dataset: xr.Dataset, layout: str) -> None:
         raise ParameterError("dataset", rule=rule, fix="write netCDF, a GeoTIFF or a GeoPackage instead")
 
 
-@standard_input(dataset="cells", of_run="map", all_pairs=True)
+@standard_input(dataset="cells", of_run="map", all_pairs=True, copies_layers=True)
 def to_netcdf(dataset: xr.Dataset, path: str | Path, *, overwrite: bool | None = None) -> Path:
     """Write a velocity or a series as CF netCDF-4, block by block.
 
@@ -421,7 +421,7 @@ def _write_zarr(
             raise store.error
 
 
-@standard_input(dataset="cells", of_run="series", all_pairs=True)
+@standard_input(dataset="cells", of_run="series", all_pairs=True, copies_layers=True)
 def to_points(
     dataset: xr.Dataset,
     path: str | Path,
