@@ -21,11 +21,11 @@ from ..cube._repeats import find_native_pixels, mark_native_pixels
 from ..errors import GridError, ItemError, join_names
 from ._defaults.borrowing import SCENES_PER_SIDE, choose_scenes, gains_by_borrowing, list_annual_pairs
 from ._defaults.choices import Choices, may_borrow
-from ._fallbacks import preview_run
+from ._fallbacks import Fallbacks, preview_run
 from ._search import find_beside, open_on_grid
-from ._selection import FoundScenes
 from ._steps.alignment import Alignment, align_update
 from ._steps.changed_settings import ChangedSetting, refuse_change
+from ._steps.period import read_borrowed
 from ._steps.scenes import select_items
 from ._steps.zones import drop_scenes, list_copies
 from .config import RunConfig
@@ -47,31 +47,32 @@ class RunScenes(NamedTuple):
     """None if no pixel may be read."""
 
 
-def borrow_scenes(config: RunConfig, found: pystac.ItemCollection, own: RunScenes, *, may_add: bool) -> RunScenes:
+def borrow_scenes(config: RunConfig, found: pystac.ItemCollection, own: RunScenes, *, is_update: bool) -> RunScenes:
     """Return a run's scenes with the borrowed ones in cube, choices and alignment; `found` is the result of its search.
 
-    The scenes that the choices name stay. Only `may_add` allows others, as in a new run or an update.
+    The scenes that the stored matches have borrowed stay. Only a new run or an update adds others.
     """
     choices = own.choices
     if choices.borrowed is None:
         return own
-    # An update with wider dates makes borrowed scenes the run's own.
-    kept = set(choices.borrowed) - {item.id for item in own.items}
+    stored = read_borrowed(config)
+    kept = (stored or set()) - {item.id for item in own.items}
     if kept and not config.search.borrow:
         refuse_change(ChangedSetting("search.borrow", f"false, but the run has borrowed {join_names(sorted(kept))}"))
     choices = replace(choices, borrowed=tuple(sorted(kept)))
     own = own._replace(choices=choices)
-    may_add = may_add and may_borrow(config) and gains_by_borrowing(choices.survey)
+    may_add = (is_update or stored is None) and may_borrow(config) and gains_by_borrowing(choices.survey)
     if not (kept or may_add):
         return own
 
     beside = find_beside(config, found, {*kept, *own.cube["scene_id"].values})
-    items = list(beside)
-    if may_add and items:
+    items = [item for item in beside if may_add or item.id in kept]
+    lacks_previews = not kept <= choices.recall_previews().keys()  # the saved choices were lost
+    if items and (may_add or lacks_previews):
         # The user has not asked for these scenes, so their faults must not stop the run.
         try:
             with suppress_log():
-                items, choices = _choose_items(config, beside, own, kept)
+                items, choices = _choose_items(config, items, beside.fallbacks, own, kept)
         except (ItemError, GridError) as error:
             log.warning("no further scene is borrowed from the years before and after: %s", error)
     items = [item for item in items if item.id in (choices.borrowed or ())]
@@ -84,24 +85,23 @@ def borrow_scenes(config: RunConfig, found: pystac.ItemCollection, own: RunScene
         aligned, alignment = align_update(config, unshifted, alignment, alignment.shifts.keys())
         items = [item for item in aligned if item.id in (choices.borrowed or ())]
     cube = _open_together(config, own, items)
-    if choices.native_pixels and may_add:
-        new_scenes = drop_scenes(cube, {*kept, *own.cube["scene_id"].values})
-        choices = replace(choices, native_pixels=find_native_pixels(new_scenes, choices.native_pixels))
+    if choices.native_pixels and alignment is not None:
+        borrowed = drop_scenes(cube, set(own.cube["scene_id"].values))
+        choices = replace(choices, native_pixels=find_native_pixels(borrowed, choices.native_pixels))
     return RunScenes(own.items, mark_native_pixels(cube, choices.native_pixels), choices, alignment)
 
 
 def _choose_items(
-    config: RunConfig, beside: FoundScenes, own: RunScenes, kept: Collection[str]
+    config: RunConfig, items: list[pystac.Item], fallbacks: Fallbacks, own: RunScenes, kept: Collection[str]
 ) -> tuple[list[pystac.Item], Choices]:
     """Preview the likeliest scenes of other years. Return them, and the choices that name the best of them."""
     choices = own.choices
-    items = list(beside)
     if own.alignment is not None:
         likeliest = _choose_ids(config, own, items, (), _PREVIEWS_PER_SIDE) | set(kept)
         items = [item for item in items if item.id in likeliest]
         cube = _open_together(config, own, items)
         collection = pystac.ItemCollection(items, clone_items=False)
-        readable, shares = preview_run(config, collection, beside.fallbacks, cube, (), choices.recall_previews())
+        readable, shares = preview_run(config, collection, fallbacks, cube, (), choices.recall_previews())
         choices = choices.keep_previews(shares)
         usable = set(shares.index[shares > 0])
         if config.cube.cloud_mask:

@@ -24,7 +24,7 @@ from ._rerun import has_finished_matches, prepare_rerun, search_again
 from ._run import client_of, find_and_save_ground, match_pairs, write_series
 from ._steps.cleaning import correct_and_filter
 from ._steps.mean import write_map
-from ._steps.overwrite import recover_stores
+from ._steps.output import hold_output
 from ._steps.warmup import compile_in_background
 from ._velocity import write_velocity
 from .config import RunConfig
@@ -88,8 +88,8 @@ def run_area(
     `tabulate_extra` is called when the stores are written, and returns further tables for the report.
     """
     check_output(config)
-    recover_stores(config.output)
     with ExitStack() as stack:
+        stack.enter_context(hold_output(as_path(config.output)))
         # Preparing already matches a few pairs, to learn the speed of the ice.
         stack.enter_context(compile_in_background(has_series=config.invert is not None))
         stack.enter_context(keep_searches(config.output, renew=overwrite))

@@ -14,6 +14,7 @@ import pystac
 import xarray as xr
 from numpy.typing import NDArray
 
+from ..core import provenance
 from ..core._advice import advise, advise_in
 from ..core._runtime.progress import begin_step
 from ..core._runtime.quiet import suppress_log
@@ -39,6 +40,7 @@ from ._defaults.choices import (
     UserKernel,
     began_since_0_2,
     choose,
+    keep_recorded,
     load_choices,
     may_thin,
     uses_multipass,
@@ -66,6 +68,7 @@ from ._steps.ice import (
 )
 from ._steps.only_copy import assert_reproducible
 from ._steps.outlines import assume_ice, may_assume_ice, restore_outlines
+from ._steps.period import read_borrowed
 from ._steps.previews import GetClient
 from ._steps.scenes import list_matched_scenes, select_items
 from ._steps.series import plan_series
@@ -75,7 +78,7 @@ from ._steps.stable import (
 )
 from ._steps.stored_pairs import order_pairs, restore_stored_cube
 from ._steps.zones import drop_scenes, list_copies
-from .config import MATCHES, RunConfig, pair_rules
+from .config import MATCHES, RunConfig, has_lost_choices, pair_rules
 
 log = logging.getLogger("ogive")
 
@@ -181,22 +184,28 @@ def prepare_matching(
     found = items
     fallbacks = get_fallbacks(items)
     choices = load_choices(config.output)
+    history = read_history(config.output)
+    is_lost = has_lost_choices(config.output)
+    is_choosing = not history or is_lost
     reserve_run()
-    config, polygon = _resolve_outlines(config, items, read_pixels=check)
+    polygon = AreaChoice()
+    if is_choosing and may_assume_ice(config):
+        config, polygon = _choose_outlines(config, items, read_pixels=check)
+    else:
+        config = restore_outlines(config)
     alignment = None
     if check:
         items, alignment = align_run(config, items)
     scenes = _open_scenes(config, items)
     if check:
         scenes = _preview_scenes(config, scenes, fallbacks, choices, get_client)
-    history = read_history(config.output)
     overcast = () if choices is None else choices.overcast
-    if check and choices is None and not history:
-        overcast = _screen_scenes(config, scenes)
+    if check and is_choosing:
+        overcast = _screen_scenes(config, scenes, keep=history.get("items", ()))
     scenes = replace(scenes, cube=drop_scenes(scenes.cube, overcast))
     cube = scenes.cube
 
-    # 2. The choices. A begun run keeps those that it has saved.
+    # 2. The choices. A begun run keeps those that it has saved, and makes them again if they are lost.
     ice, step = _resume_ice(config, cube, kernel) if history else choose_ice(config, cube, kernel)
     if choices is None:
         choices = choose(config, cube, kernel, partial(_survey_scenes, config, scenes))
@@ -205,10 +214,13 @@ def prepare_matching(
         )
         if scenes.usable_fraction is not None:
             choices = choices.keep_previews(scenes.usable_fraction)
-        if check and not history and config.cube.resolution is None:
+        may_be_enlarged = not history or (is_lost and provenance.OWN_PIXELS in history)
+        if check and may_be_enlarged and config.cube.resolution is None:
             choices = replace(choices, native_pixels=find_native_pixels(cube, {}))
+        if is_lost:
+            choices = keep_recorded(choices, history)
     own = RunScenes(scenes.items, mark_native_pixels(cube, choices.native_pixels), choices, alignment)
-    _, cube, choices, alignment = borrow_scenes(config, found, own, may_add=not history)
+    _, cube, choices, alignment = borrow_scenes(config, found, own, is_update=False)
 
     # 3. The lazy matches. The cells are chosen on the grid of the matches, so these may be built twice.
     cube_to_match = restore_stored_cube(config, cube)
@@ -243,12 +255,10 @@ def prepare_matching(
     )
 
 
-def _resolve_outlines(
+def _choose_outlines(
     config: RunConfig, items: pystac.ItemCollection, *, read_pixels: bool
 ) -> tuple[RunConfig, AreaChoice]:
     """Return the config with the outlines in `stable.ice`, and whether a new run treats its area as an ice outline."""
-    if read_history(config.output) or not may_assume_ice(config):
-        return restore_outlines(config), AreaChoice()
     with suppress_log():  # the run opens its cube again, once the images are aligned
         cube = open_run_cube(config, items)
         cube = drop_scenes(cube, list_copies(items, cube))
@@ -298,11 +308,11 @@ def _preview_scenes(
     return _Scenes(items, without_empty(cube, usable_fraction), scenes.copies, usable_fraction)
 
 
-def _screen_scenes(config: RunConfig, scenes: _Scenes) -> tuple[str, ...]:
-    """Return and log the ids of the overcast scenes without a cloud mask; none if the run ignores clouds."""
+def _screen_scenes(config: RunConfig, scenes: _Scenes, keep: Collection[str]) -> tuple[str, ...]:
+    """Return and log the ids of the overcast scenes without a cloud mask, except those to `keep`."""
     if not config.cube.cloud_mask:
         return ()
-    overcast = find_overcast(scenes.items, scenes.cube, config.cube.band)
+    overcast = [scene for scene in find_overcast(scenes.items, scenes.cube, config.cube.band) if scene not in keep]
     if overcast:
         n_scenes = format_count(scenes.cube.sizes["time"], "scene")
         fix = advise("set {cloud_mask=False}")
@@ -361,6 +371,7 @@ def pairs_of(
     """
     if choices is None:
         choices = load_choices(config.output) or Choices()
+        choices = replace(choices, borrowed=tuple(read_borrowed(config) or ()))
     own_scenes = drop_scenes(cube, choices.borrowed or ())
     pairs = choices.pairs(config, own_scenes)
     if choices.allows_thinning and may_thin(config):

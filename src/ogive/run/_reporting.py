@@ -9,6 +9,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from .. import store
+from ..core import provenance
 from ..core._advice import advise_in
 from ..core._datasets.axes import sort_pairs
 from ..core._inputs.arguments import accepts_text
@@ -16,7 +17,7 @@ from ..core._runtime.progress import begin_step
 from ..core._storage.drafts import DRAFT_SUFFIX
 from ..core._storage.paths import AnyPath, as_path
 from ..core._velocity.corrections import drop_map
-from ..errors import ParameterError, command
+from ..errors import ParameterError, StoreError, command
 from ..store._ages import assert_same_age
 from ..store._run_place import write_place_name
 from ..track._image_faults import REPEATED_IMAGE
@@ -24,12 +25,14 @@ from . import summary
 from ._advice import RUN_FILE
 from ._analyses.steps import report_analyses
 from ._answer import list_histories, summarize, tabulate_speed
+from ._defaults.choices import began_since_0_2
 from ._display import Receiver, get_receiver, is_answer_printed
 from ._guide import CONTRADICTED
 from ._html import reasons
 from ._html.doubts import summarize_map
 from ._html.ice import CALVING_ADVICE, MELANGE_ADVICE, describe_calving, describe_ice, describe_melange
 from ._paper.rock import describe_rock, summarize_rock
+from ._run import find_and_save_ground
 from ._schema.region import is_region
 from ._steps.areas import choose_dataset
 from ._steps.cells import find_matched_cells
@@ -38,14 +41,14 @@ from ._steps.checks import RunCheck, check_errors
 from ._steps.exports import write_exports
 from ._steps.extent import ice_mask
 from ._steps.glaciers import find_area, list_glaciers, tabulate_glaciers
-from ._steps.mean import ensure_corrected, renew_map
+from ._steps.mean import ensure_corrected, renew_map, warn_of_other_ice
 from ._steps.outlines import restore_outlines
 from ._steps.place import name_place
 from ._steps.series import plan_series
 from ._steps.sharing import restore_settings_files
 from ._steps.stable import stable_mask
 from ._trunk import measure_trunk
-from .config import MATCHES, SERIES, VELOCITY, RunConfig, apply_stored_defaults
+from .config import MATCHES, SERIES, STABLE, VELOCITY, RunConfig, apply_stored_defaults
 from .report import Chapter
 from .result import (
     CALVING,
@@ -90,6 +93,12 @@ def report(output: str | Path, *, extra: dict[str, pd.DataFrame] | None = None) 
     assert_same_age(as_path(output) / SERIES, series)
     raw = store.open_store(as_path(output) / MATCHES)
     velocity = store.open_store(as_path(output) / VELOCITY)
+    if raw.sizes["mid_date"] != velocity.sizes["mid_date"]:
+        fix = f"let the update finish; if it was stopped, {command('ogive', 'update', output)}"
+        raise StoreError(str(as_path(output) / VELOCITY), rule=f"is older than the {MATCHES} beside it", fix=fix)
+    if not (as_path(output) / STABLE).exists() and began_since_0_2(provenance.read(raw)):
+        find_and_save_ground(config, store.open_velocity(as_path(output) / MATCHES))
+    warn_of_other_ice(config, velocity)
     return _report_stores(config, raw, velocity, series, extra=extra)
 
 
@@ -260,6 +269,6 @@ def _read_config(output: AnyPath) -> RunConfig:
         raise ParameterError(str(output), rule="holds a region, not the run of one area", fix=fix)
     config = read_saved_config(output)
     if config is None:
-        raise ParameterError(str(output), rule="holds no run", fix="ogive run run.yaml")
+        raise ParameterError(str(output), rule="holds no run", value="no run.json", fix="ogive run run.yaml")
     config = restore_settings_files(config.model_copy(update={"output": str(output)}))
     return restore_outlines(apply_stored_defaults(config))

@@ -25,14 +25,14 @@ from ..store._lost import is_intact
 from ..store._resume import read_scene_record
 from ._analyses.base import Analysis
 from ._analyses.steps import prepare_analyses
-from ._defaults.choices import Choices, load_choices
-from ._defaults.left_out import load_left_out
+from ._defaults.left_out import LEFT_OUT, load_left_out
 from ._prepare import try_later_steps
 from ._run import save_config
 from ._search import find_beside, find_for_run
 from ._steps.changed_settings import read_saved_config
 from ._steps.glaciers import check_glaciers
 from ._steps.outlines import restore_outlines
+from ._steps.period import read_borrowed, warn_of_other_dates
 from ._steps.sharing import compute_here
 from ._steps.stable import check_masks
 from .config import MATCHES, RunConfig, apply_stored_defaults
@@ -83,7 +83,7 @@ def prepare_rerun(config: RunConfig, items: pystac.ItemCollection) -> Rerun | No
     matched = set(history.get("items", ()))
     recorded = read_scene_record(Ledger(target))
     listed = list(items)
-    if borrowed := (load_choices(config.output) or Choices()).borrowed:
+    if borrowed := read_borrowed(config):
         listed += [item for item in find_beside(config, items, matched) if item.id in borrowed]
     found = {item.id for item in listed if not _is_deleted(item, recorded.get(item.id, {}).get("files", ()))}
     gone = sorted(matched - found - set(config.search.leave_out))
@@ -94,7 +94,7 @@ def prepare_rerun(config: RunConfig, items: pystac.ItemCollection) -> Rerun | No
     loss = f"{len(gone)} of its {format_count(len(matched), 'scene')} can no longer be found"
     if new := sorted(found - matched - load_left_out(output).keys()):
         fix = f"{command('ogive', 'update', output)} adds them, and keeps the old pairs; for a new run, "
-        rule = f"{loss}, and others are new"
+        rule = f"{loss}, and others are new: they are neither matched nor listed in {LEFT_OUT}"
         raise StoreError(str(output), rule=rule, value=join_names(new), fix=fix + advise("choose {another output}"))
 
     def refuse_images() -> NoReturn:
@@ -111,6 +111,7 @@ def prepare_rerun(config: RunConfig, items: pystac.ItemCollection) -> Rerun | No
         analyses = prepare_analyses(config, matches, refuse_images)
     save_config(config, output)
     log.warning("%s: %s: %s. Their stored matches stay in the results", output, loss, join_names(gone))
+    warn_of_other_dates(config, matches)
     return Rerun(config, matches, analyses)
 
 

@@ -22,17 +22,19 @@ from ..errors import StoreError, command
 from ..scenes._remote.kept import keep_searches
 from ..store._run_place import list_place_files
 from ..store._write import remove_if_different
+from ..track._wanted import hash_cells
 from ._advice import OUTPUT
 from ._analyses.steps import write_store
 from ._defaults.choices import save_choices
 from ._defaults.left_out import save_left_out
 from ._display import format_cost
 from ._prepare import PreparedRun
-from ._steps.alignment import ALIGNMENT, Alignment, save_alignment
+from ._steps.alignment import ALIGNMENT, Alignment, load_alignment, save_alignment
 from ._steps.cleaning import apply_filters
 from ._steps.ice import (
     has_lost_mask,
     rasterize_ice,
+    read_history,
     save_mask,
 )
 from ._steps.mean import write_map
@@ -48,7 +50,7 @@ from ._steps.stable import (
     save_ground,
 )
 from ._steps.stored_pairs import label_stored_pairs
-from .config import CELLS, CHOICES, ICE, MATCHES, SERIES, STABLE, RunConfig
+from .config import CELLS, CHOICES, ICE, MATCHES, SERIES, STABLE, RunConfig, has_lost_choices
 
 if TYPE_CHECKING:
     from distributed import Client
@@ -76,7 +78,8 @@ def match_pairs(prepared: PreparedRun, *, overwrite: bool = False, **options: An
             clear_results(config)
             # Old matches must not outlive their choices and masks, so they do not wait for the new ones.
             remove_if_different(prepared.matches, storage_of(path))
-        _save_decisions(prepared, is_resumed=is_resumed)
+        if not is_resumed:
+            _save_decisions(prepared)
         with keep_searches(config.output) as searches:
             searches.will_resume = True
         n_pairs = prepared.matches.sizes["mid_date"]
@@ -95,6 +98,9 @@ def match_pairs(prepared: PreparedRun, *, overwrite: bool = False, **options: An
     if n_unreadable := store.status(path).get("unreadable"):
         text = "%s can never be read; the pairs concerned are flagged: %s"
         log.warning(text, format_count(n_unreadable, "scene"), command("ogive", "status", path))
+    save_lost_decisions(prepared)  # only now has `write` shown that they are those of the matches
+    if prepared.alignment is not None and prepared.choices.begun_since_0_2 and load_alignment(output) is None:
+        save_alignment(prepared.alignment, output)
     save_config(config, output)
     save_left_out(prepared.left_out, output)
     matches = store.open_velocity(path)
@@ -102,21 +108,28 @@ def match_pairs(prepared: PreparedRun, *, overwrite: bool = False, **options: An
     return label_stored_pairs(matches, prepared.cube)
 
 
-def _save_decisions(prepared: PreparedRun, *, is_resumed: bool) -> None:
-    """Save what a run needs to resume: its chosen settings, image shifts, and masks of ice and matched cells.
-
-    A resumed run only restores masks that were lost.
-    """
+def _save_decisions(prepared: PreparedRun) -> None:
+    """Save what a new run needs to resume: its chosen settings, image shifts, and masks of ice and matched cells."""
     output = as_path(prepared.config.output)
-    if not is_resumed:
-        save_choices(prepared.choices, output)
-        save_alignment(prepared.alignment or Alignment(), output)
-        for name in (STABLE, *list_place_files(output)):
-            delete_file(output / name)
-    if not is_resumed or has_lost_mask(output):  # the preparation has checked that the outlines reproduce a lost mask
-        ice = rasterize_ice(prepared.config, prepared.cube) if prepared.choices.strips else None
-        save_mask(ice, output / ICE)
+    save_choices(prepared.choices, output)
+    save_alignment(prepared.alignment or Alignment(), output)
+    for name in (STABLE, *list_place_files(output)):
+        delete_file(output / name)
+    ice = rasterize_ice(prepared.config, prepared.cube) if prepared.choices.strips else None
+    save_mask(ice, output / ICE)
     save_mask(prepared.cells, output / CELLS)
+
+
+def save_lost_decisions(prepared: PreparedRun) -> None:
+    """Save the choices and masks that a begun run has lost. Its preparation has compared the masks with the matches."""
+    output = as_path(prepared.config.output)
+    if has_lost_choices(output):
+        log.warning("%s: was lost, so the run has made its choices again", output / CHOICES)
+        save_choices(prepared.choices, output)
+    if has_lost_mask(output):
+        save_mask(rasterize_ice(prepared.config, prepared.cube), output / ICE)
+    if prepared.cells is not None and hash_cells(prepared.cells) == read_history(output).get("where"):
+        save_mask(prepared.cells, output / CELLS)
 
 
 def find_and_save_ground(config: RunConfig, raw: xr.Dataset) -> None:

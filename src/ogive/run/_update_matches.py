@@ -41,17 +41,18 @@ from ._defaults.choices import Choices, began_since_0_2, chooses_pairs, load_cho
 from ._defaults.left_out import list_left_out, save_left_out
 from ._display import format_cost
 from ._fallbacks import get_fallbacks, preview_run
-from ._prepare import pairs_of
-from ._run import save_config
+from ._prepare import pairs_of, prepare_matching
+from ._run import save_config, save_lost_decisions
 from ._search import find, open_on_grid, open_run_cube, without_empty
 from ._steps import changed_settings
 from ._steps.alignment import Alignment, align_update, load_alignment, recover_alignment, save_alignment
 from ._steps.areas import check_areas
 from ._steps.cells import flag_other_cells, restore_cells
 from ._steps.extension import Matcher, StoredMatches
-from ._steps.ice import Ice, load_mask, rasterize_ice, read_history, read_step, restore_ice
+from ._steps.ice import Ice, has_lost_mask, load_mask, rasterize_ice, read_history, read_step, restore_ice
 from ._steps.memory import explain_run
 from ._steps.only_copy import assert_reproducible
+from ._steps.period import warn_of_other_dates
 from ._steps.place import keep_scene
 from ._steps.scenes import make_image_grid, select_items
 from ._steps.sharing import compute_here, share_rasters
@@ -68,6 +69,7 @@ from ._steps.zones import drop_scenes, list_copies
 from .config import (
     MATCHES,
     RunConfig,
+    has_lost_choices,
     pair_rules,
 )
 
@@ -92,13 +94,13 @@ class _CurrentScenes(NamedTuple):
     items: pystac.ItemCollection
     """The scenes, with user-supplied images aligned and unreadable products replaced."""
     cube: xr.Dataset
-    """The scenes on the grid of the run, without `copies`, `overcast` and new ones that have no usable pixel."""
+    """The scenes on the grid of the run, without `copies`, overcast ones, and new ones without a usable pixel."""
     alignment: Alignment
     """The shifts of old and new user-supplied images."""
     copies: set[str]
     """The ids of scenes from other UTM zones that duplicate a tile in the run's own zone."""
-    overcast: tuple[str, ...]
-    """The ids of the scenes that the run has left out as overcast."""
+    choices: Choices
+    """The run's choices, with the previews of new scenes, and the scenes that it borrows now."""
 
 
 def update_matches(config: RunConfig, write_options: dict[str, Any]) -> UpdatedMatches:
@@ -112,7 +114,7 @@ def update_matches(config: RunConfig, write_options: dict[str, Any]) -> UpdatedM
         scenes = _find_current_scenes(config, kernel, stored.dataset, stored_ids)
         cube = scenes.cube
         analyses = prepare_analyses(config, stored.dataset, partial(select_items, scenes.items, cube))
-        table = _tabulate_pairs(config, cube, stored)
+        table = _tabulate_pairs(config, cube, scenes.choices, stored)
     row_of_pair = {pair: row for row, pair in enumerate(list_pair_ids(table))}
     matcher = _make_matcher(config, kernel, cube, stored, table, row_of_pair, write_options)
     if not stored.is_complete:
@@ -133,7 +135,7 @@ def update_matches(config: RunConfig, write_options: dict[str, Any]) -> UpdatedM
         details = f"{format_cost(cost)}; the later steps then repeat for all {n_all}"
         begin_step(f"reading and matching {format_count(len(new_pairs), 'new pair')}", details)
     paired_ids = {scene for pair in (*stored.pairs, *new_pairs) for scene in pair}
-    save_left_out(list_left_out(config, scenes.items, cube, paired_ids, scenes.copies, scenes.overcast), output)
+    save_left_out(list_left_out(config, scenes.items, cube, paired_ids, scenes.copies, scenes.choices.overcast), output)
     if new_pairs:
         save_alignment(scenes.alignment, output)
     elif stored.is_complete:  # otherwise `append` or `write` gives this warning
@@ -142,9 +144,24 @@ def update_matches(config: RunConfig, write_options: dict[str, Any]) -> UpdatedM
     stored.extend(matcher, cube, lambda _: new_pairs, keep_begun=set(stored.begun) <= set(new_pairs))
     save_config(config, output)
     matches = store.open_velocity(stored.path)
+    warn_of_other_dates(config, matches)
     if new_pairs or not stored.is_complete:
         keep_scene(config, cube, matches)
     return UpdatedMatches(label_stored_pairs(matches, cube), analyses)
+
+
+def restore_decisions(config: RunConfig) -> None:
+    """If a run has lost its choices or its mask of the ice, make them again as a run with its last dates would."""
+    output = as_path(config.output)
+    if not (has_lost_choices(output) or has_lost_mask(output)):
+        return
+    with suppress(ParameterError):  # a damaged run.json is rewritten
+        if saved := changed_settings.read_saved_config(output):
+            search = config.search.model_copy(update={"datetime": saved.search.datetime})
+            config = config.model_copy(update={"search": search})
+    with compute_here(config), suppress_log():
+        prepared = prepare_matching(config)
+    save_lost_decisions(prepared)
 
 
 def _make_matcher(
@@ -212,13 +229,13 @@ def _restore_kernel(config: RunConfig, stored: xr.Dataset) -> Kernel:
     return kernel
 
 
-def _tabulate_pairs(config: RunConfig, cube: xr.Dataset, stored: StoredMatches) -> pd.DataFrame:
+def _tabulate_pairs(config: RunConfig, cube: xr.Dataset, choices: Choices, stored: StoredMatches) -> pd.DataFrame:
     """Return the pairs of the current scenes, plus stored or begun pairs that are no longer selected.
 
     That happens when a clearer new scene takes the place of one of their scenes.
     """
     started = {*stored.pairs, *stored.begun}
-    pairs = pairs_of(config, cube, matched=started)
+    pairs = pairs_of(config, cube, choices=choices, matched=started)
     table = pairs
     if chooses_pairs(config):
         displaced = started - set(list_pair_ids(pairs))
@@ -289,12 +306,13 @@ def _find_current_scenes(config: RunConfig, kernel: Kernel, stored: xr.Dataset, 
         cube = mark_native_pixels(cube, choices.native_pixels)
 
         # 5. The scenes of other years.
-        scenes = borrow_scenes(config, found, RunScenes(readable_items, cube, choices, alignment), may_add=True)
+        scenes = borrow_scenes(config, found, RunScenes(readable_items, cube, choices, alignment), is_update=True)
         cube = scenes.cube
         alignment = scenes.alignment or alignment
         if scenes.choices != choices:
-            save_choices(scenes.choices, as_path(config.output))
-    return _CurrentScenes(readable_items, cube, alignment, copies, overcast)
+            choices = scenes.choices
+            save_choices(choices, as_path(config.output))
+    return _CurrentScenes(readable_items, cube, alignment, copies, choices or Choices())
 
 
 def _select_stored(items: pystac.ItemCollection, stored_ids: set[str]) -> list[pystac.Item]:

@@ -17,6 +17,7 @@ from typing import Any
 from pydantic import Field, ValidationError, field_validator, model_validator
 from pydantic_core import ErrorDetails
 
+from ..core import provenance
 from ..core._files import expand_home
 from ..core._inputs.arguments import read_text
 from ..core._inputs.untrusted import wrap_parse_errors
@@ -373,11 +374,7 @@ def apply_stored_defaults(config: RunConfig) -> RunConfig:
     has_rungs = "rungs" in recorded.get("pairs", {})
     if is_radar and not has_rungs:
         config = config.model_copy(update={"pairs": {"days": list(radar.DAYS)} | config.pairs})
-    if (as_path(config.output) / CHOICES).exists():
-        return config
-    # A script of an earlier release also writes stores without `CHOICES`.
-    # The version with fixed defaults had neither multipass nor several ranges of baselines ("rungs").
-    if recorded.get("kernel", {}).get("name") == "multipass" or has_rungs:
+    if (as_path(config.output) / CHOICES).exists() or _has_chosen_defaults(recorded) or has_lost_choices(config.output):
         return config
     stable = config.stable
     legacy_defaults = {
@@ -391,6 +388,29 @@ def apply_stored_defaults(config: RunConfig) -> RunConfig:
             "stable": stable.model_copy(update=legacy_defaults),
         }
     )
+
+
+def has_lost_choices(output: str | Path) -> bool:
+    """Test whether the matches in an output were begun with a `CHOICES` file that is gone.
+
+    Up to version 0.2.0, the script of a run saved none. Nor has a run with the fixed defaults of the first version.
+    """
+    folder = as_path(output)
+    if (folder / CHOICES).exists() or not is_store(storage_of(folder / MATCHES)):
+        return False
+    recorded = provenance.of(attributes_of(storage_of(folder / MATCHES)))
+    if recorded.get("versions", {}).get("ogive") in (None, "0.1.0", "0.2.0"):
+        return False
+    # The fixed defaults always named a buffer, and never searched for stable ground.
+    with suppress(OSError, ValueError, KeyError, TypeError):
+        if json.loads((folder / "run.json").read_bytes())["stable"]["buffer"] is None:
+            return True
+    return _has_chosen_defaults(recorded) or (folder / STABLE).exists()
+
+
+def _has_chosen_defaults(recorded: dict[str, Any]) -> bool:
+    """Test a provenance for what the first version lacked: multipass, or several ranges of baselines ("rungs")."""
+    return recorded.get("kernel", {}).get("name") == "multipass" or "rungs" in recorded.get("pairs", {})
 
 
 def pair_rules(given: dict[str, Any]) -> PairRules:

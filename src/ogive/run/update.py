@@ -6,6 +6,7 @@ Every step inspects the stores first: an update resumes where a killed one stopp
 
 import json
 import logging
+from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -30,10 +31,11 @@ from ._run import client_of
 from ._schema.region import is_region, read_saved_run
 from ._steps.only_copy import list_finished_results
 from ._steps.outlines import restore_outlines
-from ._steps.overwrite import SERIES_NEXT, recover_stores
+from ._steps.output import hold_output
+from ._steps.overwrite import SERIES_NEXT
 from ._steps.records import is_report_outdated
 from ._steps.sharing import restore_settings_files
-from ._update_matches import update_matches
+from ._update_matches import restore_decisions, update_matches
 from .config import (
     MATCHES,
     SERIES,
@@ -95,19 +97,24 @@ def update(config: RunConfig | str | Path, *, client: "Client | None" = None, pr
             raise ParameterError(config.output, rule="holds no run of a region", fix="ogive run run.yaml")
         with keep_searches(config.output, renew=True):
             return run(config, client=client, progress=progress)
-    recover_stores(config.output)
-    config = restore_outlines(apply_stored_defaults(config))
     output = as_path(config.output)
-    _check_updatable(config)
-    with show_steps("", progress), client_of(config, client) as client, keep_searches(config.output, renew=True):
+    with ExitStack() as stack:
+        stack.enter_context(hold_output(output))
+        config = apply_stored_defaults(config)
+        _check_updatable(config)
+        stack.enter_context(show_steps("", progress))
+        client = stack.enter_context(client_of(config, client))
+        stack.enter_context(keep_searches(config.output, renew=True))
         write_options = {"client": client, "progress": progress, "workers": config.workers}
         try:
+            restore_decisions(config)
+            config = restore_outlines(config)
             matches, analyses = update_matches(config, write_options)
         except (SearchError, PairError):
             rerun = prepare_update_without_images(config)
             if rerun is None:
                 raise
-            _, matches, analyses = rerun
+            config, matches, analyses = rerun
         store.remove(storage_of(output / SERIES_NEXT))
         variables = {"matches": matches, "analyses": analyses}
         stores = execute(STEPS_AFTER_MATCHING, config, variables, write_options)
@@ -125,7 +132,7 @@ def _read_config(config: RunConfig | str | Path) -> RunConfig:
     if is_url(config):
         saved = read_saved_run(config)
         if saved is None:
-            raise ParameterError(str(config), rule="holds no run", fix="ogive run run.yaml")
+            raise ParameterError(str(config), rule="holds no run", value="no run.json", fix="ogive run run.yaml")
         return restore_settings_files(validate_config({**saved, "output": str(config)}, f"{config}/run.json"))
     path = Path(expand_home(config))
     if path.is_dir():

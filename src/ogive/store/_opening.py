@@ -422,7 +422,13 @@ def _read_existing(target: Storage, keys: Iterable[str]) -> dict[str, bytes]:
 
 
 def find_run_folder(source: Any) -> AnyPath | None:
-    """Return the folder of a run or a region, given that folder or its result. Web addresses are not examined."""
+    """Return the folder of a run or a region, given that folder or its result. Web addresses are not examined.
+
+    Raises
+    ------
+    StoreError
+        The folder has the stores of a run, but not its settings, which say whether its series still counts.
+    """
     if hasattr(source, "open_map"):
         return as_path(source.velocity).parent
     path = source.output if hasattr(source, "open_mosaic") else source
@@ -434,6 +440,9 @@ def find_run_folder(source: Any) -> AnyPath | None:
         folder = as_path(expand_home(path))
         if (folder / "run.json").is_file():
             return folder
+        if has_store(folder, "matches") and has_store(folder, "velocity"):
+            fix = "put it back, repeat the run, or name one store, such as map.zarr"
+            raise StoreError(str(folder / "run.json"), rule="is missing, so the folder is no whole run", fix=fix)
     return None
 
 

@@ -119,8 +119,8 @@ class Choices:
     search : int, optional
         Search range of a kernel with a fixed one, if the chosen pairs need more than its default [px].
     borrowed : tuple of str, optional
-        The ids of the scenes that a run has borrowed from other years; a region's stores list its own. None in runs and
-        regions begun by an earlier version, which keep their scenes.
+        The ids of the scenes that a run borrows from other years. The saved ones are only a record: a begun run reads
+        them from its matches. None in runs and regions begun by an earlier version, which borrow nothing.
     """
 
     rungs: tuple[BaselineRange, ...] = DEFAULT_BASELINES
@@ -194,6 +194,16 @@ def began_since_0_2(history: dict[str, Any]) -> bool:
     if not history:
         return True
     return "shortcuts" in history.get("kernel", {}) or "thinned" in history.get("pairs", {})
+
+
+def keep_recorded(choices: Choices, history: dict[str, Any]) -> Choices:
+    """Return choices that were made again, with the baselines and the search range that the stored matches record."""
+    kernel = history["kernel"]
+    rungs = tuple(BaselineRange(*span) for span in history["pairs"].get("rungs", choices.rungs))
+    is_widened = kernel.get("max_shift", 0) > Multipass.max_shift
+    max_shift = kernel["max_shift"] if is_widened else None
+    search = kernel.get("search") if choices.search else None
+    return replace(choices, rungs=rungs, max_shift=max_shift, search=search)
 
 
 def uses_multipass(config: RunConfig, kernel: UserKernel | None) -> bool:

@@ -30,7 +30,7 @@ from .._defaults.left_out import IN_OTHER_ZONE, load_left_out
 from .._guide import BIASED_KERNEL
 from .._paper.phrases import format_range
 from .._steps.cells import find_matched_cells
-from .._steps.ice import Ice, find_outlines, hash_ice, load_mask, rasterize_ice
+from .._steps.ice import Ice, find_outlines, has_lost_mask, hash_ice, load_mask, rasterize_ice
 from .._steps.parallax import describe_parallax
 from .._steps.period import explain_borrowed
 from .._steps.scenes import make_image_grid
@@ -334,7 +334,7 @@ def describe_narrow_ice(config: RunConfig, raw: xr.Dataset) -> dict[str, str]:
         return _describe_square_chips(config, raw, narrower)
 
     ice = _rasterize_present_ice(config, raw, step)
-    is_current = hash_ice(ice) == matched_ice
+    is_current = hash_ice(ice) == matched_ice or has_lost_mask(config.output)  # the next run compares a lost one
     text = f"Margins were matched in strips along the flow, on cells of {format_value(cell_m, digits=2)} m."
     if matched_ice == AUTO or find_outlines(config) is None:
         text += f" Without outlines of the ice, ice {narrower} may still read too slow"
@@ -382,9 +382,6 @@ def _describe_square_chips(config: RunConfig, raw: xr.Dataset, narrower: str) ->
 
 def _rasterize_present_ice(config: RunConfig, raw: xr.Dataset, step: int) -> Ice:
     """Rasterize the run's present outlines on the pixels of its saved mask, so that the two can be compared."""
-    saved = load_mask(config.output)
-    if saved is None:  # then the cells suffice to tell whether there are outlines now
-        return rasterize_ice(config, raw)
-    pixels = make_image_grid(raw, step, saved)
+    pixels = make_image_grid(raw, step, load_mask(config.output))
     coords = {**grids.georeference(pixels), "mid_date": raw["mid_date"].values}  # dates select the outlines' year
     return rasterize_ice(config, xr.Dataset(coords=coords, attrs=raw.attrs))

@@ -1,5 +1,6 @@
 """The mean map of a run: its store, and what the report says of it."""
 
+import logging
 import zlib
 from collections.abc import Callable
 from importlib.metadata import version
@@ -15,13 +16,17 @@ from ...core._storage.paths import as_path
 from ...core._velocity.corrections import read_findings
 from ...core._velocity.map_variables import OUTLINE
 from ...cube import masks
+from ...errors import command
 from ...invert import apply_mean_map, mean_map
+from ...invert._carried_map import read_carried_ice
 from ...store._lost import is_intact
-from ..config import MAP, RunConfig
+from ..config import MAP, VELOCITY, RunConfig
 from .ice import find_outlines, rasterize_ice
 from .memory import limit_threads
 from .records import hash_content
 from .stable import load_ground
+
+log = logging.getLogger("ogive")
 
 _INPUTS = "inputs_checksum"
 """Name of the attribute with the checksum of the mean map's inputs: velocity, outlines and version of ogive."""
@@ -55,6 +60,15 @@ def renew_map(config: RunConfig, velocity: xr.Dataset, **options: Any) -> xr.Dat
     if is_intact(target) and attributes_of(target).get(_INPUTS) == _hash_inputs(config, velocity):
         return store.open_velocity(path).compute()
     return write_map(config, velocity, **options)
+
+
+def warn_of_other_ice(config: RunConfig, velocity: xr.Dataset) -> None:
+    """Warn if a run's pairs were corrected with other ice than its settings give now, as after a stopped rerun."""
+    then = read_carried_ice(velocity)
+    now = _mask_all_ice(config, velocity)
+    if then is not None and now is not None and not np.array_equal(then.values, now.values):
+        text = "%s: was corrected with other masks than those of run.json, so only the map follows these. Fix: %s"
+        log.warning(text, as_path(config.output) / VELOCITY, command("ogive", "update", config.output))
 
 
 def ensure_corrected(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:

@@ -17,21 +17,22 @@ from scipy import ndimage
 
 from ... import store
 from ...core import grid as grids
-from ...core import ground
+from ...core import ground, provenance
 from ...core._storage._ledger import LostError
 from ...core._storage.paths import as_path
 from ...cube import masks
 from ...cube._inventory import read_inventory
 from ...cube.places import read_polygons
-from ...errors import MaskError, OgiveError, join_names
+from ...errors import MaskError, OgiveError, StoreError, join_names
 from ...scenes._places.features import is_name
 from ...scenes._places.files import names_file
 from ...scenes._places.inventory import find_inventory, find_rgi_outline, is_rgi_id
 from ...scenes._places.labels import ID_COLUMNS, find_columns
 from ...scenes._places.names import Glacier, is_dataset, list_glaciers
+from ...track._ice import AUTO
 from .._defaults.choices import AreaChoice, Choices, load_choices
 from .._defaults.survey import MOVES, STILL
-from ..config import MATCHES, RunConfig
+from ..config import CHOICES, MATCHES, RunConfig, has_lost_choices
 
 _GLACIER_COLUMNS = (*ID_COLUMNS, "glac_name", "glacier")
 """Attributes that only inventories of glaciers have. Upper and lower case do not matter."""
@@ -83,9 +84,16 @@ def restore_outlines(config: RunConfig) -> RunConfig:
     """Return the config with the outlines that the run in its output folder assumed when it began.
 
     A run that was begun by an earlier version of ogive has saved no such choice, and assumes no outlines.
+
+    Raises
+    ------
+    StoreError
+        The choice is lost, and the matches do not show it.
     """
-    choices = load_choices(config.output) if may_assume_ice(config) else None
-    if choices is None or choices.polygon is None or not (as_path(config.output) / MATCHES).exists():
+    if not may_assume_ice(config):
+        return config
+    polygon = (load_choices(config.output) or Choices()).polygon
+    if polygon is None and not has_lost_choices(config.output):
         return config
     try:
         matches = store.open_velocity(as_path(config.output) / MATCHES, partial=True)
@@ -96,13 +104,23 @@ def restore_outlines(config: RunConfig) -> RunConfig:
         inventory = None
     if inventory:
         return name_ice(config, inventory)
-    if choices.polygon.is_ice:
-        return name_ice(config, _name_area(config))
-    return name_ice(config, None)
+    area = _name_area(config)
+    if polygon is not None:
+        return name_ice(config, area if polygon.is_ice else None)
+    if area is None or config.stable.rock is not None:
+        return config
+    ice = provenance.read(matches).get("ice")  # only `Multipass` records it
+    if ice is None:
+        rule = "is lost, and said whether the area is the outline of the ice"
+        fix = "put it back, repeat the run or the update with its images, or set stable.ice"
+        raise StoreError(str(as_path(config.output) / CHOICES), rule=rule, fix=fix)
+    return name_ice(config, None if ice == AUTO else area)
 
 
 def withdraw_outlines(config: RunConfig) -> RunConfig:
     """Return the config with `stable.ice` cleared if the run would assume those outlines; undoes `restore_outlines`."""
+    if has_lost_choices(config.output):
+        return config
     without_ice = name_ice(config, None)
     is_assumed = config.stable.ice and restore_outlines(without_ice).stable.ice == config.stable.ice
     return without_ice if is_assumed else config

@@ -10,7 +10,6 @@ from ...core._storage.paths import AnyPath, as_path, delete_file
 from ...core._velocity.corrections import CORRECTIONS
 from ...errors import ParameterError
 from ...store._lost import has_expired
-from ...store._restore import recover
 from ..config import ANALYSES, AREAS, FILTERED, MAP, MATCHES, SERIES, STABLE, VELOCITY, RunConfig
 from .changed_settings import read_saved_config
 from .exports import list_exports
@@ -21,12 +20,6 @@ SERIES_NEXT = "series.next.zarr"
 """The temporary store that an interrupted update of an earlier release may have left."""
 _RESULTS = (STABLE, "report.html", "map.png", "pairs.csv", "methods.txt", "methods.tex", "references.bib", "run.json")
 """The files that every run writes, in order of deletion. `run.json` is last, because it tells which others exist."""
-
-
-def recover_stores(output: str) -> None:
-    """Finish the swaps that a killed run has begun, and restore coordinates that have expired."""
-    for name in (MATCHES, VELOCITY, MAP, SERIES):
-        recover(storage_of(as_path(output) / name))
 
 
 def clear_results(config: RunConfig) -> None:
