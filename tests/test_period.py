@@ -93,7 +93,7 @@ def test_tables_lines_and_medians_end_with_the_year(years, tmp_path):
     assert og.structure.classify_motion(years[0])["v"].compute().median() == pytest.approx(40, abs=4)
     copy = og.open_velocity(og.export.to_netcdf(years[0], tmp_path / "pairs.nc"))
     assert copy.sizes["mid_date"] == years[0].sizes["mid_date"]
-    assert og.mosaic(copy, "weighted")["v"].median() == pytest.approx(40, abs=4)
+    assert og.mosaic(copy, "weighted")["v"].compute().median() == pytest.approx(40, abs=4)
 
 
 @pytest.mark.slow
