@@ -1,7 +1,7 @@
 """The error from long pairs that matched standing relief in place of the moving ice, and yet were classed as good.
 
 `classes` finds stuck pairs only where the ice is known to move farther than the noise. On slower ice two kinds of
-evidence remain: long pairs that contradict each other, and short pairs that do not confirm them.
+evidence remain: long pairs that contradict each other, and short pairs that are faster than they are.
 """
 
 import math
@@ -87,7 +87,8 @@ def weigh_hidden_flow(
     pixel : float
         The side of a pixel of the images [m].
     """
-    squared_difference = np.nan_to_num(np.abs(short_flow - flow) ** 2)
+    # Sticking only lowers a speed, so short pairs that are slower than the map are no sign of it.
+    squared_difference = np.nan_to_num(np.maximum(np.abs(short_flow) - np.abs(flow), 0) ** 2)
     noise_variance = np.nan_to_num(short_variance, nan=_UNKNOWN_VARIANCE)
 
     # The difference is either noise, or noise plus a hidden flow; both are normal.

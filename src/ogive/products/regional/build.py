@@ -40,7 +40,7 @@ from .ownership import UnitArea, find_owners
 
 Mask = NDArray[np.bool_]
 
-_METHOD = 9
+_METHOD = 10
 """The version of the estimates. It is raised with every change of them, so that an update computes all blocks again."""
 _LARGE_RADIUS_M = 20_000.0
 """An outline with a larger radius, such as an ice sheet, is projected once, and not for each of its blocks."""
