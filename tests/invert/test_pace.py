@@ -244,9 +244,9 @@ def test_the_mean_of_a_whole_glacier_gains_from_its_pace_and_that_of_a_part_less
     whole, half = (average(paced, p)["v_error"] / average(plain, p)["v_error"] for p in (BOX, HALVES[0]))
     assert float(whole.median()) < 0.5 < float(half.median()) < 0.9
     assert (abs(average(paced)["v"] - 120) < 1.96 * average(paced)["v_error"]).all()
-    # A year's error is mostly a lasting one, which the pace does not see.
-    years = [average(series, every="YS")["v_error"] for series in (paced, plain)]
-    np.testing.assert_allclose(*years, rtol=0.15)
+    years, plain_years = (average(series, every="YS") for series in (paced, plain))
+    assert (years["v_error"] < 0.8 * plain_years["v_error"]).all()
+    assert (abs(years["v"] - 120) < 1.96 * years["v_error"]).all()
 
 
 @pytest.mark.slow

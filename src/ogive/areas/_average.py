@@ -12,7 +12,7 @@ from ..core._velocity.error_parts import drift_fraction
 from ..invert._map_dataset import pool_correlation
 from ._footprint import Footprint
 from ._gaps import Pattern, fill_variance, fit_pace, fit_pattern, misfit, unseen_of
-from ._pace import keep_long_errors, read_pace_gain
+from ._pace import read_pace_gain
 from ._periods import Average, Errors, Period, change_errors, estimate_season_bias, match_months, mean_errors
 from ._source import AreaInput, Vectors
 from ._speed import Squares, widening, without_noise
@@ -180,7 +180,7 @@ class Place:
             gain = read_pace_gain(self._source.times, self._block[:, at[:, None], self._seen], at, weights)
             variance = gain.blend(unpaced, noise)
             season = average.season * np.sqrt(1 - gain.cover)
-            persistence = keep_long_errors(persistence, unpaced, variance)
+            persistence = gain.blend_years(persistence, unpaced, variance)
             (values, local) = self._fill_gaps(vectors, part)
             filling = np.zeros(variance.shape)
             precision = cover / np.maximum((noise**2 + image**2).sum(axis=0), 1e-12)

@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 
 from ..core._velocity.error_parts import Sharing, find_parts, read_parts
 from ..core._velocity.map_variables import OUTLINE
+from ..invert._calendar import JULIAN_YEAR
 from ..invert._pace.outputs import SHARE
 from ._source import Times
 
@@ -27,11 +28,25 @@ class PaceGain(NamedTuple):
     """(T,): 1 sigma [meter/year]."""
     cover: Float
     """(T,): the share of their outlines' flow that the cells of the place hold."""
+    year_ratio: float = 1.0
+    """The error of the pace in a year, over that in a window; the largest of the place's outlines."""
 
     def blend(self, variance: Float, noise: Float) -> Float:
         """Return the variance (2, T) of the place's mean, from that without a pace and the mean noise of its cells."""
         of_part = np.maximum(variance, np.minimum(self.error, noise) ** 2)
         return np.asarray((1 - self.cover) * of_part + self.cover * self.error**2)
+
+    def blend_years(self, persistence: Float, unpaced: Float, variance: Float) -> Float:
+        """Return the `PERIODS` (4, T) of the place, where `blend` has turned the variance `unpaced` into `variance`.
+
+        A year has the error of the pace as far as the place covers its outlines. The rest keeps that of the cells.
+        """
+        quarter, year, *correlations = persistence
+        factor = np.sqrt(np.maximum(unpaced.sum(0) / np.maximum(variance.sum(0), 1e-300), 1))
+        of_cells = np.maximum(np.minimum(year * factor, 1), year)
+        quarter = np.where(of_cells > year, np.maximum(quarter, of_cells), quarter)
+        of_pace = np.minimum(self.year_ratio, of_cells)
+        return np.stack([quarter, np.sqrt((1 - self.cover) * of_cells**2 + self.cover * of_pace**2), *correlations])
 
 
 def read_pace_gain(times: Times, block: NDArray[Any], at: NDArray[np.int64], weights: Float) -> PaceGain:
@@ -51,12 +66,7 @@ def read_pace_gain(times: Times, block: NDArray[Any], at: NDArray[np.int64], wei
     for number in np.unique(numbers):
         is_inside = numbers == number
         cover += np.minimum(shares[:, is_inside].sum(1, dtype=np.float64), 1) * weights[is_inside].sum()
-    return PaceGain(error, np.minimum(cover, 1) * (np.diff(times.spans[at])[:, 0] <= _MAX_DAYS))
-
-
-def keep_long_errors(persistence: Float, before: Float, after: Float) -> Float:
-    """Return the `PERIODS` (4, T) that leave a year its error, where the variance (2, T) of its windows has fallen."""
-    factor = np.sqrt(np.maximum(before.sum(0) / np.maximum(after.sum(0), 1e-300), 1))
-    quarter, year, *correlations = persistence
-    raised = np.maximum(np.minimum(year * factor, 1), year)
-    return np.stack([np.where(raised > year, np.maximum(quarter, raised), quarter), raised, *correlations])
+    days = np.diff(times.spans[at])[:, 0]
+    paces = [pace for number, pace in enumerate(times.paces, 1) if number in numbers]
+    ratios = [pace.compare_errors(JULIAN_YEAR, float(np.median(days))) for pace in paces]
+    return PaceGain(error, np.minimum(cover, 1) * (days <= _MAX_DAYS), max(ratios, default=1.0))

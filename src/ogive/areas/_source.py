@@ -37,6 +37,7 @@ from ..core._velocity.vector_errors import registration_error, total_error
 from ..errors import ParameterError
 from ..invert._calendar import MONTH_DAYS
 from ..invert._mean_fit.passes import RIM
+from ..invert._pace.curve import Pace, read_paces
 from ..invert._pace.outputs import SHARE
 from ..invert._pairs import to_epoch_days
 from ..invert._series_fit.results import PERIODS
@@ -109,6 +110,8 @@ class Times:
     baselines : Baselines or None
     current : bool
         Whether the dataset states all figures of the error model.
+    paces : tuple of Pace
+        The relative speeds of a series' outlines.
     """
 
     kind: str
@@ -118,6 +121,7 @@ class Times:
     since: Float
     baselines: Baselines | None
     current: bool
+    paces: tuple[Pace, ...] = ()
 
     @property
     def states_common_error(self) -> bool:
@@ -338,7 +342,8 @@ def source_of(dataset: xr.Dataset, *, by_cell: bool = False, quiet: bool = False
     cell = (abs(geobox.affine.e) * unit, abs(geobox.affine.a) * unit)
     assumed = assume_correlation(scales_of(dataset), cell[1])
     correlation = correlation or assumed
-    times = Times(kind, tuple(layers), spans, registration, since, baselines_of(dataset), current)
+    paces = read_paces(dataset.attrs) if kind == "series" else ()
+    times = Times(kind, tuple(layers), spans, registration, since, baselines_of(dataset), current, paces)
     arrays = [_order_axes(layer.variable, time) for layer in layers.values()]
     return AreaInput(arrays, times, geobox, correlation, min(assumed.chip, correlation.chip), cell, note)
 

@@ -8,9 +8,9 @@ from numpy.typing import ArrayLike, NDArray
 from scipy import ndimage
 
 from ...core.grid import YEAR_DAYS
-from .._calendar import JULIAN_YEAR, JUNE_SOLSTICE_DAY, MONTH_DAYS, OMEGA, QUARTER_DAYS
+from .._calendar import JULIAN_YEAR, MONTH_DAYS, OMEGA, QUARTER_DAYS
 from .._observations import Observations, Screening
-from .._pace.curve import OtherYear, Pace, follow_sun, list_edges
+from .._pace.curve import SHADING_WAVE, OtherYear, Pace, follow_sun, list_edges
 from .._priors import MAP_SHORT_YEARS
 from .._series_fit.block import X, fit_block
 from .._series_fit.model import ENOUGH, Windows
@@ -31,8 +31,6 @@ _MIN_SHORT_SPEEDS = 3
 """Fewer short pairs, or steps of their series, may all be slow by chance."""
 _MAX_SHADING_PX = 0.15
 """A yearly wave of the position in phase with the sun may be shading, and no motion, up to this amplitude."""
-_SHADING_WAVE = np.array([np.sin(OMEGA * JUNE_SOLSTICE_DAY), -np.cos(OMEGA * JUNE_SOLSTICE_DAY)])
-"""The cosine and sine coefficients of the velocity of a yearly wave whose position is in phase with the sun."""
 _MIN_PAIR_ERROR_PX = 0.02
 """The error of a pair's displacement that no averaging over cells removes [px]."""
 _MIN_PAIR_FRACTION = 0.01
@@ -200,7 +198,7 @@ def _fit_series(pooled: Pooled, fields: Mapping[str, Any], edges: Float) -> _Ser
         means=means,
         level=speed[-1],
         level_error=error[-1],
-        shading=min(abs(wave @ _SHADING_WAVE) / OMEGA, _MAX_SHADING_PX * cell.pixel),
+        shading=min(abs(wave @ SHADING_WAVE) / OMEGA, _MAX_SHADING_PX * cell.pixel),
         wave=wave,
         wave_covariance=np.array(covariance),
         kappa=fits.summary["kappa"][0],
@@ -257,7 +255,7 @@ def _measure_contrast(series: _Series) -> float:
     months = series.means[MONTH_DAYS]
     if not months.is_seen.any():
         return 0.0
-    shading = series.shading * OMEGA * _SHADING_WAVE
+    shading = series.shading * OMEGA * SHADING_WAVE
     covariance = series.wave_covariance + np.outer(shading, shading)
     contrast = float(np.sqrt(series.wave @ np.linalg.solve(covariance, series.wave)))
     usual = np.average(months.speed[months.is_seen], weights=months.error[months.is_seen] ** -2)

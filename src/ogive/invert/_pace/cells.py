@@ -6,8 +6,9 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from ...core._velocity.error_parts import drift_fraction
 from ...core.grid import YEAR_DAYS
-from .._calendar import JULIAN_YEAR, MONTH_DAYS, OMEGA, QUARTER_DAYS
+from .._calendar import JULIAN_YEAR, QUARTER_DAYS
 from .._observations import Real
 from .._series_fit.block import Fits
 from .curve import Pace
@@ -87,7 +88,11 @@ class PacedCells(NamedTuple):
                 fits.level_variance[cells] = np.maximum(fits.level_variance[cells], missed_variance)
 
             cell_variance = fits.variance[cells].astype(np.float64)
-            added_variance = _count_once(pace_variances[cells, None], cell_variance, pace.trust)
+            # Cell and pace allow for the same shading.
+            drift = np.nan_to_num(fits.summary["v_drift_error"][cells, None]) * drift_fraction(np.diff(spans).T)
+            shared_variance = pace.trust * np.minimum((size * pace.measure_shading(*spans.T)) ** 2, drift**2)
+            pace_variance = pace_variances[cells] - shared_variance
+            added_variance = _count_once(pace_variance[:, None], cell_variance, pace.trust)
             # The cell's own fit takes up a wrong gain, as far as it resolves the window.
             flow = self.flow[cells, None, None]
             gain_variance = (self.gain_error[cells, None, None] * excess) ** 2 * (flow.real**2 + flow.imag**2)
@@ -114,10 +119,9 @@ def _blend_ratios(periods: NDArray[np.void], pace_share: Float, pace: Pace, wind
 
     `pace_share` is the fraction of the windows' variance that the pace causes.
     """
-    lengths = np.maximum([QUARTER_DAYS, JULIAN_YEAR], window_days)
-    pace_ratios = pace.scale_error(lengths) / pace.scale_error(max(window_days, MONTH_DAYS))
     blended = periods.copy()
-    for name, pace_ratio in zip(("quarter_error_ratio", "year_error_ratio"), pace_ratios, strict=True):
+    for name, days in (("quarter_error_ratio", QUARTER_DAYS), ("year_error_ratio", JULIAN_YEAR)):
+        pace_ratio = pace.compare_errors(days, window_days)
         blended[name] = np.sqrt((1 - pace_share) * periods[name] ** 2 + pace_share * pace_ratio**2)
     return blended
 
@@ -127,12 +131,18 @@ def _add_wave(season: NDArray[np.void], components: Float, size: Float, pace: Pa
 
     `components` (cells, 2) is the velocity that a change of 100 % adds [m/day], and `size` (cells, 1) its length.
     """
-    cosine, sine, error = pace.wave
-    untrusted = (1 - pace.trust) ** 2 * (cosine**2 + sine**2)
-    relative_variance = error**2 + (untrusted + (pace.shading * OMEGA) ** 2) / 2
+    cosine, sine, _ = pace.wave
     total = season.copy()
     total["cosine"] += pace.trust * components * cosine
     total["sine"] += pace.trust * components * sine
-    for name in ("cosine_variance", "sine_variance"):
-        total[name] += _count_once(relative_variance * size**2, season[name], pace.trust)
+
+    # Cell and pace have seen the same pairs and the same shading, so the larger variance counts in each phase.
+    own = np.stack([season[name] for name in ("cosine_variance", "covariance", "covariance", "sine_variance")], -1)
+    own = own.reshape(*season.shape, 2, 2)
+    of_pace = size[..., None, None] ** 2 * pace.measure_wave_covariance()
+    excess, phases = np.linalg.eigh(np.nan_to_num(of_pace - own))
+    added = (phases * np.maximum(excess, 0)[..., None, :]) @ phases.swapaxes(-1, -2)
+    total["cosine_variance"] += added[..., 0, 0]
+    total["covariance"] += added[..., 0, 1]
+    total["sine_variance"] += added[..., 1, 1]
     return total

@@ -15,6 +15,8 @@ Float = NDArray[np.float64]
 
 STEP_DAYS = 10.0
 """The time step of a pace [day]. Steps begin at multiples of it, as the knots of a series do."""
+SHADING_WAVE = np.array([np.sin(OMEGA * JUNE_SOLSTICE_DAY), -np.cos(OMEGA * JUNE_SOLSTICE_DAY)])
+"""The cosine and sine coefficients of the velocity of a yearly wave whose position is in phase with the sun."""
 _LEAK_FRACTION = 0.4
 """1 sigma of the speed in the gap around New Year, as a fraction of another year's change spread evenly over that gap.
 A change that is gradual then lies at about one sigma, and one that fills the whole gap at 2.5."""
@@ -143,11 +145,33 @@ class Pace:
         """Return the 1-sigma error of `measure_change`: noise, the untrusted share of the change, and shading."""
         noise = self._average(self.errors, start, end) * self.scale_error(end - start)
         unused = (1 - self.trust) * self.measure_excess(start, end)
-        return np.asarray(np.sqrt(noise**2 + unused**2 + (self.shading * follow_sun(start, end)) ** 2))
+        return np.asarray(np.sqrt(noise**2 + unused**2 + self.measure_shading(start, end) ** 2))
+
+    def measure_shading(self, start: Float, end: Float) -> Float:
+        """Return the signed part of `measure_error` from the yearly wave that may be shading."""
+        return self.shading * follow_sun(start, end)
+
+    def measure_wave_covariance(self) -> Float:
+        """Return the covariance (2, 2) of the yearly wave, from noise and from what may be shading."""
+        *_, error = self.wave
+        shading = self.shading * OMEGA * SHADING_WAVE
+        return np.asarray(error**2 * np.eye(2) + np.outer(shading, shading))
 
     def scale_error(self, days: Any) -> Any:
-        """Return the ratio of the error of a mean over `days` to the error of a monthly mean."""
+        """Return the ratio of the noise of a mean over `days` to that of a monthly mean."""
         return np.maximum(days / MONTH_DAYS, 1) ** -self.decay
+
+    def compare_errors(self, days: float, window_days: float) -> float:
+        """Return the typical error of a mean over `days`, divided by that of a window.
+
+        Noise falls with the length of a mean. Shading lasts for a season, and cancels in a year.
+        """
+        days = max(days, window_days)
+        starts = self.edges[:-1]
+        total = np.mean(self.measure_error(starts, starts + window_days) ** 2)
+        of_window, of_mean = (np.mean(self.measure_shading(starts, starts + n) ** 2) for n in (window_days, days))
+        rest = (total - of_window) * (self.scale_error(days) / self.scale_error(window_days)) ** 2
+        return float(np.sqrt(min((rest + of_mean) / max(total, 1e-30), 1)))
 
     def _average(self, values: Any, start: Float, end: Float) -> Float:
         """Average a step function over time intervals. Outside the period, its first and last values are extended."""
