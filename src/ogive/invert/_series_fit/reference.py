@@ -177,8 +177,9 @@ def measure_timing_errors(times: Float, distances: Float, spans: Float) -> Float
         with np.errstate(invalid="ignore"):
             speeds = np.diff(np.interp(edges, times, distances)) / np.diff(edges)
         before, during, after = np.nan_to_num(speeds, nan=speeds[1])
-        step = np.median([during - before, after - during, 0])
         peak = max(during - max(before, after), 0)
-        speed_error = UNIFORM_SIGMA * (step + 2 * peak)
-        position_errors += speed_error * np.maximum(np.minimum(spans - start, end - spans), 0)
+        is_step = (during - before) * (after - during) > 0
+        early, late = (during - before, after - during) if is_step else (2 * peak, 2 * peak)
+        largest = np.minimum(abs(early) * (spans - start), abs(late) * (end - spans))
+        position_errors += UNIFORM_SIGMA * np.sign(early) * np.maximum(largest, 0)
     return np.asarray(np.diff(position_errors) / np.diff(spans))[:, 0]

@@ -2,7 +2,7 @@
 
 Pairs tell how far the ice moved during a winter, but not how much of that came before New Year. The fit spreads a
 change smoothly over the gap. If the change was sudden, one half of the gap reads too fast and the other too slow. So
-the error of the position is 0 at both images, and largest halfway between them.
+the error of the position is 0 at both images, and largest where the change would have to lie if it was sudden.
 
 The error of a window has a sign, so that its mean over any windows and cells is the error of their mean. It cancels in
 a period that holds the whole gap, and in a year between two like winters. It adds up in the year of a surge.
@@ -41,18 +41,18 @@ def measure_timing_errors(image_times: Float, distances: Float, spans: Float, er
         for gap in range(n_images - 1):
             if times[gap + 1] - times[gap] <= LONG_GAP_DAYS:
                 continue
-            speed_error = _estimate_speed_error(times[:n_images], path[:n_images], gap)
+            early, late = _estimate_speed_errors(times[:n_images], path[:n_images], gap)
             for span in range(spans.shape[0]):
                 start = spans[span, 0]
                 end = spans[span, 1]
-                start_depth = max(min(start - times[gap], times[gap + 1] - start), 0.0)
-                end_depth = max(min(end - times[gap], times[gap + 1] - end), 0.0)
-                errors[cell, span] += speed_error * (end_depth - start_depth) / (end - start)
+                at_start = max(min(abs(early) * (start - times[gap]), late * (times[gap + 1] - start)), 0.0)
+                at_end = max(min(abs(early) * (end - times[gap]), late * (times[gap + 1] - end)), 0.0)
+                errors[cell, span] += math.copysign(1.0, early) * (at_end - at_start) / (end - start)
 
 
 @njit(**JIT)
-def _estimate_speed_error(times: Float, path: Float, gap: int) -> float:
-    """Return the signed error of the speed in the first half of the gap that follows image number `gap`."""
+def _estimate_speed_errors(times: Float, path: Float, gap: int) -> tuple[float, float]:
+    """Return the signed error of the speed early in the gap after image number `gap`, and its size late in that gap."""
     start = times[gap]
     end = times[gap + 1]
     during = (path[gap + 1] - path[gap]) / (end - start)
@@ -67,14 +67,14 @@ def _estimate_speed_error(times: Float, path: Float, gap: int) -> float:
 
     first_rise: float = during - before
     second_rise: float = after - during
-    smaller = min(abs(first_rise), abs(second_rise))
     if first_rise * second_rise > 0:
-        # A step: each half lies between the mean of the gap and the speed beside it.
-        return UNIFORM_SIGMA * math.copysign(smaller, first_rise)
+        # A step: each part lies between the mean of the gap and the speed beside it.
+        return UNIFORM_SIGMA * first_rise, UNIFORM_SIGMA * abs(second_rise)
     if first_rise > 0:
         # A peak: each half has from none to twice the mean excess.
-        return UNIFORM_SIGMA * 2 * smaller
-    return 0.0  # a slow winter, which the yearly cycle of the fit describes
+        error = UNIFORM_SIGMA * 2 * min(first_rise, abs(second_rise))
+        return error, error
+    return 0.0, 0.0  # a slow winter, which the yearly cycle of the fit describes
 
 
 @njit(**JIT)
