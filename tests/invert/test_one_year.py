@@ -57,6 +57,12 @@ def test_changes_that_do_not_come_at_new_year(speed_on, max_error):
 
 
 @pytest.mark.slow
+def test_a_fast_year_between_slow_ones_allows_for_the_shading_of_its_summer():
+    mean = og.mean_map(make_year((30, 80, 20), shading=4.0).pairs)
+    assert (abs(mean["v"] - 80) < 1.96 * mean["v_error"]).mean() > 0.9
+
+
+@pytest.mark.slow
 def test_a_surge_that_ended_in_the_autumn_before_does_not_slow_the_year():
     glacier = keep_year(make_changing(SUMMERS, lambda day: np.where(day < 320, 200, 15)), 2020)
     assert og.mean_map(glacier.pairs)["v"].median() == pytest.approx(15, abs=1)

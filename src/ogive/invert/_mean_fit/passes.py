@@ -80,6 +80,8 @@ class PeriodErrors(NamedTuple):
     """From a change to another year's speed that may have come within the period, as a fraction of the speed."""
     missed: float = 0.0
     """From a change that offsets have hidden, as a fraction of the speed."""
+    shading: float = 0.0
+    """From shading or melt in the period, which the steps to other years have taken for flow [meter/year]."""
 
 
 class Ground(NamedTuple):
@@ -217,15 +219,17 @@ def estimate_map(fit_map: FitMap, ground: Ground) -> Variables:
 
 def _add_period_errors(variables: Variables, gain: Float, outline: Indices, ground: Ground) -> Variables:
     """Return the errors of a map with its `PeriodErrors`."""
-    offsets, leak, missed = np.array([PeriodErrors(), *ground.period_errors]).T[:, outline]
+    offsets, leak, missed, shading = np.array([PeriodErrors(), *ground.period_errors]).T[:, outline]
     # Changes of speed lie mostly along the flow. The components are scaled so that `v_error` gets all of a change.
     heading = np.arctan2(variables["vy"], variables["vx"])
     shares = np.abs([np.cos(heading), np.sin(heading)])
-    paced_speed = gain * variables["v"] * np.maximum(shares / np.hypot(*shares**2), ACROSS_FRACTION)
+    along = np.maximum(shares / np.hypot(*shares**2), ACROSS_FRACTION)
+    paced_speed = gain * variables["v"] * along
     # The common error allows for an unseen winter too, so only the larger of the two counts.
     common = np.stack([variables["vx_common_error"], variables["vy_common_error"]])
     leak_variance = np.maximum((leak * paced_speed) ** 2 - common**2, 0)
-    return widen_errors(variables, np.sqrt(leak_variance + offsets**2 + (missed * paced_speed) ** 2))
+    variance = leak_variance + offsets**2 + (missed * paced_speed) ** 2 + (shading * along) ** 2
+    return widen_errors(variables, np.sqrt(variance))
 
 
 def _correct_paths(pooled: Pooled, has_value: Mask, ground: Ground) -> Pooled:

@@ -14,8 +14,8 @@ from .._calendar import MONTH_DAYS
 from .._pace.curve import Pace
 from .._series_fit.timing import measure_timing_errors
 from .blocks import CellFitter
-from .model import MIN_PACE, Float, Mask
-from .pairs import describe_pairs
+from .model import MIN_PACE, SUN_PX, Float, Mask
+from .pairs import Pairs, describe_pairs
 from .passes import PeriodErrors
 
 MIN_OWN_MONTHS = 6
@@ -64,13 +64,32 @@ def restrict_to_period(
     changes = np.array([np.zeros(len(t1)), *(pace.measure_change(t1, t2) for pace in scaled)])
     pairs = pairs._replace(sun=old.sun, gained=changes * old.years).assign_patterns(old.patterns)
     outside_fractions = np.array([1.0, *(_measure_other_years(pace, period, t1.min(), t2.max()) for pace in scaled)])
+    own_shading = _measure_own_shading(pairs, fitter.pixel)
     errors = []
     for pace, scaled_pace in zip(paces, scaled, strict=True):
         offset_error = pace.offset_speed * abs(float(pace.measure_excess(*period)))
         leak = np.linalg.norm([year.measure_leak(*period) for year in scaled_pace.other_years])
         missed = np.linalg.norm([year.missed for year in scaled_pace.other_years])
-        errors.append(PeriodErrors(offset_error, float(leak), float(missed)))
+        shading = _measure_fitted_share(pace) * own_shading
+        errors.append(PeriodErrors(offset_error, float(leak), float(missed), shading))
     return PeriodFit(replace(fitter, pairs=pairs, outside_fractions=outside_fractions), scaled, tuple(errors))
+
+
+def _measure_own_shading(pairs: Pairs, pixel: float) -> float:
+    """Return 1 sigma of the false speed that shading or melt gives to the pairs within the period [meter/year]."""
+    years = np.where(pairs.before + pairs.after == 0, pairs.years, 0)
+    if not years.any():
+        return 0.0
+    return float(SUN_PX * pixel * abs(years @ pairs.sun) / (years @ years))
+
+
+def _measure_fitted_share(pace: Pace) -> float:
+    """Return how far the steps of a pace make all borrowed pairs agree with the own ones, from 0 to 1.
+
+    That far, the annual pairs no longer cancel the false motion of the own season.
+    """
+    shares = [year.change**2 / (year.change**2 + year.error**2) if year.change else 0.0 for year in pace.other_years]
+    return min(shares, default=0.0)
 
 
 def _scale_pace(pace: Pace, period: Float, image_times: Float) -> Pace:
