@@ -132,6 +132,17 @@ def test_north_arrow_points_to_the_pole_from_the_emptiest_corner() -> None:
     assert style.emptiest_corner(np.ones((3, 3), bool)) == (0, 0)
 
 
+@pytest.mark.slow
+def test_the_scale_bar_lies_where_the_least_ice_moves() -> None:
+    speed = np.full((40, 60), 80.0)
+    speed[:10, 40:] = 2.0
+    speed[-10:, :8] = np.nan
+    ax = view.speed_map(single(speed, 0 * speed)).axes[0]
+    bar = next(patch for patch in ax.patches if patch.get_gid() == "scale_bar_0")
+    assert bar.get_x() > np.mean(ax.get_xlim())
+    assert bar.get_y() > np.mean(ax.get_ylim())
+
+
 def test_first_reason_is_the_lowest_invalid_bit() -> None:
     flag = np.array([flags.OUTLIER | flags.NO_DATA, flags.FEW_NEIGHBOURS, flags.NOT_COMPUTED], np.uint16)
     assert flags.first_reason(flag).tolist() == [flags.NO_DATA, 0, flags.NOT_COMPUTED]

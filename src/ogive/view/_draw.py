@@ -83,7 +83,7 @@ def value_figure(
         if arrows.x.size:
             entry = draw_arrows(ax, arrows, abs(geobox.resolution.x))
             entries += [] if setting.for_print else [entry]
-    finish_map(panel, geobox, title, entries, np.isfinite(np.asarray(image.get_array())), setting)
+    finish_map(panel, geobox, title, entries, weigh_cells(values, setting), setting)
     return panel.figure
 
 
@@ -190,17 +190,23 @@ def draw_ground(ax: Axes, valid: NDArray[np.bool_], is_bare: NDArray[np.bool_], 
     return [entry] if gaps.any() else []
 
 
+def weigh_cells(values: NDArray[Any], setting: Setting) -> NDArray[Any]:
+    """Return how much each cell is worth seeing: nothing off the ice, and on it the size of its value."""
+    sizes = np.where(np.isfinite(values), np.abs(values), 0)
+    return sizes if setting.ice is None else sizes * setting.ice
+
+
 def finish_map(
     panel: Panels,
     geobox: GeoBox,
     title: str,
     entries: list[Any],
-    valid: NDArray[np.bool_],
+    weights: NDArray[Any],
     setting: Setting,
     *,
     outline_colour: str = style.OUTLINE,
 ) -> None:
-    """Draw outlines, title, legend, axes, scale bar and north arrow."""
+    """Draw outlines, title, legend and axes; and scale bar and north arrow where they hide least of the `weights`."""
     (ax,) = panel.axes
     if setting.not_asked_share >= not_asked.MIN_SHARE and not setting.for_print:
         entries = [*entries, _explain_not_asked(setting)]
@@ -208,7 +214,7 @@ def finish_map(
         entry = draw_outlines(ax, geobox, setting.outlines, outline_colour)
         entries = entries if setting.for_print else [*entries, entry]
     ax.set_title(title, fontsize=10)
-    style.decorate(ax, setting.frame, valid[setting.window], is_panel=setting.ax is not None)
+    style.decorate(ax, setting.frame, weights[setting.window], is_panel=setting.ax is not None)
     panel.add_legend(entries=entries)
 
 

@@ -14,7 +14,7 @@ from ..core._velocity.median_map import map_at, time_dimension
 from ..errors import ParameterError
 from . import style
 from ._colours import choose_colours
-from ._draw import colour_bar, draw_values, finish_map
+from ._draw import colour_bar, draw_values, finish_map, weigh_cells
 from ._mosaic import find_remarks, fit_to_page
 from ._panels import Panels
 from ._setting import read_setting
@@ -106,7 +106,7 @@ def speed_animation(
                 image, entries = draw_values(ax, speed, colours, setting, errors=error, remarks=remarks, doubts={})
                 colour_bar(figure, ax, image, label, speeds * unit.factor)
                 title = name_place(title_text(velocity, k), opened)
-                finish_map(panel, setting.geobox, title, entries, np.isfinite(speeds[0]), setting)
+                finish_map(panel, setting.geobox, title, entries, weigh_cells(speeds[0], setting), setting)
                 if k == order[0]:
                     _fix_layout(figure)
                 writer.grab_frame()

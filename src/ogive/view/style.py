@@ -254,15 +254,15 @@ def north_direction(geobox: GeoBox) -> tuple[float, float]:
     return (x2 - x) / norm, (y2 - y) / norm
 
 
-def emptiest_corner(valid: NDArray[np.bool_]) -> tuple[int, int]:
+def emptiest_corner(valid: NDArray[Any]) -> tuple[int, int]:
     """Return the corner with the fewest valid pixels, where a scale bar hides least.
 
     The corner is (0 left | 1 right, 0 bottom | 1 top).
 
     Parameters
     ----------
-    valid : bool array (y, x)
-        First row = north.
+    valid : array (y, x)
+        True in the valid pixels, or their weights. First row = north.
 
     Examples
     --------
@@ -399,7 +399,7 @@ def extent(geobox: GeoBox) -> tuple[float, float, float, float]:
     return box.left, box.right, box.bottom, box.top
 
 
-def decorate(ax: Axes, geobox: GeoBox, valid: NDArray[np.bool_] | None, *, is_panel: bool = False) -> None:
+def decorate(ax: Axes, geobox: GeoBox, valid: NDArray[Any] | None, *, is_panel: bool = False) -> None:
     """Draw kilometre ticks, named coordinate system; with `valid`, scale bar and north arrow where least of it is.
 
     Maps in feet get ticks in thousands of them, grids in degrees ticks in degrees and no scale bar. Pictures without
