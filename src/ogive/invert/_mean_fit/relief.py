@@ -88,7 +88,7 @@ def weigh_hidden_flow(
         The side of a pixel of the images [m].
     """
     # Sticking only lowers a speed, so short pairs that are slower than the map are no sign of it.
-    squared_difference = np.nan_to_num(np.maximum(np.abs(short_flow) - np.abs(flow), 0) ** 2)
+    squared_difference = np.where(np.abs(short_flow) > np.abs(flow), np.abs(short_flow - flow) ** 2, 0.0)
     noise_variance = np.nan_to_num(short_variance, nan=_UNKNOWN_VARIANCE)
 
     # The difference is either noise, or noise plus a hidden flow; both are normal.
