@@ -275,6 +275,7 @@ def walk(number, steps):
 
 
 @pytest.mark.slow
+@pytest.mark.guard
 def test_undisturbed_runs_measure_their_years():
     assert life.read_speed(read_expected((Settings(),), "map.zarr")) == pytest.approx(40, abs=3)
     assert life.read_speed(read_expected((Settings(), Settings(TWO_YEARS)), "map.zarr")) == pytest.approx(80, abs=10)
