@@ -102,7 +102,7 @@ data-check: $(VENV)/.small  ## fail if a set that `make data` makes is missing; 
 ##@ Tests before a release, and on other systems
 .PHONY: chaos versions windows gpu
 
-chaos: compiled torch  ## run the endurance tests, and inject every kind of fault by the hundred; takes about three hours
+chaos: compiled torch  ## run the endurance tests, and inject every kind of fault by the hundred; takes about three and a half hours
 	$(pytest) -m chaos
 	$(if $(filter 1/%,$(PART)),NUMBA_NUM_THREADS=1 $(BIN)/python -m ogive.testing.chaos)
 
@@ -206,6 +206,7 @@ bench-errors: $(VENV)/.installed  ## check the 95 % intervals of vectors, series
 	$(BIN)/python -m benchmarks.intervals.curved_flow
 	$(BIN)/python -m benchmarks.intervals.series_errors
 	$(BIN)/python -m benchmarks.intervals.end_windows
+	$(BIN)/python -m benchmarks.intervals.shares
 
 bench-pairs: $(VENV)/.installed  ## score the default chain on real pairs, beside autoRIFT if AUTORIFT_PYTHON names its Python
 	NUMBA_NUM_THREADS=1 OPENBLAS_NUM_THREADS=1 $(BIN)/python -m benchmarks.matching.real_pairs $(if $(PICTURE),--picture $(PICTURE)) $(if $(SPEED),--speed)

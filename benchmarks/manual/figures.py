@@ -26,6 +26,7 @@ from benchmarks.manual.figures_pages import PAGES, FiguresError, list_blocks, ma
 from benchmarks.manual.figures_readme import measure_kinds
 from benchmarks.maps.winter import SETS
 from benchmarks.matching.real_pairs_methods import AutoRift
+from benchmarks.series.real_noise import CUBE as TIBET
 from benchmarks.series.withheld_sensors import ALASKA
 from support import DATA
 
@@ -57,6 +58,7 @@ PARTS = {
     "winter": Part(parts.measure_winter, ("winter",), tuple(SETS.values())),
     "kinds": Part(measure_kinds, ("readme-kinds",), (*_STAKES, *_OUTLETS, *SETS.values()), needs_autorift=True),
     "gnss": Part(parts.measure_gnss, ("gnss",), ("truth/kaskawulsh_gnss",)),
+    "sharpness": Part(parts.measure_sharpness, ("sharpness", "found"), (TIBET,)),
     "ticoi": Part(parts.measure_ticoi, ("ticoi",), ("timeseries", ALASKA)),
     "outlines": Part(measure_outlines, ("outlines", "spectra"), ("truth/ice_huascaran", "truth/ice_points")),
     "errors": Part(parts.measure_errors, ("errors",), _PAIRS),

@@ -20,7 +20,7 @@ from benchmarks.matching.real_pairs_scenes import write_sites
 from benchmarks.matching.real_pairs_scores import Scorer
 from benchmarks.regions import region, region_widths
 from benchmarks.report import Table
-from benchmarks.series import gnss, withheld_sensors
+from benchmarks.series import gnss, sharpness, withheld_sensors
 from ogive.testing.ranges import RangeSpec
 from support import DATA
 
@@ -85,6 +85,7 @@ def measure_alps(folder: Path) -> Texts:
         "Fast": "{fast:.0f}",
         "Ratio": "{ratio:.2f}",
         "Stated 1σ": "{median 1σ:.1f}",
+        "σ/RMSE": "{σ/RMSE:.1f}",
         "Inside [%]": "{inside:.0f}",
     }
     return {"alps": format_table(rows[rows["map"].isin(["ogive", "autoRIFT"])], columns)}
@@ -102,6 +103,7 @@ def measure_stakes(folder: Path) -> Texts:
         "Median": "{median:.1f}",
         "RMSE": "{RMSE:.1f}",
         "Stated 1σ": "{median 1σ:.1f}",
+        "σ/RMSE": "{σ/RMSE:.1f}",
         "Inside [%]": "{inside:.0f}",
     }
     table = format_table(rows[is_rhone | rows["map"].isin([stakes.OGIVE, stakes.ALL_PAIRS])], columns, n_labels=2)
@@ -148,6 +150,7 @@ def measure_years(folder: Path) -> Texts:
         "Median": "{median:.1f}",
         "RMSE": "{RMSE:.1f}",
         "Stated 1σ": "{median 1σ:.1f}",
+        "σ/RMSE": "{σ/RMSE:.1f}",
         "Inside [%]": "{inside:.0f}",
         "Pairs alone": "{own pairs:.0f}",
         "Median alone": "{own median:.1f}",
@@ -167,6 +170,7 @@ def measure_outlets(folder: Path) -> Texts:
         "Bias": "{bias:+,.0f}",
         "Median [%]": "{median:.1f}",
         "RMSE": "{RMSE:,.0f}",
+        "σ/RMSE": "{σ/RMSE:.1f}",
         "Inside [%]": "{inside:.0f}",
         "Width": "{width:,.0f}",
         "Stuck [%]": "{stuck:.1f}",
@@ -242,6 +246,7 @@ def measure_winter(folder: Path) -> Texts:
         "Bias": "{bias:.0f}",
         "RMSE": "{RMSE:.0f}",
         "Rock": "{rock:.0f}",
+        "σ/RMSE": "{σ/RMSE:.1f}",
         "Inside [%]": "{inside:.0f}",
         "Width": "{width:.0f}",
         "Series inside [%]": "{series:.0f}",
@@ -257,10 +262,28 @@ def measure_gnss(folder: Path) -> Texts:
         "Intervals": "{with a value}/{intervals}",
         "RMSE [m/yr]": "{RMSE:.1f}",
         "without April": "{RMSE without April:.1f}",
+        "σ/RMSE": "{σ/RMSE:.1f}",
         "Inside [%]": "{inside:.0f}",
         "Width [m/yr]": "{width:.0f}",
     }
     return {"gnss": format_table(rows, columns)}
+
+
+def measure_sharpness(folder: Path) -> Texts:
+    """Score the errors of series in real noise, and count the true signals that they let through."""
+    tables = sharpness.tabulate()
+    widths = {
+        "Result": "{result}",
+        "Speed": "{speed}",
+        "Valid [%]": "{valid %:.0f}",
+        "Bias": "{bias:+.1f}",
+        "RMSE": "{RMSE:.1f}",
+        "σ/RMSE": "{σ/RMSE:.1f}",
+        "Inside [%]": "{inside %:.0f}",
+    }
+    found = {"Signal": "{result}", "True size [% of the speed]": "{size}"}
+    found |= {f"Found at {speed} m/yr [%]": f"{{at {speed}:.0f}}" for speed in sharpness.SPEEDS}
+    return {"sharpness": format_table(tables["widths"], widths), "found": format_table(tables["found"], found)}
 
 
 def measure_ticoi(folder: Path) -> Texts:

@@ -135,6 +135,7 @@ def score_swiss(speeds: xr.Dataset, data: Path, crs: pyproj.CRS) -> dict[str, fl
         "bias": np.mean(((flow - published) * np.exp(-1j * np.angle(published))).real[both]),
         "median difference": np.median(miss[both]),
         "RMS difference": np.sqrt(np.mean(miss[both] ** 2)),
+        "σ/RMSE": np.sqrt(2) * sigma[both].mean() / np.sqrt(np.mean(miss[both] ** 2)),
         # A circle of 2.45 sigma holds 95 %.
         "inside [%]": 100 * np.mean(miss[both] < 2.45 * sigma[both]) if "vx_error" in at else np.nan,
     }

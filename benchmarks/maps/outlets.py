@@ -108,6 +108,7 @@ def score_map(mean: xr.Dataset, reference: Reference) -> dict[str, float]:
         "RMSE": np.sqrt((difference**2).mean()),
         "inside [%]": 100 * is_inside.sum() / is_valid.sum(),
         "width": 3.92 * cells["v_error"].mean(),
+        "σ/RMSE": cells["v_error"].mean() / np.sqrt((difference**2).mean()),
         "stuck [%]": 100 * is_stuck.mean(),
     }
     return {name: float(score) for name, score in scores.items()}

@@ -126,13 +126,15 @@ def score_sites(sites: pd.DataFrame) -> dict[str, float]:
     compared = compare_sites(valid)
     misses = valid[["vx", "vy"]].to_numpy() - valid[["stake_vx", "stake_vy"]].to_numpy()
     errors = valid[["vx_error", "vy_error"]].to_numpy()
+    rmse = np.sqrt(np.mean(compared["difference"] ** 2))
     return counts | {
         "speed": compared["stakes"].mean(),
         "bias": compared["along the flow"].mean(),
         "median": compared["difference"].median(),
-        "RMSE": np.sqrt(np.mean(compared["difference"] ** 2)),
+        "RMSE": rmse,
         "inside [%]": 100 * np.mean(np.abs(misses) < 1.96 * errors) if np.isfinite(errors).all() else np.nan,
         "median 1σ": np.median(errors),
+        "σ/RMSE": np.sqrt(2) * compared["1σ"].mean() / rmse,
     }
 
 

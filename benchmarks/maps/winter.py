@@ -42,6 +42,7 @@ def score_cells(result: xr.Dataset, outline: Path) -> dict[str, float]:
         "RMSE": np.sqrt((values**2).sum(0).mean()),
         "inside [%]": 100 * np.mean(np.abs(values) <= 1.96 * errors),
         "width": 3.92 * np.median(errors),
+        "σ/RMSE": errors.mean() / np.sqrt((values**2).mean()),
     }
 
 

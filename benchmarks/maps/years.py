@@ -35,7 +35,7 @@ def score_run(glacier: str, data: Path, run: Path, year: int | None = None) -> d
     else:
         scores = mean_maps.score_swiss(mean, data, pyproj.CRS(mean["mapping"].attrs["crs_wkt"]))
         scores |= {"median": scores["median difference"], "RMSE": scores["RMS difference"]}
-    names = ("valid [%]", "bias", "median", "RMSE", "median 1σ", "inside [%]")
+    names = ("valid [%]", "bias", "median", "RMSE", "median 1σ", "σ/RMSE", "inside [%]")
     return {"pairs": og.open_store(run / "matches.zarr").sizes["mid_date"]} | {name: scores[name] for name in names}
 
 

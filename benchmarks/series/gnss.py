@@ -45,6 +45,7 @@ def score_series(pairs: xr.Dataset, data: Path) -> dict[str, float]:
         "RMSE without April": np.sqrt((compared["difference"][middle.dt.month != 4] ** 2).mean()),
         "inside [%]": 100 * compared["inside_95"].mean(),
         "width": 3.92 * compared["sigma"].mean(),
+        "σ/RMSE": compared["sigma"].mean() / np.sqrt((compared["difference"] ** 2).mean()),
     }
 
 
