@@ -635,6 +635,15 @@ truth/srtm_known_shift:
   licence: 'data: public domain; repository: Apache-2.0'
   credit: SRTM; the authors of demcompare
 
+unseen/bara_shigri:
+  content: 104 Landsat 8 scenes of Bara Shigri Glacier, a model-labelled outline, and ten speeds from a plain correlation
+  source: popandopulo-geo/Glaciers_NeurIPS at 714cbc76e17dc2cb4e7cbe57e6efaab2fa97f3a6, data/rgb
+  licence: 'data: public domain; repository: none stated'
+  credit: USGS Landsat
+  converted: The pictures had no georeference. They were placed, resampled to grey images of 30 m, and aligned on rock.
+  instead: The steps of its conversion are not in this repository. Do without it; its test is skipped, and no figure
+    depends on it.
+
 velocity/autorift_jl_fixtures:
   content: Correlation surfaces and peaks of synthetic chips, by OpenCV and autoRIFT
   source: alex-s-gardner/AutoRIFT.jl

@@ -171,6 +171,12 @@ def assert_same(found: xr.Dataset, expected: xr.Dataset, tolerances: dict[str, f
         np.testing.assert_allclose(found[name], expected[name], rtol=0, atol=tolerance, err_msg=name)
 
 
+def remove_timing_error(series: xr.Dataset) -> xr.Dataset:
+    """Up to 0.5.0, that part was too small for a change early or late in a gap."""
+    timing = series["v_timing_error"].fillna(0)
+    return series.assign({name: np.sqrt(series[name] ** 2 - timing**2) for name in ("vx_error", "vy_error")})
+
+
 def assert_same_matches(found: xr.Dataset, expected: xr.Dataset) -> None:
     assert og.provenance.read(found)["kernel"].items() >= og.provenance.read(expected)["kernel"].items()
     # Releases gave the gap of a failed strip either flag, by the tiling.
@@ -332,7 +338,7 @@ def test_a_mean_map_opens_unchanged_and_gives_its_series(results, output: str) -
         pairs = og.open_store(f"{output}/velocity.zarr")
     levelled = og.invert(pairs, mean=mean, **windows).compute()
     if results not in WITHOUT_LEVEL:
-        assert_same(levelled, expected, VECTORS)
+        assert_same(remove_timing_error(levelled), remove_timing_error(expected), VECTORS)
         return
     # A map without its common errors gives no level, as in these releases.
     assert_same_series(og.invert(pairs, mean=mean.drop_vars("vy_common_error")).compute(), expected)
