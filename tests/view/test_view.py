@@ -137,7 +137,8 @@ def test_the_scale_bar_lies_where_the_least_ice_moves() -> None:
     speed = np.full((40, 60), 80.0)
     speed[:10, 40:] = 2.0
     speed[-10:, :8] = np.nan
-    ax = view.speed_map(single(speed, 0 * speed)).axes[0]
+    outlines = gpd.GeoSeries([BOX.extent.geom], crs=str(BOX.crs))
+    ax = view.speed_map(single(speed, 0 * speed), outlines=outlines).axes[0]
     bar = next(patch for patch in ax.patches if patch.get_gid() == "scale_bar_0")
     assert bar.get_x() > np.mean(ax.get_xlim())
     assert bar.get_y() > np.mean(ax.get_ylim())

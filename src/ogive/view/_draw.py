@@ -191,9 +191,11 @@ def draw_ground(ax: Axes, valid: NDArray[np.bool_], is_bare: NDArray[np.bool_], 
 
 
 def weigh_cells(values: NDArray[Any], setting: Setting) -> NDArray[Any]:
-    """Return how much each cell is worth seeing: nothing off the ice, and on it the size of its value."""
-    sizes = np.where(np.isfinite(values), np.abs(values), 0)
-    return sizes if setting.ice is None else sizes * setting.ice
+    """Return how much each cell is worth seeing: on the ice, the size of its value. Without outlines, all are alike."""
+    is_valid = np.isfinite(values)
+    if setting.ice is None:
+        return np.asarray(is_valid)
+    return np.where(is_valid & setting.ice, np.abs(values), 0)
 
 
 def finish_map(
