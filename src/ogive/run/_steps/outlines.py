@@ -18,6 +18,7 @@ from scipy import ndimage
 from ... import store
 from ...core import grid as grids
 from ...core import ground, provenance
+from ...core._advice import advise
 from ...core._storage._ledger import LostError
 from ...core._storage.paths import as_path
 from ...cube import masks
@@ -112,7 +113,7 @@ def restore_outlines(config: RunConfig) -> RunConfig:
     ice = provenance.read(matches).get("ice")  # only `Multipass` records it
     if ice is None:
         rule = "is lost, and said whether the area is the outline of the ice"
-        fix = "put it back, repeat the run or the update with its images, or set stable.ice"
+        fix = advise("put it back, repeat the run or the update with its images, or set {stable.ice}")
         raise StoreError(str(as_path(config.output) / CHOICES), rule=rule, fix=fix)
     return name_ice(config, None if ice == AUTO else area)
 
