@@ -7,7 +7,7 @@ import pytest
 import xarray as xr
 
 import ogive as og
-from ogive.errors import SearchError, StoreError
+from ogive.errors import ParameterError, SearchError, StoreError
 from ogive.run._defaults.choices import load_choices
 from support import life
 from support.error_fields import raises_with
@@ -76,6 +76,17 @@ def test_a_report_needs_neither_choices_nor_stable_ground(output):
         assert og.run.report(output).summary["Speed"] == before.summary["Speed"]
     assert (output / "stable.npz").exists()
     assert_same_map(output, life.make_run(Settings()))
+
+
+def test_a_report_of_a_run_that_has_only_matched_says_so(output):
+    keep_only(output, "run.json", "choices.json", "matches.zarr")
+    with raises_with(StoreError, rule="is not finished", fix="start the run again"):
+        og.run.report(output)
+
+
+def test_an_update_of_a_missing_folder_does_not_ask_for_yaml(tmp_path):
+    with raises_with(ParameterError, rule="holds no run", fix="output folder"):
+        og.update(tmp_path / "out")
 
 
 def test_a_run_with_its_own_kernel_and_baselines_is_not_taken_for_one_of_the_first_version(tmp_path):

@@ -253,6 +253,9 @@ def open_results(output: str | Path) -> tuple[RunConfig, xr.Dataset, xr.Dataset 
     """Open a run's folder: return its settings, corrected pairs, and series or None. See `report` for the errors."""
     output = as_path(output)
     config = _read_config(output)
+    if not (output / VELOCITY).exists():
+        fix = "start the run again; it keeps its matches"
+        raise StoreError(str(output), rule="is not finished", value=f"no {VELOCITY}", fix=fix)
     velocity = store.open_velocity(output / VELOCITY)
     # Ignore a series left by an earlier run if the current settings produce none.
     unchecked = drop_map(velocity)  # so that the plan reads no vector

@@ -137,6 +137,9 @@ def _read_config(config: RunConfig | str | Path) -> RunConfig:
     path = Path(expand_home(config))
     if path.is_dir():
         return load(path / "run.json").model_copy(update={"output": str(path.resolve())})
+    if not path.exists() and not path.suffix:
+        fix = "name the output folder of a run, or its run file"
+        raise ParameterError(str(config), rule="holds no run", value="no such folder", fix=fix)
     return load(path)
 
 
