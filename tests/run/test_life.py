@@ -68,6 +68,8 @@ class Life(RuleBasedStateMachine):
         """The settings with which the matches were begun."""
         self.dates = None
         """The dates of the matches."""
+        self.extended_by = None
+        """The dates of the update that has added pairs. Narrower ones may do so, too: few scenes get longer pairs."""
         self.is_unfinished = False
         self.has_other_map = False
         """Whether a report has warned that only the map follows a new mask."""
@@ -197,7 +199,7 @@ class Life(RuleBasedStateMachine):
         if asked.dates != self.dates:
             assert any("search.datetime" in text for text in warnings), f"the answer is of {self.dates}"
         for name in RESULTS:
-            expected = read_expected(self.list_history(self.dates, asked.has_lake), name)
+            expected = read_expected(self.list_history(self.extended_by or self.dates, asked.has_lake), name)
             xr.testing.assert_equal(read_result(self.output, name), expected)
 
     def execute(self, command, asked):
@@ -230,6 +232,7 @@ class Life(RuleBasedStateMachine):
                 self.begun, self.dates = asked, asked.dates
             if "appended" in history:
                 self.dates = TWO_YEARS
+                self.extended_by = TWO_YEARS if self.begun.dates == YEAR else YEAR
 
     def read_saved_settings(self):
         with suppress(FileNotFoundError):
@@ -247,9 +250,8 @@ class Life(RuleBasedStateMachine):
         if self.begun is None:
             return
         masks = {used.has_lake for used in self.used}
-        histories = [
-            self.list_history(dates, has_lake) for dates in {self.begun.dates, self.dates} for has_lake in masks
-        ]
+        all_dates = {self.begun.dates, self.extended_by or self.dates}
+        histories = [self.list_history(dates, has_lake) for dates in all_dates for has_lake in masks]
         for name in ["series.zarr"] if self.has_other_map else RESULTS:
             try:
                 result = read_result(self.output, name)
