@@ -21,6 +21,7 @@ import xarray as xr
 
 import ogive as og
 from ogive import run
+from ogive.core import provenance
 from ogive.core._storage import ledger
 from support import GOLDEN, long
 from support.missing import resolve_installed
@@ -285,6 +286,7 @@ def test_an_unfinished_job_is_finished_as_it_was_begun(results, job: str) -> Non
     assert all(row in ledger(begun) for row in rows)
     for found, expected in zip(list_matches(output), list_matches(job), strict=True):
         assert_same_matches(open_whole(found), open_whole(expected))
+        assert not provenance.read(og.open_store(found))["kernel"].get("half_chips")
     assert_glacier_flows(output)
     assert Path(output, "report.html").is_file()
 

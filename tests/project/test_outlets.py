@@ -28,5 +28,5 @@ def test_fast_ice_keeps_its_speed_although_most_long_pairs_stick(data, tmp_path,
     assert scores["valid [%]"] > 95
     assert scores["stuck [%]"] < 6
     assert scores["median [%]"] < worst_median
-    assert scores["windows [%]"] > 60
+    assert scores["windows [%]"] > 75
     assert scores["trunk"] == pytest.approx(scores["ITS_LIVE"], rel=0.1)

@@ -15,7 +15,7 @@ from ogive import flags, run
 from ogive.core import provenance
 from ogive.errors import ParameterError
 from ogive.run import summary
-from ogive.run._defaults.choices import Choices
+from ogive.run._defaults.choices import Choices, infer_methods
 from ogive.run._defaults.thinning import thin_run_pairs
 from ogive.run._steps.cells import ROCK_CELLS, choose_cells
 from ogive.testing.ranges import lattice
@@ -120,7 +120,10 @@ def test_only_an_outline_limits_the_cells(valley):
 def test_a_run_that_an_earlier_version_began_keeps_its_method():
     config = run.RunConfig()
     assert not Choices().kernel(config).shortcuts
-    assert Choices(begun_since_0_2=True).kernel(config) == og.Multipass()
+    assert Choices(begun_since_0_2=True).kernel(config) == og.Multipass(half_chips=False)
+    assert Choices(begun_since_0_2=True).keep_chips(og.Multipass(48)) == og.Multipass(48, half_chips=False)
+    assert infer_methods(Choices(), {"kernel": {"shortcuts": True}}).kernel(config) == og.Multipass(half_chips=False)
+    assert infer_methods(Choices(), {}).kernel(config) == og.Multipass()
 
 
 @pytest.mark.slow

@@ -64,6 +64,9 @@ class Multipass(KernelBase):
     shortcuts : bool
         Let chips share their sums, count masked pixels as 0, and search only near the wanted cells. Without these
         shortcuts, matching is slower and no more accurate; runs that were begun before version 0.2 go on in that way.
+    half_chips : bool
+        Search half of the smallest chip where the flow shears strongly, as on the trunk of a fast outlet. That needs
+        the `shortcuts`, and a chip of 32 px or more. Runs that were begun without them go on in that way.
 
     Raises
     ------
@@ -107,6 +110,7 @@ class Multipass(KernelBase):
     enhance: str = "high_pass"
     backend: str = "auto"
     shortcuts: bool = True
+    half_chips: bool = True
 
     reuses_memory = True
 
@@ -254,7 +258,8 @@ class Multipass(KernelBase):
 
     @property
     def _plan(self) -> Plan:
-        return Plan(self.chips, self.step, self.shortcuts and self.enhance == "high_pass")
+        shortcuts = self.shortcuts and self.enhance == "high_pass"
+        return Plan(self.chips, self.step, shortcuts, self.shortcuts and self.half_chips)
 
     @property
     def _filter_halo(self) -> int:

@@ -38,8 +38,8 @@ from ._defaults.choices import (
     AreaChoice,
     Choices,
     UserKernel,
-    began_since_0_2,
     choose,
+    infer_methods,
     keep_recorded,
     load_choices,
     may_thin,
@@ -209,9 +209,7 @@ def prepare_matching(
     ice, step = _resume_ice(config, cube, kernel) if history else choose_ice(config, cube, kernel)
     if choices is None:
         choices = choose(config, cube, kernel, partial(_survey_scenes, config, scenes))
-        choices = replace(
-            choices, step=step, polygon=polygon, overcast=overcast, begun_since_0_2=began_since_0_2(history)
-        )
+        choices = infer_methods(replace(choices, step=step, polygon=polygon, overcast=overcast), history)
         if scenes.usable_fraction is not None:
             choices = choices.keep_previews(scenes.usable_fraction)
         may_be_enlarged = not history or (is_lost and provenance.OWN_PIXELS in history)
@@ -225,8 +223,7 @@ def prepare_matching(
     # 3. The lazy matches. The cells are chosen on the grid of the matches, so these may be built twice.
     cube_to_match = restore_stored_cube(config, cube)
     pairs = pairs_of(config, cube_to_match, check=check, choices=choices)
-    if kernel is None:
-        kernel = choices.kernel(config)
+    kernel = choices.kernel(config) if kernel is None else choices.keep_chips(kernel)
     if stack_of(kernel, config.stack) is None:
         pairs = order_pairs(config, pairs)
     lengths = read_lengths(as_path(config.output) / MATCHES)

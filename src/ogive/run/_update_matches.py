@@ -37,7 +37,7 @@ from ..track.pairs import make_pairs
 from ._analyses.base import Analysis
 from ._analyses.steps import prepare_analyses
 from ._borrow import RunScenes, borrow_scenes
-from ._defaults.choices import Choices, began_since_0_2, chooses_pairs, load_choices, save_choices
+from ._defaults.choices import Choices, chooses_pairs, infer_methods, load_choices, save_choices
 from ._defaults.left_out import list_left_out, save_left_out
 from ._display import format_cost
 from ._fallbacks import get_fallbacks, preview_run
@@ -213,8 +213,7 @@ def _restore_kernel(config: RunConfig, stored: xr.Dataset) -> Kernel:
     """Build the kernel from the settings and the saved choices; raise a ParameterError if the store has another."""
     choices = load_choices(config.output)
     if choices is None:  # old scripts saved none
-        history = read_history(config.output)
-        choices = Choices(step=read_step(config.output), begun_since_0_2=began_since_0_2(history))
+        choices = infer_methods(Choices(step=read_step(config.output)), read_history(config.output))
     kernel = choices.kernel(config)
     if changes := kernel_changes(describe_kernel(kernel), provenance.read(stored)["kernel"]):
         name, (new_value, stored_value) = min(changes.items())

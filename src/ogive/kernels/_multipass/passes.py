@@ -3,7 +3,7 @@
     guide ──► rigid chips ──► sharp margins ──► deformed image ──► refinement ──► bends ──► strips
 
     guide          searches reduced images, and says around which displacement to search
-    rigid          finds whole-pixel peaks of square chips; larger chips fill weak texture
+    rigid          finds whole-pixel peaks of square chips; larger chips fill weak texture, half ones strong shear
     margins        finds where that field jumps, as between ice and rock
     deformed       warps image 2 by the smoothed field, and searches the residual: at gaps, in shear and in curves
     _refinement    refines each cell's best match below the pixel, and estimates its error
@@ -128,7 +128,7 @@ def _refine_rigid(
     # The refinement takes a chip's strain from its neighbours, so these need a start too. A jump is no strain.
     shows_strain = rigid.matches.valid & ~is_at_margin
     needs_start = np.zeros_like(cells)
-    for chip in plan.chips:
+    for chip in (plan.middle, *plan.chips):
         needs_start |= dilate(cells & (rigid.chips == chip), plan.strain_radius(chip))
     start = np.where(needs_start, rigid.matches.field, NAN)
     refiner = Refiner(job.images, job.lattice, start, rigid.chips, deformed.filled if plan.shortcuts else None)

@@ -16,6 +16,14 @@ PATCH_RADIUS = 6
 """Neighbours to each side that a patch of the smallest chip is followed for."""
 LARGE_PATCH_RADIUS = 8
 """Neighbours to each side for a patch of larger chips."""
+HINT_RADIUS = 2
+"""Neighbours to each side for the few peaks that hint at a displacement."""
+SHEAR_RADIUS = 3
+"""Neighbours within which two hints that differ call for half chips."""
+HALF_PATCH_RADIUS = 4
+"""Neighbours to each side for a patch of half chips."""
+MIN_HALF_CHIP_PX = 16
+"""Least width of a half chip that is searched: the peaks of a narrower one are mostly chance."""
 RESIDUAL_PATCH_RADIUS = 3
 """Neighbours to each side for a patch on the deformed image."""
 GROWTH_RADIUS = 4
@@ -54,6 +62,7 @@ class Plan:
     chips: tuple[int, ...]
     step: int
     shortcuts: bool = True
+    half_chips: bool = True
 
     @cached_property
     def cell(self) -> int:
@@ -74,6 +83,11 @@ class Plan:
     def middle(self) -> int:
         """Width of the middle of a chip [px]: half of it, centred."""
         return self.chips[0] // 4 * 2 + self.chips[0] % 2
+
+    @property
+    def searches_half(self) -> bool:
+        """True if half chips are searched in strong shear."""
+        return self.half_chips and self.middle >= max(MIN_HALF_CHIP_PX, self.cell)
 
     def large_stride(self, chip: int) -> int:
         """Return the distance of the neighbours of a larger chip [cells]."""
@@ -118,6 +132,8 @@ class Plan:
             self.sided + HALF_CHIP * self.stride,
         )
         patches = [(LARGE_PATCH_RADIUS + 1) * self.large_stride(chip) for chip in self.chips[1:]]
+        if self.searches_half:
+            patches.append((HINT_RADIUS + SHEAR_RADIUS + HALF_PATCH_RADIUS) * self.stride)
         return known + EDGE_RADIUS * self.stride + max([PATCH_RADIUS * self.stride, *patches])
 
     @property

@@ -1,4 +1,4 @@
-"""The first match: rigid chips around the guide, and larger ones where these are weak.
+"""The first match: rigid chips around the guide, larger ones where these are weak, and half ones in strong shear.
 
 A single peak proves nothing: unrelated chips give one, too, and so do all chips that overlap them. So a vector counts
 only in a patch of similar ones, whose peaks add up to a score.
@@ -33,9 +33,22 @@ GUIDED_SEARCH_PX = 5
 UNGUIDED_SEARCH_PX = 8
 """Range of the search around zero, where there is no guide."""
 MIN_PATCH_SCORE = 8.0
-"""Least sum of `score_peaks` in a patch. Of unrelated images of ice, cloud, fields and noise, no patch has passed."""
+"""Least sum of `score_peaks` in a patch. Unrelated images of ice, cloud and noise have given no such patch."""
 MIN_LARGE_PATCH_SCORE = 10.0
 """Least sum in a patch of larger chips."""
+MIN_HALF_PATCH_CELLS = 12
+"""Fewest cells in a patch of half chips. They overlap less, so chance links fewer of them: with this many, they add no
+vector between the unrelated images of `benchmarks.matching.chance`."""
+MIN_HALF_PATCH_SCORE = 0.75
+"""Least sum in such a patch. Without it, unrelated fields and roads link many cells that have no clear peak."""
+MAX_HALF_JUMP_PX = 1.0
+"""Most that neighbours in it differ. A sheared trunk still hangs together along the flow."""
+MIN_HINT_SCORE = 0.5
+"""Least sum of a few peaks that hint at a displacement. A hint only says where to search half chips."""
+MIN_SHEAR_PX = 2.5
+"""Half chips are searched where the hints under a chip differ by more than this."""
+HALF_SEARCH_PX = 6
+"""Range of their search, around the middle of these hints."""
 MAX_JUMP_PX = 1.5
 """Most that neighbours in a patch of the smallest chip differ: a shear of 0.19."""
 MAX_SMOOTH_JUMP_PX = 0.75
@@ -82,23 +95,23 @@ class _GuidedSearch:
         self.fine_guide, self.coarse_guide = guides
         self._cells = self.area & find_cells_with_data(job)
         farthest = np.abs(np.nan_to_num([guide[:, self._cells] for guide in guides])).max(initial=0)
-        reach = UNGUIDED_SEARCH_PX + int(np.rint(farthest))
+        reach = UNGUIDED_SEARCH_PX + int(np.rint(farthest)) + HALF_SEARCH_PX * plan.searches_half
         self._searcher = Searcher(
             job.engine, job.images, job.lattice, self._cells, plan.chips[-1], reach, plan.shortcuts
         )
 
-    def search_around(self, guide: Field, chip: int, wanted: Cells) -> Matches:
+    def search_around(self, guide: Field, chip: int, wanted: Cells, limit: int = GUIDED_SEARCH_PX) -> Matches:
         """Return the peaks of the wanted cells around a guide, or around zero where it has a gap."""
         is_guided = np.isfinite(guide[0])
         centre = np.rint(np.where(is_guided, guide, 0)).astype(np.int64)
         wanted = wanted & self._cells
-        guided = Search(wanted & is_guided, GUIDED_SEARCH_PX, centre)
+        guided = Search(wanted & is_guided, limit, centre)
         unguided = Search(wanted & ~is_guided, UNGUIDED_SEARCH_PX, centre)
         return self._searcher.search(chip, guided, unguided)
 
 
 def match_rigid(job: Job, search: int) -> Rigid:
-    """Match chips around the guide: the smallest, then larger ones where it is weak."""
+    """Match chips around the guide: the smallest, then larger ones where it is weak, and half ones where it shears."""
     plan = job.plan
     searcher = _GuidedSearch(job, search)
     peaks = _search_smallest(searcher, plan.chips[0])
@@ -116,7 +129,18 @@ def match_rigid(job: Job, search: int) -> Rigid:
         chips[is_taken] = chip
         is_weak &= ~is_taken
 
+    if plan.searches_half:
+        half = _match_half(searcher, peaks, plan)
+        # A half chip is noisier. It only brings back motion that the other chips have lost.
+        is_taken = np.abs(half.field).max(0) > MAX_JUMP_PX
+        is_taken &= ~(np.abs(half.field - matches.field).max(0) < MAX_JUMP_PX)
+        matches = matches.replace_cells(is_taken, half)
+        chips[is_taken] = plan.middle
+        is_weak &= ~is_taken
+
+    is_spanning = _find_spanning_chips(matches, chips, plan)
     matches = _drop_edge_matches(job, matches, flags.failed(matches.flag) | (chips > plan.chips[0]))
+    matches = matches.without(is_spanning, flags.AMBIGUOUS)
     return Rigid(matches, chips, is_weak | ~matches.valid)
 
 
@@ -133,9 +157,7 @@ def _search_smallest(searcher: _GuidedSearch, chip: int) -> Matches:
 def _drop_chance_peaks(peaks: Matches, plan: Plan) -> Matches:
     """Drop the peaks of the smallest chip that are low, or that form no patch."""
     chip = plan.chips[0]
-    density = min(1.0, chip / (_plan.NEIGHBOURS_PER_CHIP * plan.stride * plan.cell)) ** 2
-    needed_score = MIN_PATCH_SCORE * max(0.5, density * max(1.0, 32 / chip))
-    weight = score_peaks(peaks, chip) / needed_score
+    weight = score_peaks(peaks, chip) / _scale_score(MIN_PATCH_SCORE, plan)
     is_in_patch = in_patches(peaks.field, weight, jump=MAX_JUMP_PX, reach=_plan.PATCH_RADIUS, stride=plan.stride)
     matches = peaks.without(peaks.corr < MIN_CORRELATION, flags.LOW_CORRELATION)
     matches = matches.without(~is_in_patch, flags.NEIGHBOURS)
@@ -143,6 +165,50 @@ def _drop_chance_peaks(peaks: Matches, plan: Plan) -> Matches:
     is_chance_at_zero = (peaks.corr < CHANCE_CORRELATION) & (np.abs(peaks.field).max(0) < GUIDED_SEARCH_PX)
     is_near_strong_match = _find_best_nearby(peaks, plan.stride) > 2 * WEAK_CORRELATION
     return matches.without(is_chance_at_zero & is_near_strong_match, flags.LOW_CORRELATION)
+
+
+def _scale_score(score: float, plan: Plan) -> float:
+    """Return the least sum of a patch on this plan, from that for chips of 32 px at every 8 px."""
+    chip = plan.chips[0]
+    density = min(1.0, chip / (_plan.NEIGHBOURS_PER_CHIP * plan.stride * plan.cell)) ** 2
+    return score * max(0.5, density * max(1.0, 32 / chip))
+
+
+def _match_half(searcher: _GuidedSearch, smallest: Matches, plan: Plan) -> Matches:
+    """Return the matches of half chips where the peaks of the `smallest` hint at strong shear.
+
+    On a narrow trunk, a whole chip follows the margin or the standing relief, and its true peaks form small patches.
+    """
+    weight = score_peaks(smallest, plan.chips[0]) / _scale_score(MIN_HINT_SCORE, plan)
+    is_hint = in_patches(smallest.field, weight, jump=MAX_JUMP_PX, reach=_plan.HINT_RADIUS, stride=plan.stride)
+    low, high = _find_range(np.where(is_hint, smallest.field, NAN), _plan.SHEAR_RADIUS * plan.stride)
+    is_sheared = searcher.area & ((high - low).max(0) > MIN_SHEAR_PX)
+    middle = np.asarray((low + high) / 2, np.float32)
+    peaks = searcher.search_around(middle, plan.middle, is_sheared, HALF_SEARCH_PX)
+    weight = np.minimum(score_peaks(peaks, plan.middle) / MIN_HALF_PATCH_SCORE, 1.001 / MIN_HALF_PATCH_CELLS)
+    weight /= _scale_score(1.0, plan)
+    is_in_patch = in_patches(
+        peaks.field, weight, jump=MAX_HALF_JUMP_PX, reach=_plan.HALF_PATCH_RADIUS, stride=plan.stride
+    )
+    return peaks.without(~is_in_patch | (peaks.corr < MIN_CORRELATION), flags.NEIGHBOURS)
+
+
+def _find_spanning_chips(matches: Matches, chips: Widths, plan: Plan) -> Cells:
+    """Find the larger chips that differ from a half chip under them: they have matched the ground beside the flow."""
+    is_half = chips < plan.chips[0]
+    if not is_half.any():
+        return is_half
+    low, high = _find_range(np.where(is_half, matches.field, NAN), _plan.EDGE_RADIUS * plan.stride)
+    difference = np.maximum(high - matches.field, matches.field - low).max(0)
+    return np.asarray((chips > plan.chips[0]) & (difference > MAX_CHIP_DIFFERENCE_PX))
+
+
+def _find_range(field: Field, radius: int) -> tuple[Field, Field]:
+    """Return the lowest and the highest components within so many cells; NaN where there is no vector."""
+    size = (1, 2 * radius + 1, 2 * radius + 1)
+    low = ndimage.minimum_filter(np.nan_to_num(field, nan=np.inf), size)
+    high = ndimage.maximum_filter(np.nan_to_num(field, nan=-np.inf), size)
+    return np.where(low <= high, low, NAN), np.where(low <= high, high, NAN)
 
 
 def _match_larger(job: Job, searcher: _GuidedSearch, chip: int, smallest: Matches, is_weak: Cells) -> Matches:

@@ -10,7 +10,7 @@ import math
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, TypeVar
 
 import numpy as np
 import pandas as pd
@@ -66,6 +66,7 @@ front that the survey's downsampled images do not resolve."""
 
 UserKernel = Kernel | Callable[..., Any]
 """A kernel or a plain function that the user passes in place of the kernel of the run file."""
+_AnyKernel = TypeVar("_AnyKernel", bound=UserKernel)
 BegunSince02 = Annotated[bool, Field(alias="shortcuts")]
 """True if a run or a region was begun by ogive 0.2 or later. `choices.json` and `unit.json` store it as "shortcuts"."""
 
@@ -121,6 +122,8 @@ class Choices:
     borrowed : tuple of str, optional
         The ids of the scenes that a run borrows from other years. The saved ones are only a record: a begun run reads
         them from its matches. None in runs and regions begun by an earlier version, which borrow nothing.
+    half_chips : bool
+        Whether `Multipass` may search half chips. False in runs begun by an earlier version.
     """
 
     rungs: tuple[BaselineRange, ...] = DEFAULT_BASELINES
@@ -138,6 +141,7 @@ class Choices:
     native_pixels: dict[str, float] = field(default_factory=dict)
     search: int | None = None
     borrowed: tuple[str, ...] | None = None
+    half_chips: bool = False
 
     @property
     def allows_shortcuts(self) -> bool:
@@ -174,7 +178,13 @@ class Choices:
             changes["max_shift"] = self.max_shift
         if self.step and "step" not in config.kernel:
             changes["step"] = self.step
-        return replace(kernel, **changes)
+        return self.keep_chips(replace(kernel, **changes))
+
+    def keep_chips(self, kernel: _AnyKernel) -> _AnyKernel:
+        """Return the kernel, but without half chips if the run was begun without them."""
+        if isinstance(kernel, Multipass) and not self.half_chips:
+            return replace(kernel, half_chips=False)
+        return kernel
 
     def pairs(self, config: RunConfig, scenes: Scenes) -> pd.DataFrame:
         """Select the pairs that the run file specifies, or else those with the baselines of `rungs`."""
@@ -194,6 +204,12 @@ def began_since_0_2(history: dict[str, Any]) -> bool:
     if not history:
         return True
     return "shortcuts" in history.get("kernel", {}) or "thinned" in history.get("pairs", {})
+
+
+def infer_methods(choices: Choices, history: dict[str, Any]) -> Choices:
+    """Return the choices with the methods of the version that began these matches; without a history, of this one."""
+    half_chips = not history or history.get("kernel", {}).get("half_chips", False)
+    return replace(choices, begun_since_0_2=began_since_0_2(history), half_chips=half_chips)
 
 
 def keep_recorded(choices: Choices, history: dict[str, Any]) -> Choices:

@@ -77,6 +77,8 @@ class Unit:
         The mask of all ice on the grid of the images, from `pack_mask`. Empty without strips, and until the survey.
     begun_since_0_2 : bool
         False in regions begun before version 0.2, also for units that are added later; see `Choices`.
+    half_chips : bool
+        The same for regions begun before `Multipass` searched half chips.
     """
 
     area: UnitArea
@@ -93,6 +95,7 @@ class Unit:
     strips: bool = False
     ice_pixels: str = field(default="", repr=False)
     begun_since_0_2: BegunSince02 = False
+    half_chips: bool = False
 
     @property
     def name(self) -> str:
@@ -135,8 +138,8 @@ class Unit:
 
     def make_kernel(self, config: RunConfig) -> Kernel:
         """Build the kernel of the run file, with the unit's cell size and search range."""
-        choices = replace(self.choices or Choices(), step=self.step, begun_since_0_2=self.begun_since_0_2)
-        return choices.kernel(config)
+        choices = replace(self.choices or Choices(), step=self.step)
+        return replace(choices, begun_since_0_2=self.begun_since_0_2, half_chips=self.half_chips).kernel(config)
 
     def with_masks(self, rock: NDArray[np.bool_], ice: NDArray[np.bool_], ice_km2: float) -> "Unit":
         """Return a copy of the unit with these masks of stable ground and ice, and this area of ice."""

@@ -301,6 +301,7 @@ def _share_out_ice(
     # New units are matched in the way of the version that began the region.
     uses_strips = isinstance(config.make_kernel(), Multipass) and all(unit.strips for unit in old_units)
     begun_since_0_2 = all(unit.begun_since_0_2 for unit in old_units)
+    half_chips = all(unit.half_chips for unit in old_units)
     members = {}
     coverage = _Coverage(outlines)
     for k, unit in enumerate(count_parts(units, len(units))):
@@ -315,7 +316,7 @@ def _share_out_ice(
         fitted = fit_cells(unit, shapes, config) if uses_strips else unit
         member = choose_cells(fitted, shapes, neighbours, config)
         if member is not None:
-            members[unit.name] = replace(member, begun_since_0_2=begun_since_0_2)
+            members[unit.name] = replace(member, begun_since_0_2=begun_since_0_2, half_chips=half_chips)
     return dict(sorted(members.items())), coverage.cover
 
 

@@ -210,7 +210,8 @@ def kernel_changes(new: Settings, stored: Settings) -> Changes:
     {'kernel chip': (24, 32)}
     """
     defaults = {} if new.keys() == stored.keys() else _default_kernel_parameters(str(new.get("name")))
-    defaults.pop("shortcuts", None)  # stores without it may be continued either way
+    for name in ("shortcuts", "half_chips"):
+        defaults.pop(name, None)  # stores without it may be continued either way
     return {f"kernel {name}": pair for name, pair in _setting_changes(new, stored, defaults).items()}
 
 
