@@ -50,6 +50,7 @@ _TEXTURES = (_BERLIN, _MORENO, "imagery/everest_landsat7_20001030")
 PARTS = {
     "speed": Part(parts.measure_speed, ("speed", "readme-speed", "stamp"), _PAIRS, needs_autorift=True),
     "pairs": Part(parts.measure_pairs, ("pairs",), _PAIRS, needs_autorift=True),
+    "rivals": Part(parts.measure_rivals, ("rivals",), (*_STAKES, *_ALPS, *_OUTLETS), needs_autorift=True),
     "stakes": Part(parts.measure_stakes, ("stakes",), _STAKES, needs_autorift=True),
     "kernels": Part(parts.measure_kernels, ("kernels-rhone", "kernels-yahtse"), (*_STAKES, _YAHTSE)),
     "alps": Part(parts.measure_alps, ("alps",), _ALPS, needs_autorift=True),

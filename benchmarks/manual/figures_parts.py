@@ -14,7 +14,7 @@ import pandas as pd
 from benchmarks.intervals import errors
 from benchmarks.manual.figures_pages import format_table, make_stamp
 from benchmarks.maps import kernels, mean_maps, outlets, stakes, winter, years
-from benchmarks.matching import narrow, real_pairs
+from benchmarks.matching import narrow, real_pairs, rivals
 from benchmarks.matching.real_pairs_methods import AutoRift, default_chain
 from benchmarks.matching.real_pairs_scenes import write_sites
 from benchmarks.matching.real_pairs_scores import Scorer
@@ -29,6 +29,7 @@ MILLAN = ("Oberaletsch", "Fiescher", "Obers Ischmeer")
 """The Swiss glaciers that have a published map."""
 NARROW_M = 150
 """The width that is scored under all conditions."""
+N_WORST_ROWS = 6
 # Two parts need each of these.
 score_outlets = cache(outlets.tabulate)
 score_winter = cache(winter.tabulate)
@@ -61,6 +62,18 @@ def measure_pairs(folder: Path) -> Texts:
     rows = pd.DataFrame({tool: _format_pair_scores(figures) for tool, figures in scores.items()})
     columns = {"Site and score": "{index}"} | {tool: f"{{{tool}}}" for tool in methods}
     return {"pairs": format_table(rows.reset_index(), columns)}
+
+
+def measure_rivals(folder: Path) -> Texts:
+    """Count the vectors of the default kernel and its rivals, and show the rows in which it does worst."""
+    rows = rivals.tabulate(folder)
+    columns = {"Series": "{set}", "First image": "{season}", "Shift [px]": "{shift}"}
+    columns |= {tool: f"{{{tool}:,}} ({{{tool} wrong:,}})" for tool in rivals.TOOLS}
+    table = format_table(rows.head(N_WORST_ROWS), columns | {"Share [%]": "{share:.0f}"}, n_labels=3)
+    typical = (
+        f"In the median of all {len(rows)} rows, the default has {rows['share [%]'].median():.0f} % of the best count."
+    )
+    return {"rivals": f"{table}\n\n{typical}"}
 
 
 def _format_pair_scores(figures: dict[str, float]) -> dict[str, str]:

@@ -63,11 +63,17 @@ def run_swiss(name: str, folder: Path) -> tuple[Path, Path]:
 
 
 def track_with_autorift(python: str, data: Path, run: Path) -> xr.Dataset:
-    """Return autoRIFT's vectors for the pairs of a run, with chips of 16 to 64 px every 8 px; the run keeps them."""
+    """Return autoRIFT's vectors for the pairs of a run, which keeps them."""
     kept = run / "autorift.nc"
-    if kept.exists():
-        return xr.load_dataset(kept)
-    velocity = og.open_velocity(run / "velocity.zarr")
+    if not kept.exists():
+        unfinished = kept.with_suffix(".partial")
+        match_with_autorift(python, data, og.open_velocity(run / "velocity.zarr")).to_netcdf(unfinished)
+        unfinished.replace(kept)
+    return xr.load_dataset(kept)
+
+
+def match_with_autorift(python: str, data: Path, velocity: xr.Dataset) -> xr.Dataset:
+    """Return autoRIFT's vectors for the pairs of a velocity cube, with chips of 16 to 64 px every 8 px."""
     files = {file.stem: str(file) for file in (data / "images").glob("*.tif")}
     with tempfile.TemporaryDirectory() as folder:
         jobs = [
@@ -84,11 +90,7 @@ def track_with_autorift(python: str, data: Path, run: Path) -> xr.Dataset:
     vx, vy = np.stack(fields, axis=1) * place.a * og.grid.YEAR_DAYS / days[:, None, None]
     rows, columns = (4 + 8 * np.arange(n) for n in vx.shape[1:])
     coordinates = {"y": place.f + place.e * rows, "x": place.c + place.a * columns, "baseline": ("pair", days)}
-    pairs = xr.Dataset({"vx": (("pair", "y", "x"), vx), "vy": (("pair", "y", "x"), vy)}, coordinates)
-    unfinished = kept.with_suffix(".partial")
-    pairs.to_netcdf(unfinished)
-    unfinished.replace(kept)
-    return pairs
+    return xr.Dataset({"vx": (("pair", "y", "x"), vx), "vy": (("pair", "y", "x"), vy)}, coordinates)
 
 
 def take_median(pairs: xr.Dataset, dimension: str = "pair") -> xr.Dataset:

@@ -86,7 +86,7 @@ def make_reference(arrays: Mapping[str, Any], data: Path) -> Reference:
     departure = _length(pairs - median) / _length(median)
     is_consistent = (departure < _CLOSE_SHARE).mean("time") >= 0.5
     is_fast = _length(median) > _PIXEL_SPEED
-    is_judged = is_consistent & is_fast & _is_always_glacier(pairs, data)
+    is_judged = is_consistent & is_fast & is_always_glacier(pairs, data)
     judged = pairs.where(departure < _WRONG_SHARE).isel(cell=is_judged.values)
     return Reference(judged, judged.mean("time"))
 
@@ -165,7 +165,8 @@ def _sample(maps: xr.Dataset, cells: xr.Dataset) -> xr.Dataset:
     return maps.compute().sel(x=cells["x"].variable, y=cells["y"].variable, method="nearest")
 
 
-def _is_always_glacier(cells: xr.Dataset, data: Path) -> np.ndarray:
+def is_always_glacier(cells: xr.Dataset, data: Path) -> np.ndarray:
+    """Return which of the stacked cells lie in the zone of the glacier on all dates."""
     places = zip(cells["x"].values, cells["y"].values, strict=True)
     with rasterio.open(data / "zones.tif") as zones:
         return np.array([(dated == _GLACIER_ZONE).all() for dated in zones.sample(places)])
