@@ -197,8 +197,12 @@ def test_transposing_the_images_transposes_the_answer(kernel, scene) -> None:
     turned = match(kernel, *(np.ascontiguousarray(im.T) for im in (one, two, valid, valid)))
     assert np.isfinite(upright["dx"]).sum() >= 6
     np.testing.assert_array_equal(turned["flag"].T, upright["flag"])
+    # Multipass removes spikes along the rows first, so a cell at the threshold for a half chip may decide otherwise.
+    is_alike = upright["chip"] == turned["chip"].T if isinstance(kernel, Multipass) else np.ones(CELLS, bool)
+    assert (~is_alike).sum() <= 1
     for name, other in (("dy", "dx"), ("dx", "dy"), ("corr", "corr"), ("peak_ratio", "peak_ratio"), ("snr", "snr")):
-        np.testing.assert_allclose(turned[name].T, upright[other], rtol=1e-3, atol=1e-3)
+        np.testing.assert_allclose(turned[name].T[is_alike], upright[other][is_alike], rtol=1e-3, atol=1e-3)
+        np.testing.assert_allclose(turned[name].T[~is_alike], upright[other][~is_alike], rtol=1e-3, atol=0.01)
 
 
 @costly_in_long_runs

@@ -108,6 +108,8 @@ def smooth_field(field: Field, stride: int = 1) -> Field:
 def without_spikes(field: Field, stride: int = 1) -> Field:
     """Replace each value by the median of itself and its two neighbours, along the rows and then down the columns.
 
+    That order matters a little: in a transposed pair, a cell at the threshold for a half chip may decide otherwise.
+
     Examples
     --------
     >>> without_spikes(np.array([[[0, 1, 9, 3, np.nan]]], np.float32))[0, 0].tolist()
