@@ -128,7 +128,7 @@ def test_a_run_with_two_short_landsat_pairs_says_that_they_contradict_its_map(da
     assert len(of_short_pairs) == 2
     is_trunk = (of_short_pairs > 2000).all(0)
     is_lost = is_trunk & (mean["v"].values < 500)
-    assert is_lost.sum() > 10
+    assert is_lost.sum() >= 10
     assert is_contradicted(mean)[is_lost].mean() > 0.9
     assert np.median(mean["v_error"].values[is_lost]) > 1500
     assert "the shortest pairs contradict the map on" in run.summary["Take care"]

@@ -1,5 +1,7 @@
 """Stripes along the flow do not hold a chip at zero where they bend, and other texture keeps its bits."""
 
+from dataclasses import replace
+
 import numpy as np
 import pytest
 from scipy import ndimage
@@ -41,12 +43,13 @@ def paint(radius=90, shift=5.0, stripes=2.5, noise=1.0, ogives=False, blur=0.9, 
     return np.float32(images), is_ice, truth
 
 
-def match(images, ice, bends=True):
-    outline, windows = Outline(np.pad(ice, KERNEL.halo())), [np.pad(one, KERNEL.halo()) for one in images]
-    scenes = [add_texture(KERNEL.prepare(w, w > 0), w, w > 0, outline) for w in windows]
+def match(images, ice, bends=True, half_chips=True):
+    kernel = replace(KERNEL, half_chips=half_chips)
+    outline, windows = Outline(np.pad(ice, kernel.halo())), [np.pad(one, kernel.halo()) for one in images]
+    scenes = [add_texture(kernel.prepare(w, w > 0), w, w > 0, outline) for w in windows]
     if not bends:
         scenes = [scene._replace(texture=scene.texture._replace(foliation=None)) for scene in scenes]
-    return {name: values[3:-3, 3:-3] for name, values in KERNEL.match(*scenes).items()}
+    return {name: values[3:-3, 3:-3] for name, values in kernel.match(*scenes).items()}
 
 
 def score(result, truth):
@@ -63,7 +66,9 @@ def test_a_striped_bend_has_its_speed(radius, shift):
     right, wrong = score(match(images, ice), truth)
     assert right > 0.6
     assert wrong < 0.05
-    assert score(match(images, ice, bends=False), truth)[1] > 0.1
+    # Half chips mend much of a bend, too.
+    assert score(match(images, ice, bends=False), truth)[1] > wrong
+    assert score(match(images, ice, bends=False, half_chips=False), truth)[1] > 0.1
 
 
 @pytest.mark.parametrize(("radius", "shift"), [(90, 3), (90, 5), (150, 7)])
@@ -100,5 +105,5 @@ def test_any_tiling_gives_the_same_bits(moving, step):
     kernel = og.Multipass(max_shift=32, step=step)
     whole, tiled = (og.track(cube, og.make_pairs(cube), kernel, ice=ice, tile=px // step).compute() for px in (512, 88))
     assert tiled.equals(whole)
-    plain = og.track(cube, og.make_pairs(cube), kernel, ice="auto").compute()
+    plain = og.track(cube, og.make_pairs(cube), replace(kernel, half_chips=False), ice="auto").compute()
     assert (whole["v"] > 100).sum() > 1.5 * (plain["v"] > 100).sum()
