@@ -89,7 +89,7 @@ def test_grids_that_make_no_sense(caplog):
         og.fuse([own], like="union")
     with pytest.raises(GridError, match=r"at most .* cells .*10,021 x 10,010"):
         og.fuse([own, tile(box_at(10_000, row=10_000), 10)], like="all")
-    assert og.regrid(own, box_at(5))["vx"].notnull().any()
+    assert og.regrid(own, box_at(5), when=0)["vx"].notnull().any()
     assert not caplog.text
     assert og.regrid(own, box_at(10))["vx"].isnull().all()
     assert "wholly outside the grid" in caplog.text

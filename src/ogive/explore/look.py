@@ -24,6 +24,7 @@ from odc.geo.geobox import GeoBox
 
 from ..core import grid
 from ..core._dates import parse_timestamp
+from ..core._runtime.quiet import suppress_log
 from ..core._storage.paths import AnyPath, reading
 from ..core._velocity.median_map import map_at
 from ..cube import open_cube
@@ -430,7 +431,8 @@ class Look(Places):
         """Return the speed of one store less that of the other, at the dates next to each other."""
         other = None if self.when is None else second.nearest(first.dates[self.when])
         speed = map_at(first.coarse(), ["v"], when=self.when)
-        return difference(speed, regrid(second.coarse(), first.coarse(), when=other))
+        with suppress_log():  # a difference shows no errors
+            return difference(speed, regrid(second.coarse(), first.coarse(), when=other))
 
 
 # --- backdrop ---------------------------------------------------------------------------------------------------------

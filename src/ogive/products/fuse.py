@@ -27,6 +27,7 @@ from ..core._runtime.words import format_count
 from ..core._velocity import not_asked
 from ..core._velocity.error_parts import PARTS, REGISTRATION, SMOOTHING, ErrorPart, find_parts
 from ..core._velocity.median_map import map_at, time_dimension
+from ..core._velocity.speed import with_speed_error
 from ..core._velocity.vector_errors import registration_error, split_total, total_error
 from ..errors import ParameterError
 from ..invert._apply_map import average_pairs
@@ -196,9 +197,11 @@ def _place_sources(velocities: Sequence[xr.Dataset], names: Sequence[str] | None
         count = velocity.sizes["mid_date"]
         labels = {name: _read_codes(velocity, name, count) for name in codes}
         labels["source"] = _copies.read_sources(velocity) if names is None else np.full(count, names[k], object)
-        placed = _place_on_grid(velocity, box, chunks, has_error_maps, per_vector)
+        placed = _place_on_grid(velocity.drop_vars("v_error", errors="ignore"), box, chunks, has_error_maps, per_vector)
+        placed = placed.assign({name: ("mid_date", _read_ids(velocity, name, count)) for name in _IDS})
         placed = placed.assign(_place_uniform_parts(velocity, box, per_pair))
-        sources.append(placed.assign_coords({name: ("mid_date", values) for name, values in labels.items()}))
+        coords = _read_dates(velocity) | labels
+        sources.append(placed.assign_coords({name: ("mid_date", values) for name, values in coords.items()}))
     return sources
 
 
@@ -242,7 +245,7 @@ def regrid(velocity: xr.Dataset, like: xr.Dataset | GeoBox, *, when: When = None
     """Put one map of a velocity or series on another grid, in memory, so that two maps can be subtracted.
 
     As in `fuse`, smaller cells are averaged, of larger cells the nearest is taken, and vectors are turned into the
-    directions of the other projection. To keep all pairs and their errors, use `fuse([velocity], like=like)`.
+    directions of the other projection. Errors stay those of one cell. `fuse([velocity], like=like)` keeps all pairs.
     Metres of the map are converted to the ground if the projection changes, or if `like` is in metres of the ground.
 
     Parameters
@@ -257,7 +260,8 @@ def regrid(velocity: xr.Dataset, like: xr.Dataset | GeoBox, *, when: When = None
     Returns
     -------
     xr.Dataset
-        `vx`, `vy`, `v` (y, x) [meter/year]; NaN where the grids do not meet, with a warning if that is everywhere.
+        `vx`, `vy`, `v` (y, x) and their errors [meter/year]; NaN where the grids do not meet, with a warning if that is
+        everywhere. A median over several times has no errors, and a warning says so.
         A run of one glacier also gives `flag`, which distinguishes the cells that the run did not match from gaps.
 
     Examples
@@ -268,32 +272,39 @@ def regrid(velocity: xr.Dataset, like: xr.Dataset | GeoBox, *, when: When = None
     {'y': 6, 'x': 6}
     """
     velocity = average_pairs(velocity, when)
-    maps = map_at(velocity, ["vx", "vy", "v"], when=when).assign_attrs(lengths_attribute(velocity))
+    maps = _read_one_map(velocity, when)
     source_box = grid.geobox_of(maps)
     box = grid.geobox_of(like)
-    unmatched = not_asked.find_cells(velocity)
     if source_box.crs != box.crs or (isinstance(like, xr.Dataset) and lengths_of(like) == ground.GROUND):
         maps = convert_to_ground(maps)
-    attrs = projection_attribute(box) | lengths_attribute(maps)
+    _extent.warn_if_disjoint(source_box, box)
+    # The map is placed as one pair. That needs errors, which are dropped again if the map has none.
+    no_errors = dict.fromkeys(("vx_error", "vy_error"), maps["vx"] * np.nan)
+    pair = maps.assign(no_errors | dict(maps)).expand_dims("mid_date")
+    one_chunk = ((int(box.shape.y),), (int(box.shape.x),))
+    placed = _place_on_grid(pair, box, one_chunk, has_error_maps=True, per_vector=[])
+    out = placed[list(maps)].isel(mid_date=0).assign_coords(grid.georeference(box)).compute()
+    out["v"] = np.hypot(out["vx"], out["vy"])  # the bits of figures and exports
+    for name in out.data_vars:
+        out[name].attrs = _attributes(str(name), is_map=True)
+    return out.assign_attrs(projection_attribute(box) | lengths_attribute(maps))
+
+
+def _read_one_map(velocity: xr.Dataset, when: int | None) -> xr.Dataset:
+    """Return the map of one time with any errors that it states, or else the median over time."""
     time = time_dimension(velocity)
-    if when is None and time and velocity.sizes[time] > 1:
-        log.info("regrid: the map is the median of %d times, without errors; when= picks one", velocity.sizes[time])
-    if source_box != box:
-        _extent.warn_if_disjoint(source_box, box)
-        weights = Weights(source_box, box)
-        one_chunk = ((int(box.shape.y),), (int(box.shape.x),))
-        placed = {name: weights.apply(maps[name].expand_dims("mid_date").variable, one_chunk) for name in ("vx", "vy")}
-        if source_box.crs != box.crs:
-            placed = turn_vectors(placed, jacobian(source_box, box))
-        components = {name: values.transpose(*AXES)[0].astype(np.float32) for name, values in placed.items()}
-        maps = xr.Dataset(components, grid.georeference(box)).compute()
-        maps = maps.assign(v=np.hypot(maps["vx"], maps["vy"]))
-        if unmatched is not None:
-            unmatched = weights.place_mask(unmatched, one_chunk)
-    maps = not_asked.add_flag(maps, unmatched).compute()
-    for variable in maps.data_vars:
-        maps[variable].attrs = _attributes(str(variable), is_map=True)
-    return maps.assign_attrs(attrs)
+    errors = []
+    if {"vx_error", "vx_error_px"} & set(velocity) and {"vy_error", "vy_error_px"} & set(velocity):
+        if when is None and time and velocity.sizes[time] > 1:
+            fix = advise("choose a time or a period with {when=}", "pass the {ogive.mean_map} of the pairs")
+            log.warning("regrid: the map is the median of %d times, without errors. Fix: %s", velocity.sizes[time], fix)
+        else:
+            totals = {f"{name}_error": total_error(velocity, name) for name in ("vx", "vy")}
+            on_vectors = {name: (0 * velocity["vx"] + error).variable for name, error in totals.items()}
+            velocity = with_speed_error(velocity).assign(on_vectors)
+            errors = [*totals, "v_error"]
+    maps = map_at(velocity, ["vx", "vy", "v", *errors], when=when).assign_attrs(lengths_attribute(velocity))
+    return not_asked.add_flag(maps, not_asked.find_cells(velocity)).compute()
 
 
 def _choose_chunks(first: xr.Dataset, box: GeoBox, pairs: int) -> SpatialChunks:
@@ -369,6 +380,8 @@ def _place_on_grid(
     # 1. Vectors and errors on the grid, in its directions.
     maps = {name: velocity[name].variable for name in ("vx", "vy")}
     errors = {name: split_total(velocity, name)[1].variable for name in ("vx", "vy")}
+    if "v_error" in velocity:
+        errors["v"] = velocity["v_error"].variable
     vector_errors = {pattern: _read_vector_errors(velocity, pattern) for pattern in _list_vector_errors(velocity)}
     weights = None if source_box == box else Weights(source_box, box)
     if weights is not None:
@@ -388,7 +401,7 @@ def _place_on_grid(
                 vector_errors[pattern] = turn_errors(components, turn)
         # One number for a pair is turned as at the middle of the grid.
         middle = turn[:, :, box.shape.y // 2, box.shape.x // 2]
-        errors = turn_errors(errors, middle if errors["vx"].ndim == 1 else turn)
+        errors |= turn_errors({name: errors[name] for name in maps}, middle if errors["vx"].ndim == 1 else turn)
     maps = {name: in_blocks(values, cells) for name, values in maps.items()}
     zeros = xr.Variable(AXES, da.zeros((count, *box.shape), np.float32, chunks=(count, *chunks)))
     for pattern in per_vector:
@@ -402,9 +415,7 @@ def _place_on_grid(
     variables = {name: values.astype(np.float32) for name, values in maps.items()}
     variables["flag"] = in_blocks(flag, cells)
     variables |= {f"{name}_error": error.astype(np.float32) for name, error in errors.items()}
-    ids = {name: ("mid_date", _read_ids(velocity, name, count)) for name in _IDS}
-    dates = {name: ("mid_date", values) for name, values in _read_dates(velocity).items()}
-    return xr.Dataset({**variables, **ids}, dates)
+    return xr.Dataset(variables)
 
 
 def _read_dates(velocity: xr.Dataset) -> dict[str, NDArray[Any]]:
