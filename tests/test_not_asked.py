@@ -17,8 +17,10 @@ from matplotlib.text import Text
 import ogive as og
 from ogive import elevation, flags, view
 from ogive.core._velocity import not_asked
+from ogive.invert._first_map import skip_first_map
 from public_calls import CALLS, GATE, LEFT, LINE, SPEED, SUMMER, TOP, X, Y, content, make_inputs
 from support import LONG
+from support.series import invert_by_cell
 from support.wording import read_numbers
 
 EDGE = LEFT + 800
@@ -86,14 +88,15 @@ def leave_out(velocity):
 
 @pytest.fixture(scope="module")
 def whole():
-    return make_inputs()
+    with skip_first_map():  # a map depends on the cells that were left out
+        return make_inputs()
 
 
 @pytest.fixture(scope="module")
 def inputs(whole):
     made = SimpleNamespace(**vars(whole))
     made.raw, made.velocity = leave_out(whole.raw), leave_out(whole.velocity)
-    made.series, made.months = (og.invert(made.velocity, every=every) for every in ("15D", "45D"))
+    made.series, made.months = (invert_by_cell(made.velocity, every=every) for every in ("15D", "45D"))
     made.mosaic, made.prior = og.mosaic(made.velocity), og.regrid(made.velocity, made.velocity)
     made.flux = elevation.discharge(made.series, made.thickness, GATE)
     made.balance = elevation.mass_balance(made.series, made.thickness, made.rates).compute()

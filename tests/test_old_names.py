@@ -204,6 +204,6 @@ def test_unfinished_stores_are_finished(folder: Path, steps, step: str) -> None:
 
 def test_an_unfinished_series_opens_but_is_not_mixed_with_other_errors(folder: Path, steps) -> None:
     path, series = folder / "series.zarr", steps["series"]
-    with pytest.raises(StoreError, match=r"vx_smoothing_error.*overwrite=True"):
+    with pytest.raises(StoreError, match=r"found variables: .*overwrite=True"):
         og.write(series, path, progress=False)
     assert np.isfinite(xr.open_zarr(path)["vx"]).any()

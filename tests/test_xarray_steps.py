@@ -38,6 +38,7 @@ from public_calls import (
     reshaped,
 )
 from structure_calls import WITHOUT_DIRECTIONS
+from support.series import invert_by_cell
 
 FORMS = st.tuples(st.permutations(DIMS), st.sets(st.sampled_from(("y", "x", "time"))), st.booleans())
 """An order of dimensions, the axes that are reversed, and whether by `sortby` or by a slice."""
@@ -235,7 +236,7 @@ def test_lazy_matches_stay_lazy_after_where(inputs, tmp_path):
     matches = og.track(inputs.cube, inputs.pairs, KERNEL)
     with dask.config.set(scheduler=lambda *_, **__: pytest.fail("computed")):
         lazy = og.invert(og.filters.outliers(matches.where(matches["snr"] > 3)), every="30D")
-    eager = og.invert(og.filters.outliers(inputs.raw.where(inputs.raw["snr"] > 3)), every="30D")
+    eager = invert_by_cell(og.filters.outliers(inputs.raw.where(inputs.raw["snr"] > 3)), every="30D")
     xr.testing.assert_allclose(lazy[["vx", "vx_error"]].compute(), eager[["vx", "vx_error"]])
 
 

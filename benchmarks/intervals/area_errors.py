@@ -34,6 +34,7 @@ from ogive.testing.correlated import Bend
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import make_surface, make_world
 from support import DATA, ROOT
+from support.series import invert_by_cell
 
 YEARS = np.array([["2021-01-01", "2022-01-01"], ["2022-01-01", "2023-01-01"]], "M8[ns]")
 CHANGES = {
@@ -144,7 +145,7 @@ def score_places(scores: Scores, case: str, data: dict[str, xr.Dataset], shapes:
 
 def with_series(pairs: xr.Dataset, methods: tuple[str, ...] = ("series", "annual")) -> dict[str, xr.Dataset]:
     options: dict[str, Any] = {"series": {"every": "MS"}, "annual": {"method": "annual", "every": YEARS}}
-    return {"pairs": pairs} | {name: og.invert(pairs, **options[name]).compute() for name in methods}
+    return {"pairs": pairs} | {name: invert_by_cell(pairs, **options[name]).compute() for name in methods}
 
 
 def cubes(realisations: int, cases: dict[str, Bend] | None = None, **options: Any) -> pd.DataFrame:

@@ -9,9 +9,9 @@ from dataclasses import dataclass, replace
 import numpy as np
 import xarray as xr
 
-import ogive as og
 from ogive.testing.fronts import Front
 from ogive.testing.velocity_cubes import Float
+from support.series import invert_by_cell
 
 RETREAT = Front(water=(500, np.inf))
 WATER = {
@@ -62,14 +62,14 @@ def main() -> None:
     for name, front in WATER.items():
         pairs = front.pairs()
         for label, screening in (("default", "default"), ("screening=None", None)):
-            series = og.invert(pairs, screening=screening)
+            series = invert_by_cell(pairs, screening=screening)
             water, valid = front.water_fraction(series["time_bnds"].values), series["vx"].notnull()
             on_ice = score(front, series.isel(time=water == 0))
             print(f"  {name:34} {label:15} {percent(valid[water == 1])} {percent(valid[water == 0])}  {on_ice}")
     print("The two windows that meet in a jump at New Year, 1 m of noise")
     for name, front in JUMPS.items():
         for method, every in (("annual", "YS"), ("adaptive", "YS"), ("adaptive", "MS")):
-            series = og.invert(front.pairs(), method=method, every=every)
+            series = invert_by_cell(front.pairs(), method=method, every=every)
             touching = (series["time_bnds"] == np.datetime64("2019-01-01")).any("bnds").values
             print(f"  {name:34} {method:9} {every}  {score(front, series.isel(time=touching))}")
 

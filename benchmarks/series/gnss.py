@@ -15,6 +15,7 @@ import xarray as xr
 
 import ogive as og
 from ogive import run
+from ogive.invert._first_map import skip_first_map
 from ogive.run.report import to_markdown
 from support import DATA
 
@@ -31,6 +32,7 @@ def correct_pairs(data: Path, *, sunlight: bool = False) -> xr.Dataset:
         return run.correct_and_filter(config, matches).compute()
 
 
+@skip_first_map()
 def score_series(pairs: xr.Dataset, data: Path) -> dict[str, float]:
     """Score the series of some pairs against the stations [m/yr]."""
     series = og.invert(pairs, **dict(run.RunConfig(output="unused").invert))

@@ -22,6 +22,7 @@ import xarray as xr
 import ogive as og
 from support import DATA
 from support.changing import BOX, SHAPE, WEST, Changing, list_days, make_changing, season
+from support.series import invert_by_cell
 
 SEEDS = (11, 12, 13)
 TIBET = "cubes/itslive_v2_single_glacier_se_tibet.zarr"
@@ -68,7 +69,7 @@ def measure_gain(values: Any, truth: Any) -> float:
 def score_synthetic(glacier: Changing, *, with_map: bool) -> dict[str, float]:
     """Score the months of all cells, and their mean."""
     start = time.process_time()
-    series = og.invert(glacier.pairs, mean=og.mean_map(glacier.pairs) if with_map else None, every="MS")
+    series = invert_by_cell(glacier.pairs, mean=og.mean_map(glacier.pairs) if with_map else None, every="MS")
     seconds = time.process_time() - start
     truth = glacier.measure_speed(series["time_bnds"].values)
     miss, error = series["v"].values - truth, series["v_error"].values
@@ -98,7 +99,7 @@ def compute_added(start: Any, end: Any) -> Any:
 
 def invert_half(pairs: xr.Dataset, *, with_map: bool) -> xr.Dataset:
     """Return the series in all of `TIBET_MONTHS`."""
-    series = og.invert(pairs, mean=og.mean_map(pairs) if with_map else None, every=TIBET_MONTHS)
+    series = invert_by_cell(pairs, mean=og.mean_map(pairs) if with_map else None, every=TIBET_MONTHS)
     return series.reindex(time=TIBET_MONTHS[:-1] + np.diff(TIBET_MONTHS) / 2, method="nearest", tolerance="8D")
 
 

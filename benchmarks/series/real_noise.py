@@ -22,6 +22,7 @@ import xarray as xr
 
 import ogive as og
 from support import DATA
+from support.series import invert_by_cell
 
 CUBE = "cubes/itslive_v2_single_glacier_se_tibet.zarr"
 DATES = "acquisition_date_img1", "acquisition_date_img2"
@@ -75,7 +76,9 @@ def select_years(pairs: xr.Dataset, first: int, longest: float = np.inf) -> xr.D
 def estimate(pairs: xr.Dataset, first: int, method: str) -> dict[str, tuple[np.ndarray, np.ndarray]]:
     """Speeds and errors (windows, cells) of the months and years, and of the change from the first year to the last."""
     months, years = (
-        og.invert(pairs, method=method, every=every, start=f"{first}-01-01", end=f"{first + 3}-01-01", partial=False)
+        invert_by_cell(
+            pairs, method=method, every=every, start=f"{first}-01-01", end=f"{first + 3}-01-01", partial=False
+        )
         for every in ("MS", "YS")
     )
     change = og.areas.change(months, first, first + 2)

@@ -22,6 +22,7 @@ from benchmarks.series import real_noise
 from benchmarks.series.real_noise import DATES, DAY
 from ogive.run.report import to_markdown
 from support import DATA
+from support.series import invert_by_cell
 
 SPEEDS = (30, 100)
 SIGNALS = [("steady", 0), ("cycle", 10), ("cycle", 20), ("cycle", 40), ("step", 3), ("step", 5), ("step", 10)]
@@ -76,7 +77,7 @@ def run_trial(
     pairs = draw_pairs(noise, first, rng)
     heading = np.exp(2j * np.pi * rng.random())
     pairs = add_flow(pairs, heading * average(*(pairs[name].values for name in DATES))[:, None, None])
-    series = og.invert(og.apply_mean_map(pairs) if has_map else pairs, every="MS").compute()
+    series = invert_by_cell(og.apply_mean_map(pairs) if has_map else pairs, every="MS").compute()
 
     box = {"glacier": tuple(og.grid.geobox_of(series).boundingbox)}
     crs = og.grid.geobox_of(series).crs.epsg

@@ -15,6 +15,7 @@ from ogive import grid
 from ogive.clean._correlation import Correlation, read_correlation
 from ogive.clean._smoothing import add_smoothing_error, estimate_smoothing
 from ogive.invert import _mean_map
+from support.series import invert_by_cell
 
 SHAPE = (40, 24)
 WAVE = np.cos(2 * np.pi * np.arange(SHAPE[0]) / 20)[:, None] * np.ones(SHAPE)
@@ -110,11 +111,11 @@ def test_chunks_and_other_pairs_change_no_bit_and_nothing_is_computed() -> None:
     maps = {name: variable.chunk(mid_date=2, y=13, x=7) for name, variable in velocity.items() if variable.ndim == 3}
     with dask.config.set(scheduler=lambda *_, **__: pytest.fail("computed")):
         lazy = add_smoothing_error(velocity.assign(maps))
-        series = og.invert(lazy)
+        series = invert_by_cell(lazy)
     xr.testing.assert_identical(lazy.compute(), whole)
     xr.testing.assert_identical(add_smoothing_error(velocity.isel(mid_date=[3])), whole.isel(mid_date=[3]))
-    xr.testing.assert_identical(series.compute(), og.invert(whole))
-    xr.testing.assert_identical(og.invert(whole.isel(y=[20], x=[9])), og.invert(whole).isel(y=[20], x=[9]))
+    xr.testing.assert_identical(series.compute(), invert_by_cell(whole))
+    xr.testing.assert_identical(invert_by_cell(whole.isel(y=[20], x=[9])), invert_by_cell(whole).isel(y=[20], x=[9]))
 
 
 @pytest.mark.slow

@@ -7,10 +7,11 @@ import pandas as pd
 import pytest
 import xarray as xr
 
-from ogive.invert import AdaptiveOptions, Observations, invert
+from ogive.invert import AdaptiveOptions, Observations
 from ogive.invert.adaptive import adaptive
 from ogive.testing.fronts import Front
 from ogive.testing.velocity_cubes import CUBES, velocity_cube
+from support.series import invert_by_cell
 
 WIDEST = 2.5
 """The cubes have neither shading nor short events, and the errors allow for both. `test_model.py` has a world that has
@@ -68,7 +69,7 @@ def observe(t1, t2, displacement, error=5.0, noise=None):
 def test_accuracy_and_coverage_on_synthetic_truth(name, rmse, low):
     cube, truth = velocity_cube(name)
     first = cube["acquisition_date_img1"].values.min()
-    series = invert(cube)
+    series = invert_by_cell(cube)
     found, coverage, width = score(series, truth, first)
     assert 0.3 * rmse < found <= rmse
     assert coverage >= low
@@ -84,7 +85,7 @@ def test_accuracy_and_coverage_on_other_networks(monkeypatch, name, seed, rmse):
     monkeypatch.setitem(CUBES, "other", replace(CUBES[name], seed=seed))
     cube, truth = velocity_cube("other")
     found, coverage, width = score(
-        invert(cube, every="5D", length="30D"), truth, cube["acquisition_date_img1"].values.min()
+        invert_by_cell(cube, every="5D", length="30D"), truth, cube["acquisition_date_img1"].values.min()
     )
     assert 0.5 * rmse < found <= rmse
     assert coverage >= 0.93
@@ -96,9 +97,9 @@ def test_accuracy_and_coverage_on_other_networks(monkeypatch, name, seed, rmse):
 def test_errors_do_not_depend_on_other_windows(every, length):
     cube, _ = velocity_cube("500", shared=0.5)
     cube = cube.isel(y=[4], x=[7])
-    together = invert(cube, every=every, length=length)
+    together = invert_by_cell(cube, every=every, length=length)
     for w in (1, together.sizes["time"] // 2, together.sizes["time"] - 2):
-        alone = invert(cube, every=together["time_bnds"].values[w : w + 1])
+        alone = invert_by_cell(cube, every=together["time_bnds"].values[w : w + 1])
         assert float(alone["shared"][0, 0]) > 0.2
         for name in ("vx", "vx_error"):
             assert np.isfinite(alone[name][0, 0, 0])
@@ -109,8 +110,8 @@ def test_errors_do_not_depend_on_other_windows(every, length):
 def test_robust_to_a_quarter_of_outliers():
     cube, _ = velocity_cube("out25")
     cube = cube.isel(y=[3], x=[3])
-    spoilt = invert(cube)
-    clean = invert(cube.assign(vx=cube["vx"].where(~cube["outlier"]), vy=cube["vy"].where(~cube["outlier"])))
+    spoilt = invert_by_cell(cube)
+    clean = invert_by_cell(cube.assign(vx=cube["vx"].where(~cube["outlier"]), vy=cube["vy"].where(~cube["outlier"])))
     good = np.isfinite(spoilt["vx"].values)
     assert good.sum() > 30
     difference = np.abs(spoilt["vx"] - clean["vx"]).values[good]
@@ -141,13 +142,13 @@ def test_errors_per_pixel_weight_pixels():
     cube, _ = velocity_cube("100")
     cube = cube.isel(y=slice(0, 2), x=slice(0, 2))
     spread = xr.ones_like(cube["vx"])
-    same = invert(cube.assign(vx_error=cube["vx_error"] * spread, vy_error=cube["vy_error"] * spread))
-    reference = invert(cube)
+    same = invert_by_cell(cube.assign(vx_error=cube["vx_error"] * spread, vy_error=cube["vy_error"] * spread))
+    reference = invert_by_cell(cube)
     assert np.isfinite(reference["vx"].values).mean() > 0.9
     np.testing.assert_array_equal(same["vx"].values, reference["vx"].values)
     doubled = spread.copy()
     doubled[:, 0, 0] = 2.0
-    other = invert(cube.assign(vx_error=cube["vx_error"] * doubled, vy_error=cube["vy_error"] * doubled))
+    other = invert_by_cell(cube.assign(vx_error=cube["vx_error"] * doubled, vy_error=cube["vy_error"] * doubled))
     np.testing.assert_array_equal(other["vx"].values[:, 1, 1], reference["vx"].values[:, 1, 1])
     np.testing.assert_allclose(other["residual"][0, 0], reference["residual"][0, 0] / 2, rtol=0.3)  # few pairs: a prior
 
@@ -158,7 +159,7 @@ def test_inflated_errors_do_not_erase_a_surge():
     cube = cube.isel(y=slice(None, None, 3), x=slice(None, None, 3))
     floor = 10.0 * 365 / cube["date_dt"]
     wide = cube.assign(vx_error=np.hypot(cube["vx_error"], floor), vy_error=np.hypot(cube["vy_error"], floor))
-    series = invert(wide)
+    series = invert_by_cell(wide)
     bounds = series["time_bnds"].values
     vx, vy = (v[:, ::3, ::3] for v in truth.velocity(bounds[:, 0], bounds[:, 1]))
     rmse = np.sqrt(np.nanmean((series["vx"].values - vx) ** 2 + (series["vy"].values - vy) ** 2))
@@ -173,7 +174,7 @@ def test_sigma_knows_errors_shared_by_images(name, shared):
     cube, truth = velocity_cube(name, shared=shared)
     first = cube["acquisition_date_img1"].values.min()
     step = 2 if name == "8000" else 4
-    series = invert(cube.isel(y=slice(None, None, step), x=slice(None, None, step)))
+    series = invert_by_cell(cube.isel(y=slice(None, None, step), x=slice(None, None, step)))
     bounds = series["time_bnds"].values
     late = bounds[:, 0] >= first + np.timedelta64(20, "D")
     error = np.stack([series["vx"].values, series["vy"].values])
@@ -187,7 +188,7 @@ def test_sigma_knows_errors_shared_by_images(name, shared):
 @pytest.mark.slow
 def test_no_shared_errors_are_seen_where_there_are_none():
     cube, _ = velocity_cube("2000")
-    assert float(invert(cube.isel(y=slice(0, 4), x=slice(0, 4)))["shared"].max()) < 0.1
+    assert float(invert_by_cell(cube.isel(y=slice(0, 4), x=slice(0, 4)))["shared"].max()) < 0.1
 
 
 @pytest.mark.slow
@@ -197,7 +198,7 @@ def test_no_shared_errors_are_seen_where_there_are_none():
 def test_season_of_the_joint_model(name, rms, phase):
     """Against the annual harmonic of the true speed. On slow ice a plain fit to the pairs has an RMS of 0.3 m/yr."""
     cube, truth = velocity_cube(name)
-    series = invert(cube)
+    series = invert_by_cell(cube)
     days = np.arange(*(f(cube[f"acquisition_date_img{k}"].values.astype("M8[D]")) for k, f in ((1, min), (2, max))))
     v = np.hypot(*truth.velocity(days.astype("M8[s]"), (days + 1).astype("M8[s]"))).reshape(len(days), -1)
     t = days.astype(float) + 0.5
@@ -208,13 +209,17 @@ def test_season_of_the_joint_model(name, rms, phase):
     assert np.sqrt(np.mean(error**2)) < rms
     assert np.mean(np.abs(error) < 1.96 * series["v_amp_error"].values) > 0.8
     late = (series["v_phase"].values - np.arctan2(b, a) / w + 182.6) % 365.25 - 182.6
-    assert np.sqrt(np.mean(late**2)) < phase
+    has_day = np.isfinite(late)
+    np.testing.assert_array_equal(has_day, series["v_amp"] > 2.45 * series["v_amp_error"])
+    assert has_day.mean() > 0.3
+    assert np.sqrt(np.mean(late[has_day] ** 2)) < phase
+    assert (np.abs(late) < 1.96 * series["v_phase_error"].values)[has_day].mean() > 0.85
 
 
 @pytest.mark.slow
 def test_a_surge_does_not_pass_for_a_season():
     surge, truth = velocity_cube("surge")
-    series = invert(surge.isel(y=slice(0, 4), x=slice(0, 4)), options=AdaptiveOptions(surge=2.0))
+    series = invert_by_cell(surge.isel(y=slice(0, 4), x=slice(0, 4)), options=AdaptiveOptions(surge=2.0))
     # The sinusoid and the annual harmonic of the pulses.
     amplitude = abs(0.25 * np.exp(2j * np.pi * (truth.phase + 0.25)) + 0.1294 * np.exp(2j * np.pi * 0.42)) * truth.speed
     assert (abs(series["v_amp"] - amplitude[:4, :4]) < 2.5 * series["v_amp_error"]).all()
@@ -223,10 +228,10 @@ def test_a_surge_does_not_pass_for_a_season():
 
 @pytest.mark.slow
 def test_no_season_of_a_surge_or_of_little_data():
-    surge = invert(Front(speed=50.0, jump=5000.0, jump_day=700.0).pairs(cells=4))
+    surge = invert_by_cell(Front(speed=50.0, jump=5000.0, jump_day=700.0).pairs(cells=4))
     short, _ = velocity_cube("500")
     early = (short["acquisition_date_img2"] < np.datetime64("2018-03-01")).values
-    short = invert(short.isel(mid_date=early, y=[2], x=[2]))
+    short = invert_by_cell(short.isel(mid_date=early, y=[2], x=[2]))
     for series in (surge, short):
         assert np.isfinite(series["vx"]).any()
         assert np.isnan(series["v_amp"]).all()
@@ -236,14 +241,14 @@ def test_no_season_of_a_surge_or_of_little_data():
 
 def test_displacement_is_the_sum_of_the_windows():
     cube, _ = velocity_cube("500")
-    series = invert(cube.isel(y=[2], x=[2]), start="2017-01-14", every="30D")
+    series = invert_by_cell(cube.isel(y=[2], x=[2]), start="2017-01-14", every="30D")
     days = (series["time_bnds"][:, 1] - series["time_bnds"][:, 0]).values / np.timedelta64(1, "D")
     assert not series["flag"].any()
     for c in "xy":
         np.testing.assert_allclose(
             series[f"d{c}"][:, 0, 0], np.cumsum(series[f"v{c}"].values[:, 0, 0] * days / 365), rtol=1e-4
         )
-    before = invert(cube.isel(y=[2], x=[2]), start="2016-12-01", every="30D")
+    before = invert_by_cell(cube.isel(y=[2], x=[2]), start="2016-12-01", every="30D")
     assert np.isfinite(before["vx"]).any()
     assert np.isnan(before["dx"]).all()  # the reference lies before the data
 
@@ -253,11 +258,11 @@ def test_sources_are_brought_to_their_own_scatter():
     cube, _ = velocity_cube("500")
     cube = cube.isel(y=[5], x=[5])
     source = np.where(np.arange(cube.sizes["mid_date"]) % 2, "a", "b")
-    right = invert(cube)
+    right = invert_by_cell(cube)
     wrong = cube.assign(vx_error=cube["vx_error"] * np.where(source == "a", 4, 1).astype("f4"))
     wrong = wrong.assign(vy_error=cube["vy_error"] * np.where(source == "a", 4, 1).astype("f4"))
-    known = invert(wrong.assign_coords(source=("mid_date", source)))
-    unknown = invert(wrong)
+    known = invert_by_cell(wrong.assign_coords(source=("mid_date", source)))
+    unknown = invert_by_cell(wrong)
 
     def difference(series):
         return float(np.sqrt(((series["vx"] - right["vx"]) ** 2).mean()))

@@ -10,10 +10,11 @@ from scipy.ndimage import median_filter
 
 from ogive import flags
 from ogive.errors import ParameterError
-from ogive.invert import Observations, invert
+from ogive.invert import Observations
 from ogive.invert.annual import VARIABLES, AnnualOptions, decimal_year, default_screening
 from ogive.invert.annual import annual as estimate
 from ogive.testing.velocity_cubes import velocity_cube
+from support.series import invert_by_cell
 
 ITSLIVE = AnnualOptions(robust=False)
 cubes = cache(velocity_cube)
@@ -53,7 +54,7 @@ def whole_years(name, **options):
     t = decimal_year((days - np.datetime64("1970-01-01", "ns")) / np.timedelta64(1, "D") + 0.5)
     model = np.stack([np.sin(2 * np.pi * t), np.cos(2 * np.pi * t), np.ones_like(t), t - t.mean()], 1)
     amplitude = np.hypot(*np.linalg.lstsq(model, speed.reshape(len(t), -1))[0][:2]).reshape(speed.shape[1:])
-    series = invert(cube, method="annual", partial=False, options=AnnualOptions(**options))
+    series = invert_by_cell(cube, method="annual", partial=False, options=AnnualOptions(**options))
     bounds = series["time_bnds"].values
     return series, truth.velocity(bounds[:, 0], bounds[:, 1]), amplitude
 
@@ -322,18 +323,18 @@ def test_ten_pairs_give_a_year_and_nine_give_much_the_same():
 def test_years_beyond_the_data_or_with_few_months_are_gaps():
     cube, truth = cubes("500")
     cube = cube.isel(y=[5], x=[5])
-    series = invert(cube, method="annual", start="2016-01-01", end="2021-01-01", partial=False)
+    series = invert_by_cell(cube, method="annual", start="2016-01-01", end="2021-01-01", partial=False)
     assert series["flag"][:, 0, 0].values.tolist() == [flags.GAP, flags.GAP, 0, flags.GAP, flags.GAP]
     assert np.isfinite(series["vx"][:, 0, 0].values).tolist() == [False, False, True, False, False]
-    partial = invert(cube, method="annual", start="2016-01-01", end="2021-01-01")
+    partial = invert_by_cell(cube, method="annual", start="2016-01-01", end="2021-01-01")
     bounds = partial["time_bnds"].values[1:4]
     vx = truth.velocity(bounds[:, 0], bounds[:, 1])[0][:, 5, 5]
     assert (np.abs(partial["vx"][1:4, 0, 0] - vx) < 3 * partial["vx_error"][1:4, 0, 0]).all()
     t1, t2 = cube["acquisition_date_img1"], cube["acquisition_date_img2"]
     hole = (t2 > np.datetime64("2018-03-15")) & (t1 < np.datetime64("2018-10-15"))
     holed = cube.isel(mid_date=~hole.values)
-    assert int(invert(holed, method="annual", partial=False)["flag"][0, 0, 0]) == flags.GAP
-    bridged = invert(holed, method="annual", partial=False, options=AnnualOptions(min_months=4))
+    assert int(invert_by_cell(holed, method="annual", partial=False)["flag"][0, 0, 0]) == flags.GAP
+    bridged = invert_by_cell(holed, method="annual", partial=False, options=AnnualOptions(min_months=4))
     whole = series["vx_error"][2, 0, 0]
     assert bridged["vx_error"][0, 0, 0] > 2 * whole
 
@@ -343,8 +344,8 @@ def test_composite_gives_partial_years_and_a_pixel_does_not_depend_on_its_neighb
     cube, _ = cubes("500")
     cube = cube.isel(y=slice(0, 2), x=slice(0, 3))
     for options in (AnnualOptions(), ITSLIVE):
-        whole = invert(cube, method="annual", start="2017-01-01", end="2020-01-01", options=options)
-        lazy = invert(
+        whole = invert_by_cell(cube, method="annual", start="2017-01-01", end="2020-01-01", options=options)
+        lazy = invert_by_cell(
             cube.chunk(mid_date=99, y=1, x=2), method="annual", start="2017-01-01", end="2020-01-01", options=options
         )
         xr.testing.assert_identical(whole, lazy.compute())
@@ -356,4 +357,4 @@ def test_composite_gives_partial_years_and_a_pixel_does_not_depend_on_its_neighb
 def test_windows_must_be_calendar_years(every):
     cube, _ = cubes("2000")
     with pytest.raises(ParameterError, match="calendar years"):
-        invert(cube.isel(y=[0], x=[0]), method="annual", every=every)
+        invert_by_cell(cube.isel(y=[0], x=[0]), method="annual", every=every)

@@ -107,17 +107,6 @@ def test_one_map_of_corrected_pairs_is_their_mean_map(tmp_path):
 
 
 @pytest.mark.slow
-def test_invert_names_the_call_once_where_a_map_could_matter(caplog):
-    pairs, mean, corrected = make()
-    cases = [(pairs, None, 1), (pairs, mean, 0), (corrected, None, 0), (pairs.isel(y=[0], x=[0]), None, 0)]
-    cases.append((make_changing(np.arange(0, 100, 10), lambda day: SPEED).pairs, None, 0))
-    for velocity, given, count in cases:
-        caplog.clear()
-        og.invert(velocity.chunk(), mean=given)
-        assert caplog.text.count("ogive.apply_mean_map(velocity)") == count
-
-
-@pytest.mark.slow
 def test_two_satellites_of_one_date_keep_their_own_offsets():
     sources = []
     for seed, satellite in enumerate(("2A", "8")):

@@ -13,6 +13,7 @@ from ogive.core._velocity import median_map
 from ogive.core._velocity.baselines import baselines_of, find_decorrelated_pairs
 from ogive.errors import ParameterError
 from ogive.invert import screen, screening
+from support.series import invert_by_cell
 from support.velocities import coordinates
 
 SUMMERS = np.add.outer([0, 365, 730], [0, 10, 20, 35, 50]).ravel()
@@ -134,7 +135,7 @@ def test_where_all_baselines_fail_a_vector_needs_a_second():
 def test_chunks_and_selections_do_not_matter():
     velocity = velocity_of(900.0)
     lazy, cell = velocity.chunk(mid_date=7, y=3, x=5), {"y": [2], "x": [4, 5]}
-    for step in (lambda v: og.mosaic(v, "weighted"), og.invert, screen):
+    for step in (lambda v: og.mosaic(v, "weighted"), invert_by_cell, screen):
         whole = step(velocity)
         assert step(lazy)["vx"].chunks is not None
         xr.testing.assert_equal(step(lazy).compute(), whole)

@@ -8,12 +8,12 @@ import numpy as np
 import pytest
 import xarray as xr
 
-import ogive as og
 from ogive.invert import METHODS, AdaptiveOptions, Observations
 from ogive.invert._series_fit import block
 from ogive.invert.adaptive import adaptive
 from ogive.scenes.sensors._geometry import COPERNICUS_DEM, DURING_CHANGE, JUMP_M, PLANET_DEM
 from ogive.testing.velocity_cubes import velocity_cube
+from support.series import invert_by_cell
 
 MODELS = np.array([PLANET_DEM, DURING_CHANGE, COPERNICUS_DEM])
 
@@ -39,10 +39,10 @@ def record():
 def test_one_fit_gives_the_same_velocities_and_errors_that_hold_the_jump(record, method):
     mixed, truth = record
     with mock.patch.object(block, "describe_network", wraps=block.describe_network) as fit:
-        series = og.invert(mixed, method=method)
+        series = invert_by_cell(mixed, method=method)
     assert fit.call_count == 1
     with mock.patch.object(import_module("ogive.invert._invert"), "list_jumps", return_value=np.empty(0)):
-        unaware = og.invert(mixed, method=method)
+        unaware = invert_by_cell(mixed, method=method)
     for name in ("vx", "vy", "v_amp", "flag"):
         np.testing.assert_array_equal(series[name], unaware[name])
     np.testing.assert_allclose(series["vx_error"], np.hypot(unaware["vx_error"], series["v_geometry_error"]), 1e-5)
@@ -67,8 +67,8 @@ def test_the_response_to_a_jump_is_that_of_the_fit():
 @pytest.mark.slow
 def test_a_repeated_pair_jumps_once(record):
     mixed = record[0].isel(y=[5], x=[5, 6])
-    twice = og.invert(mixed.isel(mid_date=np.tile(np.arange(100), 2)))
-    xr.testing.assert_allclose(twice["v_geometry_error"], og.invert(mixed)["v_geometry_error"], atol=1e-3)
+    twice = invert_by_cell(mixed.isel(mid_date=np.tile(np.arange(100), 2)))
+    xr.testing.assert_allclose(twice["v_geometry_error"], invert_by_cell(mixed)["v_geometry_error"], atol=1e-3)
 
 
 def test_the_estimator_of_a_user_runs_again_for_each_jump(record, monkeypatch):
@@ -79,6 +79,6 @@ def test_the_estimator_of_a_user_runs_again_for_each_jump(record, monkeypatch):
         return adaptive(observations, edges, options, screening)
 
     monkeypatch.setitem(METHODS, "own", replace(METHODS["adaptive"], estimate=estimate))
-    series = og.invert(record[0].isel(y=[5], x=[5, 6]), method="own")
+    series = invert_by_cell(record[0].isel(y=[5], x=[5, 6]), method="own")
     assert jumps_seen == [0] * 4
     assert series["v_geometry_error"].max() > JUMP_M

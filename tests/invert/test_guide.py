@@ -8,11 +8,12 @@ from hypothesis import strategies as st
 
 from ogive import grid, open_velocity, write
 from ogive.errors import ParameterError
-from ogive.invert import METHODS, invert
+from ogive.invert import METHODS
 from ogive.invert._guide import MAX_KAPPA_RATIO, OFFSETS, PHASE_SLOPE_RAD, WEIGHTS, combine_seasons, smoothness, timing
 from ogive.invert._series import Seasons
 from ogive.testing.velocity_cubes import velocity_cube
 from support.error_fields import raises_with
+from support.series import invert_by_cell
 
 YEAR = 365.25
 
@@ -22,7 +23,7 @@ def pair():
     """A small cube and the series of its first pass."""
     cube, _ = velocity_cube("100")
     cube = cube.isel(y=slice(0, 7), x=slice(2, 11))
-    return cube, invert(cube)
+    return cube, invert_by_cell(cube)
 
 
 def fields(seed, shape=(9, 8), missing=0.2):
@@ -147,8 +148,8 @@ def test_together_is_the_posterior():
 def test_alone_a_cell_keeps_its_own(pair):
     cube, _ = pair
     cube = cube.isel(y=[3], x=[4])
-    first = invert(cube)
-    second = invert(cube, guide=first)
+    first = invert_by_cell(cube)
+    second = invert_by_cell(cube, guide=first)
     assert np.isfinite(first["v_amp"]).all()
     for name in ("vx", "vy", "v_amp"):
         assert (abs(second[name] - first[name]) < 0.3 * first[f"{name}_error"]).all()
@@ -159,8 +160,8 @@ def test_alone_a_cell_keeps_its_own(pair):
 @given(chunks=st.tuples(*[st.integers(1, 9)] * 2), others=st.tuples(*[st.integers(1, 9)] * 2))
 def test_chunks_do_not_matter(pair, chunks, others):
     cube, first = pair
-    whole = invert(cube, guide=first)
-    lazy = invert(cube.chunk(y=chunks[0], x=chunks[1]), guide=first.chunk(y=others[0], x=others[1]))
+    whole = invert_by_cell(cube, guide=first)
+    lazy = invert_by_cell(cube.chunk(y=chunks[0], x=chunks[1]), guide=first.chunk(y=others[0], x=others[1]))
     assert lazy["vx"].chunks[1][0] == min(chunks[0], 7)
     xr.testing.assert_identical(whole, lazy.compute(scheduler="threads"))
     assert (whole["kappa"] != first["kappa"]).any()
@@ -170,10 +171,10 @@ def test_chunks_do_not_matter(pair, chunks, others):
 def test_a_guide_may_come_from_a_store_or_be_lazy_itself(pair, tmp_path):
     cube, first = pair
     lazy = cube.chunk(y=4, x=5)
-    write(invert(lazy), tmp_path / "first.zarr")
-    expected = invert(cube, guide=first)
-    xr.testing.assert_identical(expected, invert(cube, guide=open_velocity(tmp_path / "first.zarr")))
-    xr.testing.assert_identical(expected, invert(lazy, guide=invert(lazy)).compute())
+    write(invert_by_cell(lazy), tmp_path / "first.zarr")
+    expected = invert_by_cell(cube, guide=first)
+    xr.testing.assert_identical(expected, invert_by_cell(cube, guide=open_velocity(tmp_path / "first.zarr")))
+    xr.testing.assert_identical(expected, invert_by_cell(lazy, guide=invert_by_cell(lazy)).compute())
 
 
 @pytest.mark.slow
@@ -182,8 +183,8 @@ def test_a_guide_may_come_from_a_store_or_be_lazy_itself(pair, tmp_path):
 )
 def test_neighbours_help_where_pairs_are_few_and_harm_nowhere(name, rmse, phase):
     cube, truth = velocity_cube(name)
-    first = invert(cube)
-    second = invert(cube, guide=first)
+    first = invert_by_cell(cube)
+    second = invert_by_cell(cube, guide=first)
     bounds = first["time_bnds"].values
     late = bounds[:, 0] >= cube["acquisition_date_img1"].values.min() + np.timedelta64(20, "D")
     days = np.arange(*(f(cube[f"acquisition_date_img{k}"].values.astype("M8[D]")) for k, f in ((1, min), (2, max))))
@@ -213,8 +214,8 @@ def test_neighbours_help_where_pairs_are_few_and_harm_nowhere(name, rmse, phase)
 def test_a_surge_keeps_its_smoothness():
     cube, _ = velocity_cube("surge")
     cube = cube.isel(y=slice(0, 5), x=slice(0, 5))
-    first = invert(cube)
-    second = invert(cube, guide=first)
+    first = invert_by_cell(cube)
+    second = invert_by_cell(cube, guide=first)
     assert float(second["kappa"].min()) >= 0.35
     np.testing.assert_allclose(second["kappa"], first["kappa"], rtol=0.2)
 
@@ -222,7 +223,7 @@ def test_a_surge_keeps_its_smoothness():
 @pytest.mark.parametrize("method", sorted(name for name, method in METHODS.items() if not method.guided))
 def test_other_methods_take_no_guide(pair, method):
     with raises_with(ParameterError, what="^guide$", rule="method", fix="'adaptive'"):
-        invert(pair[0], method=method, guide=pair[1])
+        invert_by_cell(pair[0], method=method, guide=pair[1])
 
 
 def test_another_grid_is_refused(pair):
@@ -231,10 +232,10 @@ def test_another_grid_is_refused(pair):
     zone = first.assign_coords(mapping=grid.mapping(type(box)(box.shape, box.affine, "EPSG:32644")))
     for guide in (first.isel(x=slice(1, None)), first.assign_coords(x=first["x"] + 60), zone):
         with raises_with(ParameterError, what="^guide$", rule="grid.*7 x 9 cells"):
-            invert(cube, guide=guide)
+            invert_by_cell(cube, guide=guide)
 
 
 def test_a_series_without_smoothness_or_season_is_no_guide(pair):
     cube, first = pair
     with pytest.raises(ParameterError, match=r"guide: needs kappa, v_amp .*adaptive"):
-        invert(cube, guide=first.drop_vars(["kappa", "v_amp"]))
+        invert_by_cell(cube, guide=first.drop_vars(["kappa", "v_amp"]))

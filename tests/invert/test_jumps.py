@@ -3,15 +3,15 @@
 import numpy as np
 import pytest
 
-import ogive as og
 from ogive.testing.fronts import Front
+from support.series import invert_by_cell
 
 YEARS = [("annual", "YS"), ("adaptive", "YS")]
 
 
 def scores(front, method, every):
     """Errors along the flow and their stated sigma, (W, cells), of the windows before and after New Year 2019."""
-    series = og.invert(front.pairs(cells=60), method=method, every=every)
+    series = invert_by_cell(front.pairs(cells=60), method=method, every=every)
     series = series.isel(time=(series["time_bnds"] == np.datetime64("2019-01-01")).any("bnds").values)
     error = np.stack([series["vx"], series["vy"]])[:, :, 0] - front.velocity(series["time_bnds"].values)[..., None]
     assert error.shape == (2, 2, 60)

@@ -9,6 +9,7 @@ import ogive as og
 from ogive.core._velocity.map_variables import Remark
 from ogive.view._significance import read_errors
 from support.changing import BOX, SHAPE, WEST, list_days, make_changing
+from support.series import invert_by_cell
 
 IS_POOR = np.indices(SHAPE).sum(0) % 3 == 0
 
@@ -27,7 +28,7 @@ def make_patchy():
 
 def test_cells_with_a_few_short_pairs_get_the_level_of_the_map_and_its_error():
     pairs, mean = make_patchy()
-    alone, series = (og.invert(pairs, mean=source) for source in (None, mean))
+    alone, series = (invert_by_cell(pairs, mean=source) for source in (None, mean))
     miss_alone, miss = (np.sqrt(np.nanmean((one["v"].values[:, IS_POOR] - 30) ** 2)) for one in (alone, series))
     assert miss < 0.5 * miss_alone
     np.testing.assert_allclose(series["vx"].mean("time"), mean["vx"], atol=1.5)

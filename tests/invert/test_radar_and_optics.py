@@ -11,6 +11,7 @@ from ogive.invert import Screening
 from ogive.testing.fronts import Front
 from support import long
 from support.polar_year import in_summer, polar_year
+from support.series import invert_by_cell
 
 pytestmark = pytest.mark.slow
 SENTINEL1 = (0.95, 1.8)
@@ -18,7 +19,7 @@ SENTINEL1 = (0.95, 1.8)
 
 
 def monthly(velocity, **how):
-    return og.invert(velocity, every="MS", start="2017-01-01", end="2020-01-01", **how).compute()
+    return invert_by_cell(velocity, every="MS", start="2017-01-01", end="2020-01-01", **how).compute()
 
 
 @pytest.mark.parametrize(
@@ -65,7 +66,7 @@ def test_optical_pairs_that_are_noisier_along_one_axis_give_such_errors():
         * xr.DataArray(np.random.default_rng(1).normal(size=pairs["vy"].shape), dims=pairs["vy"].dims)
     )
     pairs["vy_error"] *= np.sqrt(10)
-    series = og.invert(pairs)
+    series = invert_by_cell(pairs)
     off = series["vy"] - front.velocity(series["time_bnds"].values)[1][:, None, None]
     assert (abs(off) < 1.96 * series["vy_error"]).mean() > 0.93
     assert (series["vy_error"] > 1.15 * series["vx_error"]).mean() > 0.95
@@ -101,7 +102,7 @@ def test_real_sentinel1_pairs_of_itslive(data):
     assert xr.corr(northwards, radar["vy"]) > 0.95
     radar = og.filters.outliers(radar)
     series = [
-        og.invert(pairs, every="MS", start="2018-01-01", end="2022-01-01").compute()
+        invert_by_cell(pairs, every="MS", start="2018-01-01", end="2022-01-01").compute()
         for pairs in (optical, radar, og.fuse([optical, radar], names=["optical", "radar"]))
     ]
     ice = radar["vx"].notnull().any("mid_date").values

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from ogive import open_velocity
 from ogive.core._velocity.error_parts import OFFSETS, add_part
 from ogive.errors import ParameterError
-from ogive.invert import AdaptiveOptions, Observations, Screening, invert, screen
+from ogive.invert import AdaptiveOptions, Observations, Screening, screen
 from ogive.invert._pairs import read_pair_fields
 from ogive.invert._screen import find_reasons
 from ogive.invert.adaptive import adaptive, screen_with_fit
@@ -30,6 +30,7 @@ from ogive.invert.screening import (
 )
 from ogive.testing.velocity_cubes import CUBES, velocity_cube
 from support import holdout, long
+from support.series import invert_by_cell
 
 
 def observe(t1, days, vx, vy, error=10.0, **more):
@@ -67,7 +68,7 @@ def test_default_leaves_out_only_outliers_on_the_synthetic_cubes(name):
 def test_default_and_no_screening_agree_where_nothing_has_decorrelated():
     cube, _ = velocity_cube("fast")
     cube = cube.isel(y=slice(0, 2), x=slice(0, 2))
-    default, none = invert(cube), invert(cube, screening=None)
+    default, none = invert_by_cell(cube), invert_by_cell(cube, screening=None)
     assert (abs(default["v"] - none["v"]) / default["v_error"]).max() < 0.5
 
 
@@ -105,7 +106,7 @@ def test_five_stuck_pairs_do_not_bend_the_months_of_columbia_glacier(data):
     is_sentinel = np.char.startswith(velocity["satellite_img1"].values.astype(str), "2")
     velocity = velocity.isel(mid_date=is_sentinel & (years[0] >= 2018) & (years[1] <= 2019))
     is_long = velocity["date_dt"].values > 180
-    every, short = (invert(pairs, every="MS")["v"] for pairs in (velocity, velocity.isel(mid_date=~is_long)))
+    every, short = (invert_by_cell(pairs, every="MS")["v"] for pairs in (velocity, velocity.isel(mid_date=~is_long)))
     assert is_long.sum() == 5
     assert abs(every / short - 1).max() < 0.1
 
@@ -244,7 +245,7 @@ def test_screen_marks_lazily_and_deletes_nothing():
     attrs = whole["screened"].attrs
     assert whole["screened"].dtype == attrs["flag_masks"].dtype == np.uint8
     assert len(attrs["flag_meanings"].split()) == attrs["flag_masks"].size == len(MEANINGS)
-    series = invert(cube, screening=rule)
+    series = invert_by_cell(cube, screening=rule)
     np.testing.assert_array_equal(series["n_screened"], ((whole["screened"] & ~np.uint8(MISSING)) > 0).sum("mid_date"))
     assert float(series["n_screened"].min()) > 5
     assert (series["dt_max"] == 100).all()
@@ -274,7 +275,7 @@ def test_wrong_rules_are_named(bad):
 def test_a_misspelt_group_is_an_error_before_anything_runs():
     cube, _ = velocity_cube("100")
     wrong = Screening(exclude=("S1A",))
-    for call in (lambda: screen(cube.chunk(y=4), wrong), lambda: invert(cube.chunk(y=4), screening=wrong)):
+    for call in (lambda: screen(cube.chunk(y=4), wrong), lambda: invert_by_cell(cube.chunk(y=4), screening=wrong)):
         with pytest.raises(ParameterError, match="S1A_S1B"):
             call()
     with pytest.raises(ParameterError, match="must be a Screening"):
@@ -350,7 +351,7 @@ def test_an_error_that_all_pairs_share_hides_no_stuck_pair() -> None:
     cube["vy"][is_long] = 0.0
     drift = xr.Variable("mid_date", np.full(cube.sizes["mid_date"], 500.0, np.float32))
     cube = add_part(cube, OFFSETS, drift)
-    series = invert(cube, every="180D")
+    series = invert_by_cell(cube, every="180D")
     assert series["n_screened"].min() > 0
     np.testing.assert_array_equal(series["n_screened"], (screen(cube)["screened"] > MISSING).sum("mid_date"))
 
@@ -365,6 +366,6 @@ def test_what_is_marked_is_what_an_inversion_leaves_out() -> None:
     rule = Screening(dt_max=64)
     reasons = screen(cube, rule)["screened"]
     assert (reasons[::3, 2, 3] == MISSING).all()
-    series = invert(cube, every="180D", screening=rule)
+    series = invert_by_cell(cube, every="180D", screening=rule)
     assert series["n_screened"].min() > 0
     np.testing.assert_array_equal(series["n_screened"], (reasons > MISSING).sum("mid_date"))

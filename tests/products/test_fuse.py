@@ -20,6 +20,7 @@ from ogive.products.fuse import Weights, fuse, jacobian
 from ogive.testing.image_errors import make_valley
 from ogive.testing.velocity_cubes import velocity_cube
 from support import LONG
+from support.series import invert_by_cell
 
 UTM = GeoBox((12, 14), Affine(120, 0, 499_200, 0, -120, 6_786_000), "EPSG:32606")  # near Columbia Glacier
 
@@ -294,6 +295,24 @@ def test_raw_matches_keep_the_smoothing_of_their_chips() -> None:
     origin = {"kernel": {"name": "ncc", "chip": 32, "step": 8}, "cube": {"pixel_size": cell / 8}}
     chips = xr.full_like(pairs["vx"], 4 * cell, np.uint16)
     raw = pairs.assign(vx=pairs["vx"] + curved, chip_size_width=chips).assign_attrs(provenance=json.dumps(origin))
-    alone, fused = (og.invert(velocity).compute() for velocity in (raw, fuse([raw])))
+    alone, fused = (invert_by_cell(velocity).compute() for velocity in (raw, fuse([raw])))
     assert alone["vx_smoothing_error"].mean() > 0.1
     np.testing.assert_allclose(fused["vx_smoothing_error"].mean(), alone["vx_smoothing_error"].mean(), rtol=0.3)
+
+
+def test_regrid_brings_the_errors_of_a_map_or_of_one_time(caplog) -> None:
+    pairs = velocity_cube("100")[0]
+    mean = og.mean_map(pairs)
+    mean["vy_error"] = 3 * mean["vx_error"]
+    same = og.regrid(mean, mean)
+    for name in ("vx", "vx_error", "vy_error", "v_error"):
+        np.testing.assert_array_equal(same[name], mean[name])
+    turned = og.regrid(mean, grid.geobox_of(mean).to_crs("EPSG:3035"))
+    np.testing.assert_array_equal(turned["v_error"].isnull(), turned["vx"].isnull())
+    sizes = [float(np.hypot(one["vx_error"], one["vy_error"]).median()) for one in (turned, mean)]
+    assert sizes[0] == pytest.approx(sizes[1], rel=0.15)
+    pair = og.regrid(pairs, grid.coarsen(grid.geobox_of(pairs), 2), when=3)
+    assert pair["vx_error"].median() == pytest.approx(float(pairs["vx_error"][3]))
+    assert "without errors" not in caplog.text
+    assert "vx_error" not in og.regrid(pairs, mean)
+    assert "without errors" in caplog.text

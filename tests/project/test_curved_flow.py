@@ -8,6 +8,7 @@ from benchmarks.intervals import curved_flow
 import ogive as og
 from ogive.testing.scenes import make_world
 from support.sample import shared_sample
+from support.series import invert_by_cell
 
 pytestmark = pytest.mark.slow
 
@@ -40,8 +41,14 @@ def test_the_vectors_of_a_fast_spring_hold_and_so_does_their_april(spring, kerne
     assert rmse < worst
     assert valid > 85
     assert scores.loc["shear margins", "inside"] > 82
-    april = curved_flow.score_series(spring.glacier, og.invert(velocity, every=["2022-04-01", "2022-05-01"]))
+    april, with_map = (
+        curved_flow.score_series(spring.glacier, invert(velocity, every=["2022-04-01", "2022-05-01"]))
+        for invert in (invert_by_cell, og.invert)
+    )
     for place in ("ice", "fast ice, vx"):
+        # The map adds the error of a pace that so few pairs leave uncertain.
+        assert with_map.loc[place, "inside"] >= 90, place
+        assert with_map.loc[place, "rmse"] < 1.1 * april.loc[place, "rmse"], place
         inside, width, rmse, valid = april.loc[place]
         assert inside >= 90, place  # fast ice has about a hundred cells, so the width is the upper bound
         assert width < min(1.5 * 3.92 * rmse, 26), place

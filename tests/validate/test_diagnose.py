@@ -16,6 +16,7 @@ from ogive.testing.velocity_cubes import velocity_cube
 from ogive.validate._why import coverage
 from ogive.validate.diagnose import closure, coherence, gaps, residuals, triangles_of, why
 from support import holdout
+from support.series import invert_by_cell
 from support.velocities import coordinates
 
 GEOBOX = GeoBox((3, 4), Affine(120, 0, 600000, 0, -120, 5000000), "EPSG:32632")
@@ -58,7 +59,7 @@ def cube():
 
 @pytest.fixture(scope="module")
 def series(cube):
-    return invert(cube, every="30D", end="2021-01-01")
+    return invert_by_cell(cube, every="30D", end="2021-01-01")
 
 
 def place(data, i, j):
@@ -95,7 +96,7 @@ def test_why_of_missing_windows_names_the_reason(cube, series):
     few = cube.copy(deep=True)
     few["vx"][7:, 3, 4] = np.nan
     count = int(np.isfinite(few["vx"][:, 3, 4]).sum())
-    alone = invert(few.isel(y=[3], x=[4]), every="30D", options=AdaptiveOptions(min_pairs=20))
+    alone = invert_by_cell(few.isel(y=[3], x=[4]), every="30D", options=AdaptiveOptions(min_pairs=20))
     said = why(alone, **at, time="2018-06-01")
     assert re.search(f"only {count} valid pairs .*20 are needed.* lower min_pairs", said)
     assert "too few pairs" in why(alone, **at)

@@ -17,6 +17,7 @@ from ogive.testing.velocity_cubes import velocity_cube
 from ogive.validate import against_truth, gps, nmad, pairs_hold_out, stakes, static_ground, summary
 from ogive.validate._hold_out import draw
 from support import long
+from support.series import invert_by_cell
 
 
 @pytest.mark.slow
@@ -207,7 +208,7 @@ def test_stakes_are_inverted_as_the_series_was(screening):
     """Exactly what `invert` gives for the interval, with the options of the series; lazy pairs give the same bits."""
     cube, _ = velocity_cube("500")
     options = AdaptiveOptions(kappas=(0.06, 0.5), knot_spacing=7.0)
-    series = invert(cube, options=options, **screening)
+    series = invert_by_cell(cube, options=options, **screening)
     intervals = [["2018-03-03", "2018-03-20"], ["2017-09-09", "2018-10-01"], ["2018-03-03", "2018-03-20"]]
     at = ((3, 4), (3, 4), (8, 8))
     rows = [
@@ -249,7 +250,7 @@ def short_stakes(cube, truth, count=400):
 @pytest.mark.parametrize("name", ["fast", *long("500", "out25", "2000")])
 def test_exact_intervals_are_nearer_to_the_truth_and_their_errors_hold(name):
     cube, truth = velocity_cube(name)
-    series, table = invert(cube), short_stakes(cube, truth)
+    series, table = invert_by_cell(cube), short_stakes(cube, truth)
     exact, averaged = stakes(series, table, velocity=cube), stakes(series, table)
     assert exact["difference"].notna().sum() >= 395
     score, other = summary(exact), summary(averaged)

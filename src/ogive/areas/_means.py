@@ -21,11 +21,13 @@ from ..core._velocity import not_asked
 from ..core._velocity.correction_column import label_rows
 from ..core._velocity.map_variables import Remark
 from ..core._velocity.median_map import time_dimension
+from ..core._velocity.unseen import FAR, find_far_windows, read_image_dates
 from ..core.grid import geobox_of
 from ..cube._inventory import select_surveys
 from ..cube.masks import as_shapes
 from ..cube.places import OUTSIDE, read_places
 from ..errors import MaskError, ParameterError, enough_memory, join_names
+from ..invert._pairs import to_epoch_days
 from ..scenes._places.labels import ID_COLUMNS, NAME_COLUMNS, find_columns
 from ._average import AT_ONCE, Columns, Place, extend_to_place, find_seen_cells
 from ._footprint import Footprint, footprint
@@ -161,7 +163,8 @@ def table(
 ) -> gpd.GeoDataFrame:
     """Return the result of `mean` as a table with a row for every outline and time, for `write_table`.
 
-    Every place gets its rows, also one that misses the grid or has no geometry: `note` says why a row is empty.
+    Every place gets its rows, also one that misses the grid or has no geometry: `note` says why a row is empty,
+    or that it is far from any image.
     Outlines may overlap. Time and memory grow with their area.
 
     Parameters
@@ -199,7 +202,11 @@ def table(
     has_value = np.isfinite(columns["v"]).reshape(len(frame), -1)
     is_unexplained = (~has_value & has_value.any(axis=1, keepdims=True)).ravel()
     reasons = np.where(columns["cover"] > 0, "too little cover in this period", "no values in this period")
-    rows["note"] = rows["note"].mask(is_unexplained, (reasons.astype(object) + "; " + rows["note"]).str.rstrip("; "))
+    reasons = np.where(is_unexplained, reasons, "")
+    if bounds is not None:
+        is_far = find_far_windows(to_epoch_days(bounds), to_epoch_days(read_image_dates(means)))
+        reasons = np.where((has_value & is_far).ravel(), FAR, reasons)
+    rows["note"] = rows["note"].mask(reasons != "", (reasons.astype(object) + "; " + rows["note"]).str.rstrip("; "))
     return rows
 
 

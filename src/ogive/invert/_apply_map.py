@@ -58,7 +58,7 @@ _MIN_MOTION_SIGMAS = 2.0
 slower ice, a match at zero is as good as any other."""
 _MIN_STUCK_FRACTION = 0.01
 """The error from pairs stuck at zero is set to 0 below this fraction of the map's total error."""
-_STRAY_STUCK_SHARE = 0.25
+STRAY_STUCK_SHARE = 0.25
 """The ratio of stuck to good pairs at which a cell's weight in the mean of its glacier, `pace_share`, falls to 0."""
 _ATTRIBUTES: dict[str, Mapping[str, Any]] = {
     **{name: variable[2] for name, variable in (pace_outputs.VARIABLES | FLOW_VARIABLES).items()},
@@ -289,7 +289,7 @@ def _read_pace_layers(maps: Layers, paces: tuple[Pace, ...]) -> Layers:
     # A cell's share is its speed over the sum of the speeds in its outline; 0 without a pace.
     speed_sums = np.array([np.inf, *(max(pace.cells * pace.speed, 1e-9) for pace in paces)])
     # Cells with stuck pairs count less: partly stuck pairs cause errors that the pace's error does not include.
-    soundness = np.clip(1 - maps["stuck_count"] / (_STRAY_STUCK_SHARE * np.fmax(maps["count"], 1)), 0, 1)
+    soundness = np.clip(1 - maps["stuck_count"] / (STRAY_STUCK_SHARE * np.fmax(maps["count"], 1)), 0, 1)
     share = soundness * np.hypot(maps["vx"], maps["vy"]) / speed_sums[outline]
     layers = dict(
         zip(PACE_LAYERS, (outline, maps["pace_gain"].astype(np.float32), share.astype(np.float32)), strict=True)

@@ -1,6 +1,5 @@
 """What a series takes from the mean map that has corrected its pairs: the level, the paces, errors and marks."""
 
-import logging
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
@@ -8,24 +7,19 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from ..core import grid, provenance
-from ..core._advice import advise
-from ..core._velocity.corrections import FOR_LEVEL, MEAN, MEAN_FLOW, MEAN_QUALITY, PACE_LAYERS, read_findings
+from ..core import grid
+from ..core._velocity.corrections import FOR_LEVEL, MEAN, MEAN_FLOW, MEAN_QUALITY, PACE_LAYERS
 from ..core._velocity.error_parts import OFFSETS, STUCK, subtract_parts
 from ..core._velocity.map_variables import GAIN_ERROR, GLACIER, MAP_VARIABLES, OUTLINE, Remark
 from ..core._velocity.rock_check import read_check
 from ._level import ROCK_SCATTER, MapLevels, limit_error_ratios, read_levels
 from ._observations import Real, Variable
-from ._outlines import MIN_CELLS
 from ._pace import outputs as pace_outputs
 from ._pace.cells import PacedCells
 from ._pace.curve import Pace, read_paces
 from ._pairs import read_pair_fields, read_total_error
-from ._priors import MAP_SHORT_YEARS
 from ._series import CONTRADICTS_MAP, LEVEL_VARIABLES, Float, Outputs, pixel_variable
 from ._series_fit.block import Fits
-
-log = logging.getLogger("ogive")
 
 FLOW_VARIABLES = {
     **{f"{name}_mean": pixel_variable("meter/year", f"{name} of the mean map; 0 = none") for name in ("vx", "vy")},
@@ -35,23 +29,6 @@ _QUALITY = Variable("", np.uint8, {**MAP_VARIABLES["quality"].attrs, "grid_mappi
 _GLACIER = Variable("", np.uint16, {**MAP_VARIABLES[GLACIER].attrs, "grid_mapping": "mapping"})
 _INPUT_NAMES = {"vx_mean": "flow_x", "vy_mean": "flow_y", "v_mean_noise": "flow_noise", "pace_gain": "gain"}
 """The layers that have another name among the inputs of a block. Pickled tasks of earlier releases hold these names."""
-_MIN_PAIRS_FOR_OFFSETS = 3
-"""The fewest pairs that can form a closed loop, which is needed to tell the offsets of images from ice flow."""
-
-
-def warn_of_missing_map(velocity: xr.Dataset) -> None:
-    """Log a warning if `apply_mean_map` has not corrected these pairs, and could change them."""
-    n_pairs = velocity.sizes["mid_date"]
-    if read_findings(velocity) is not None or n_pairs < 2 or velocity["vx"].size < MIN_CELLS * n_pairs:
-        return
-    faults = []
-    if (grid.pair_days(velocity).values >= MAP_SHORT_YEARS * grid.YEAR_DAYS).any():
-        faults.append("long pairs that are stuck on standing relief make the series too slow")
-    if provenance.correction(velocity).uncorrected >= _MIN_PAIRS_FOR_OFFSETS:
-        faults.append("the offsets of their images remain")
-    if faults:
-        fix = advise("invert {ogive.apply_mean_map(velocity)}, as a run does")
-        log.warning("invert: no mean map has corrected these pairs, so %s. Fix: %s", ", and ".join(faults), fix)
 
 
 def read_own_error(velocity: xr.Dataset, name: str) -> xr.DataArray:

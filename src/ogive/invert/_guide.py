@@ -129,7 +129,7 @@ def timing(kappa: NDArray[Any], amplitude: NDArray[Any], phase: NDArray[Any], er
     amplitude, error : (y, x) float
         Amplitude of the season along flow and its 1 sigma [meter/year]; NaN where there is none.
     phase : (y, x) float
-        Day of its maximum.
+        Day of its maximum; NaN where the season is not significant.
 
     Examples
     --------
@@ -143,7 +143,8 @@ def timing(kappa: NDArray[Any], amplitude: NDArray[Any], phase: NDArray[Any], er
     rows = np.array([(1, *OFFSETS[k]) for k in others])
     products = rows[:, :, None] * rows[:, None, :]
     angle = OMEGA * phase.astype(np.float64)
-    fields = (np.square(amplitude.astype(np.float64) / error), np.cos(angle), np.sin(angle))
+    precision = np.where(np.isfinite(angle), np.square(amplitude.astype(np.float64) / error), np.nan)
+    fields = (precision, np.cos(angle), np.sin(angle))
     weight, a, b = (np.nan_to_num(_neighbours(field, kappa)[others]) for field in fields)
     total = sum_in_order(weight)
     east = sum_in_order(weight * a)

@@ -19,20 +19,21 @@ from ..core._datasets import standard_input
 from ..core._runtime.cores import PART_VECTORS, map_cells, use_cores
 from ..core._velocity.baselines import Baselines, baselines_of, has_vector_flags
 from ..core._velocity.period import drop_borrowed
+from ..core._velocity.unseen import find_far_windows
 from ..core.blocks import BlockCost, BlockJob, JobContext, get_output
 from ..core.provenance import without_versions
 from ..errors import ParameterError, enough_memory
 from . import _smoothing
 from ._apply_map import apply_lazily
 from ._carried_map import is_map_outdated
-from ._end_windows import WindowRequest, drop_extrapolated, is_quiet, log_end_windows, plan_windows
+from ._end_windows import WindowRequest, drop_extrapolated, log_end_windows, plan_windows
+from ._first_map import apply_first_map
 from ._from_mean import (
     add_map_outputs,
     list_map_variables,
     read_map_layers,
     read_mapped_cells,
     read_own_error,
-    warn_of_missing_map,
 )
 from ._guide import read_guide
 from ._jumps import JumpEstimator
@@ -85,7 +86,6 @@ def invert(
         dims (mid_date, y, x): `vx`, `vy` [meter/year], NaN where invalid; `vx_error`, `vy_error` on mid_date or on
         (mid_date, y, x), and if present `vx_error_px`, `vy_error_px` instead; the acquisition dates. From
         `open_velocity`, or several of them from `fuse`. Vectors with the flag INTERPOLATED do not count.
-        Correct them with `apply_mean_map`, unless they are a run's; a warning says so where that may matter.
     method : str
         A key of `METHODS`.
     every : str, sequence of dates, or (windows, 2) array of dates, optional
@@ -109,7 +109,11 @@ def invert(
         that the first pass found in the cells around it. Only method "adaptive" takes a guide. A mean map does more in
         one pass, so this is only for older programs.
     mean : xr.Dataset, optional
-        A `mean_map` to correct the pairs with first, as `apply_mean_map` does. The pairs of a run need none.
+        A `mean_map` to correct the pairs with first, as `apply_mean_map` does. Default: the one that they carry,
+        or else it is fitted during this call. No first map is fitted for "ticoi", ITS_LIVE's formulas and
+        `screening=None`. Nor is it for lazy pairs that are still to be matched, or have over 17 million vectors:
+        these stay lazy, with a warning. A first map removes offsets only of pairs that are known to be uncorrected.
+        With fewer than 25 cells, it only removes stuck pairs, or widens the errors for them on slow ice.
 
     Returns
     -------
@@ -117,7 +121,8 @@ def invert(
         The series, dims (time, y, x); lazy if the input is. The attributes `windows_partial` and `windows_left_out`
         name the windows that the images do not cover whole, and so does a warning in the log. A window that the pairs
         of a pixel do not support is NaN with flag GAP; a pixel with too few pairs is NaN with flag TOO_FEW_PAIRS, or
-        SCREENED where it had enough before screening, TOO_NARROW or NOT_ASKED. For ogive's own matches,
+        SCREENED where it had enough before screening, TOO_NARROW or NOT_ASKED. A window that is over a month from any
+        image keeps its value, with the flag INTERPOLATED. For ogive's own matches,
         `vx_smoothing_error` and `vy_smoothing_error` are the part of the errors that the chip leaves in curved flow,
         alike in all pairs.
         `v_geometry_error` is the part from pairs across a change of the elevation model, if there are any.
@@ -175,12 +180,14 @@ def invert(
     ({'time': 23, 'y': 1, 'x': 1, 'bnds': 2}, 'meter/year')
     """
     estimator, options, screening = _choose_method(method, options, screening, partial, is_guided=guide is not None)
+    is_paced = estimator.paced is not None and estimator.paced(options)
     if mean is None and is_map_outdated(velocity):
         mean = mean_map(velocity)
+    if mean is None and is_paced and screening is not None:
+        velocity = apply_first_map(velocity)
     velocity = read_in_columns(velocity)
     if mean is not None:
         velocity = apply_lazily(velocity, mean)
-    is_paced = estimator.paced is not None and estimator.paced(options)
     if not is_paced:
         velocity = drop_borrowed(velocity)
     pairs, t1, t2 = read_pair_fields(velocity)
@@ -193,8 +200,6 @@ def invert(
     windows = plan_windows(t1, t2, WindowRequest(every, length, start, end, partial), options)
     # 2. The inputs of a block. Some of the optional ones add variables to the estimator's outputs.
     velocity = add_error_parts(velocity)  # raw matches and older stores lack them
-    if not is_quiet():
-        warn_of_missing_map(velocity)
     arrays = _read_vectors(velocity)
     baselines = baselines_of(velocity) if screening and screening.dt_max == "auto" else None
     if baselines is not None or _needs_flags(velocity, options):
@@ -450,6 +455,8 @@ def _invert_cells(
     # 3. What the estimator does not know of: cut windows, further errors, and why a cell has no pairs.
     if cut:
         drop_extrapolated(out, observations, edges, cut)
+    is_far = find_far_windows(edges, np.floor(np.union1d(observations.t1, observations.t2)))
+    out["flag"][is_far[:, None] & np.isfinite(out["vx"])] |= np.uint16(flags.INTERPOLATED)
     if smoothing:
         out = _smoothing.with_smoothing(out, smoothing_errors, edges)
     out = add_map_outputs(out, shared, inputs, edges)

@@ -27,6 +27,8 @@ _DEFAULT_SCREENING = Screening()
 def screen(velocity: xr.Dataset, screening: Screening = _DEFAULT_SCREENING) -> xr.Dataset:
     """Mark the pairs that an inversion would leave out, pixel by pixel; nothing is deleted.
 
+    The marks lack the vectors that a mean map removes. To see what enters after that, screen `apply_mean_map`'s pairs.
+
     Parameters
     ----------
     velocity : xr.Dataset

@@ -9,6 +9,7 @@ from numpy.typing import NDArray
 from .. import flags
 from ..core._velocity.error_parts import COMMON_LEVEL, GEOMETRY, LEVEL, TIMING
 from ..core._velocity.speed import speed
+from ..core._velocity.unseen import find_significant_cycles
 from ..core.grid import YEAR_DAYS
 from ..scenes.sensors._geometry import JUMP_M
 from ._calendar import JULIAN_YEAR, OMEGA
@@ -83,7 +84,7 @@ _JUMP_OUTPUTS: dict[tuple[str, ...], tuple[str, ...]] = {
     ("vx", "vy"): ("vx_error", "vy_error", "v_error", GEOMETRY.variable),
     ("vx0", "vy0"): ("vx0_error", "vy0_error", "v0_error"),
     ("dx", "dy"): ("d_error",),
-    **{(name,): (f"{name}_error",) for name in ("vx_amp", "vy_amp", "v_amp")},
+    **{(name,): (f"{name}_error",) for name in ("vx_amp", "vy_amp", "v_amp", "vx_phase", "vy_phase", "v_phase")},
 }
 """The outputs that a shift between image geometries may change, each with the errors that it then widens."""
 
@@ -137,7 +138,7 @@ def collect_seasons(fits: Fits, has_season: NDArray[np.bool_]) -> Seasons:
 
 
 def describe_seasons(seasons: Seasons) -> Outputs:
-    """Return the amplitudes of vx, vy and v, their errors and their phases."""
+    """Return the amplitudes of vx, vy and v, their phases, and the errors of both."""
     out: Outputs = {}
     with np.errstate(invalid="ignore", divide="ignore"):
         waves = {
@@ -154,6 +155,18 @@ def describe_seasons(seasons: Seasons) -> Outputs:
             out[f"{name}_amp"] = np.hypot(cosine, sine) * YEAR_DAYS
             out[f"{name}_amp_error"] = np.sqrt(variance) * YEAR_DAYS
             out[f"{name}_phase"] = angle / OMEGA % JULIAN_YEAR
+            # The rest of the variance lies across that direction, and turns the angle.
+            across = np.maximum(seasons.cosine_variance + seasons.sine_variance - variance, 0)
+            out[f"{name}_phase_error"] = np.sqrt(across) / np.hypot(cosine, sine) / OMEGA
+    return out
+
+
+def clear_chance_phases(series: Outputs) -> Outputs:
+    """Return the outputs without the days of the peaks, and their errors, where a cycle is not significant."""
+    out = dict(series)
+    for name in ("v", "vx", "vy"):
+        for variable in (f"{name}_phase", f"{name}_phase_error"):
+            out[variable] = np.where(find_significant_cycles(series, name), series[variable], np.nan)
     return out
 
 
@@ -171,6 +184,8 @@ def add_jump_errors(series: Outputs, moved: Iterable[Outputs], jumps: NDArray[np
         for names, errors in _JUMP_OUTPUTS.items():
             for error in out.keys() & errors:
                 change = np.max([np.abs(other[name] - out[name]) for name in names], axis=0)
+                if error.endswith("_phase_error"):
+                    change = np.minimum(change, JULIAN_YEAR - change)
                 # Where the jump turns a value into NaN, the whole size of the jump counts as its error.
                 whole = JUMP_M if error == "d_error" else float(np.abs(jump).max())
                 parts[error] = parts.get(error, 0) + np.nan_to_num(change, nan=whole)

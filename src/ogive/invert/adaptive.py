@@ -23,6 +23,7 @@ from ._series import (
     Float,
     Outputs,
     add_jump_errors,
+    clear_chance_phases,
     collect_common,
     collect_seasons,
     describe_seasons,
@@ -54,6 +55,7 @@ VARIABLES: dict[str, Variable] = {
     "vy_amp": pixel_variable("meter/year", "amplitude of the season of vy"),
     "v_amp_error": pixel_variable("meter/year", "error of v_amp, vx_amp and vy_amp, 1 sigma"),
     "v_phase": pixel_variable("day", "day of the year at which the season along flow is largest"),
+    "v_phase_error": pixel_variable("day", "error of v_phase, 1 sigma"),
     "vx_phase": pixel_variable("day", "day of the year at which the season of vx is largest"),
     "vy_phase": pixel_variable("day", "day of the year at which the season of vy is largest"),
     "quarter_error_ratio": pixel_variable("1", f"error of the mean of three months {_OVER_WINDOWS}"),
@@ -182,6 +184,7 @@ def adaptive(
     8.22
     """
     out, _ = fit_series(observations, edges, options, screening)
+    out = clear_chance_phases(out)
     variables = VARIABLES | JUMP_VARIABLES
     if observations.shared is not None:
         variables |= LEVEL_VARIABLES | {CONTRADICTS_MAP: Variable("", np.bool_, {})}

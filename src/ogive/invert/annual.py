@@ -29,6 +29,7 @@ from ._series import (
     Float,
     Outputs,
     add_jump_errors,
+    clear_chance_phases,
     collect_common,
     collect_seasons,
     describe_seasons,
@@ -50,6 +51,7 @@ _CLIMATOLOGY = (
     ("{}_amp_error", "error of the amplitude of {}, 1 sigma", "meter/year"),
     ("{}_phase", "day of the year at which the annual harmonic of {} is largest", "day"),
     ("d{}_dt_error", "error of the trend of {}, 1 sigma; only from the robust fit", "meter/year^2"),
+    ("{}_phase_error", "error of the day of the peak of {}, 1 sigma; only from the robust fit", "day"),
 )
 VARIABLES: dict[str, Variable] = {
     **COMMON,
@@ -274,7 +276,7 @@ def _fit_robust(
         return collect_common(of_years, screened, options.min_pairs) | seasons | line
 
     moved = map(describe, apply_jumps(fits), apply_jumps(seasonal))
-    out = add_jump_errors(describe(fits, seasonal), moved, observations.jumps)
+    out = clear_chance_phases(add_jump_errors(describe(fits, seasonal), moved, observations.jumps))
     used, asked = ((mask & years.chosen).sum(axis=1) for mask in (fits.is_good, screened.reasons & MISSING == 0))
     out["count0"] = np.where(fits.n_distinct >= ENOUGH, used, np.nan)
     out["outlier_percent"] = 100 * (1 - out["count0"] / np.where(asked > 0, asked, np.nan))

@@ -79,7 +79,7 @@ WINTER = Section(
     "A winter without images",
     looks="A series runs smoothly through months without images. Pairs that span the winter give only its mean speed. "
     "Without such pairs, the map shows a summer speed.",
-    flags="In a series, a dashed line and the flag `gap_in_time`. In the map, `seasonal` or `some_years` in `quality`.",
+    flags="In a series, dashes and the flag `interpolated`. In the map, `seasonal` or `some_years` in `quality`.",
     remedy="Do not interpret the shape of a dashed line. Compare the same months of each year with "
     "`og.areas.change_table`.",
 )

@@ -30,6 +30,7 @@ from ..core._velocity.speed import speed
 from ..errors import ParameterError, join_names
 from ..invert import METHODS, Screening, apply_mean_map, invert
 from ..invert._end_windows import quiet_windows
+from ..invert._first_map import assume_registered
 from ._scores import WIDTH_95, coverage, mean, nmad, rms
 from ._tables import INTERVALS, find, read_table
 
@@ -102,8 +103,10 @@ def stakes(
     """
     if cells < 1 or cells % 2 == 0:
         raise ParameterError("cells", rule="must be odd and positive", value=cells, fix="use 1 or 3")
-    if velocity is not None and read_findings(series) is not None and read_findings(velocity) is None:
-        velocity = apply_mean_map(velocity)  # as the series was made
+    findings = read_findings(series)
+    if velocity is not None and findings is not None and read_findings(velocity) is None:
+        # As the series was made.
+        velocity = apply_mean_map(velocity if findings.get("offsets") else assume_registered(velocity))
     source = convert_to_ground(series if velocity is None else velocity)
     geobox = grid.geobox_of(source)
     out, measured = _read(table, str(geobox.crs))

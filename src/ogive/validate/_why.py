@@ -400,6 +400,8 @@ def _describe_window(cell: xr.Dataset, when: np.datetime64) -> str:
     median_error = float(np.nanmedian(cell["v_error"].values))
     count = float(window["count"])
     sentences = [f"{float(window['v']):.0f} ± {error:.0f} m/yr {period}, based on {count:.1f} effective pairs."]
+    if int(window["flag"]) == flags.INTERPOLATED:
+        sentences.append("No image saw much of this time, so its value is interpolated.")
     if count < THIN:
         sentences.append("So few pairs can hardly confirm each other.")
     if error > _SUSPECT_RATIO * median_error:

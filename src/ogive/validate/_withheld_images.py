@@ -16,6 +16,7 @@ from ..core._velocity.corrections import drop_map
 from ..errors import ParameterError
 from ..invert import METHODS, Screening, invert
 from ..invert._end_windows import quiet_windows
+from ..invert._first_map import skip_first_map
 from ._error_check import TWO_SERIES, WITHHELD_IMAGES, Differences, ErrorCheck, count_independent_pairs, summarize
 from ._sample import (
     Index,
@@ -135,7 +136,7 @@ def images_hold_out(
     for fold in drawn_folds:
         intervals, window_of_pair = np.unique(dates[fold.tested], axis=0, return_inverse=True)
         others = sample.velocity.isel(mid_date=fold.training)
-        with quiet_windows():
+        with quiet_windows(), skip_first_map():
             series = invert(others, method=method, every=intervals, partial=False, options=options, screening=screening)
         in_fold = fold.tested[withheld]
         predicted[in_fold] = stack_velocities(series)[window_of_pair.ravel()]
@@ -224,7 +225,7 @@ def series_halves(
     invert_half = partial(invert, method=method, every=every, partial=False, options=options, screening=screening)
     if _is_step(every, method):
         invert_half = partial(invert_half, start=start, end=end)
-    with quiet_windows():
+    with quiet_windows(), skip_first_map():
         first = invert_half(sample.velocity.isel(mid_date=halves[0]))
         second = invert_half(sample.velocity.isel(mid_date=halves[1]))
     bounds = first["time_bnds"].values

@@ -11,7 +11,6 @@ from matplotlib.axes import Axes
 from matplotlib.collections import LineCollection
 from matplotlib.figure import Figure
 from matplotlib.ticker import MaxNLocator
-from numpy.typing import NDArray
 from scipy.ndimage import binary_dilation
 from scipy.sparse import coo_array
 from scipy.sparse.csgraph import connected_components
@@ -19,13 +18,14 @@ from scipy.sparse.csgraph import connected_components
 from .. import areas, flags
 from ..core import grid, provenance
 from ..core._advice import advise
-from ..core._attrs import IMAGE_DATES
 from ..core._datasets import standard_input
 from ..core._runtime.words import format_count
 from ..core._tables.dates import parse_date_columns
 from ..core._velocity import not_asked
 from ..core._velocity.median_map import locate
 from ..core._velocity.speed import with_speed_error
+from ..core._velocity.unseen import FAR, read_image_dates
+from ..core._velocity.unseen import find_far_windows as find_far_windows
 from ..cube.places import as_point, name_places, read_places
 from ..errors import ParameterError
 from . import style
@@ -40,8 +40,6 @@ _TICK_HEIGHT = 0.02
 """The middle of the ticks at the dates of the images, as a share of the panel's height."""
 _HEADROOM = 1.08
 """The top of a panel over its highest speed."""
-_NEAR_DAYS = 30.0
-"""A series resolves about a month. Further from an image, its shape comes from the model and not from the pairs."""
 
 
 @standard_input(directions="unused", series="times", pairs="dates", all_pairs=True)
@@ -268,20 +266,6 @@ def _draw_means(
     return tops
 
 
-def find_far_windows(edges: NDArray[np.float64], images: NDArray[np.float64]) -> NDArray[np.bool_]:
-    """Find the windows (W, 2) that hold no image, and have none within `_NEAR_DAYS` of their centre [day].
-
-    Examples
-    --------
-    >>> find_far_windows(np.array([[0.0, 30], [30, 60], [60, 90], [60, 200]]), np.array([20.0, 190])).tolist()
-    [False, False, True, False]
-    """
-    if not images.size:
-        return np.zeros(len(edges), np.bool_)
-    distance = np.abs(edges.mean(1)[:, None] - images).min(1)
-    return np.asarray(distance > np.maximum(_NEAR_DAYS, np.diff(edges)[:, 0] / 2))
-
-
 def _draw_series(
     ax: Axes,
     cell: xr.Dataset,
@@ -305,14 +289,14 @@ def _draw_series(
             draw_band(ax, time, v, sigma * error, label=band, color=colour, alpha=alpha, zorder=3)
         top = np.where(np.isfinite(error), v + (2 if alone else 1) * error, v)
     edges = style.window_edges(cell, "time")
-    images = style.day_number(np.array(str(cell.attrs.get(IMAGE_DATES, "")).split(), "M8[ns]"))
+    images = style.day_number(read_image_dates(cell))
     is_far = find_far_windows(edges, images) & np.isfinite(v)
     # A marker as well: a single time between two gaps has no line.
     ax.plot(time, np.where(is_far, np.nan, v), color=colour, lw=1.4, marker=".", ms=3.5, label=label, zorder=5)
     if is_far.any():
         joined = np.where(binary_dilation(is_far), v, np.nan)
         look: dict[str, Any] = {"ls": "--", "marker": "o", "ms": 3, "mfc": "white", "markevery": is_far.tolist()}
-        ax.plot(time, joined, color=colour, lw=1.0, label="far from any image" if alone else "_", zorder=5, **look)
+        ax.plot(time, joined, color=colour, lw=1.0, label=FAR if alone else "_", zorder=5, **look)
     if alone and (shown := images[(images >= edges.min() - 1) & (images <= edges.max())]).size:
         kind: dict[str, Any] = {"marker": "|", "color": "black", "lw": 0.7, "transform": ax.get_xaxis_transform()}
         ax.scatter(shown, np.full(shown.size, _TICK_HEIGHT), label="images", zorder=6, **kind)

@@ -13,6 +13,7 @@ from ..core import grid
 from ..core._datasets import standard_input
 from ..core._velocity import not_asked
 from ..core._velocity.median_map import time_dimension
+from ..core._velocity.unseen import FAR, find_far_windows, read_image_dates
 from ..cube.places import read_line
 from ..errors import ParameterError
 from ..products.flowline import along
@@ -44,6 +45,8 @@ def hovmoller(
     units: str = "m/yr",
 ) -> Figure:
     """Plot distance along a line across, time upwards, speed in colour; grey where nothing valid was measured.
+
+    Only the part of the line with values is shown. Windows more than a month from any image are hatched.
 
     Parameters
     ----------
@@ -78,6 +81,7 @@ def hovmoller(
         raise not_asked.refuse("line", curve.bounds)
     if not np.isfinite(speed).any():
         raise ParameterError("line", rule="must cross valid pixels", fix="trace it from a place on valid ice")
+    has_data = np.flatnonzero(np.isfinite(speed).any(0))
     if anomaly:
         measured = np.isfinite(speed).any(0)
         speed[:, measured] -= np.nanmedian(speed[:, measured], 0)
@@ -104,6 +108,13 @@ def hovmoller(
             cmap=cmap,
             rasterized=True,
         )
+    ax.set_xlim(across[has_data[0]], across[has_data[-1] + 1])
+    edges = style.window_edges(table, time)
+    is_far = find_far_windows(edges, style.day_number(read_image_dates(velocity))) & np.isfinite(speed).any(1)
+    for k, window in enumerate(edges[is_far]):
+        ax.axhspan(*window, fill=False, ec="0.35", lw=0, hatch="////", label="_" if k else FAR, rasterized=True)
+    if is_far.any():
+        panel.add_legend(1)
     ax.set_xlabel(f"Distance along the line (km){hint}", fontsize=9)
     ax.yaxis_date()
     style.date_axis(ax, "y")

@@ -134,7 +134,7 @@ def summarize_cells(velocity: xr.Dataset) -> dict[str, xr.Variable]:
     layers = [count.astype(np.uint32)]
     for values in (vx, vy, error):
         # Single precision would make the sum depend on the order and the chunks of the pairs.
-        total = xr.where(is_valid & values.notnull(), values, 0).sum("mid_date", dtype=np.float64, skipna=False)  # type: ignore[no-untyped-call]
+        total = xr.where(is_valid & np.isfinite(values), values, 0).sum("mid_date", dtype=np.float64, skipna=False)  # type: ignore[no-untyped-call]
         layers.append((total / count.clip(1)).astype(np.float32))
     return {
         name: make_variable(layer, {**attrs, "grid_mapping": "mapping"})

@@ -26,7 +26,7 @@ _UNKNOWN_VARIANCE = 1e20
 """The variance of the short pairs' flow where there are no short pairs."""
 _CHANCE_RATIO = 2.0
 """Noise alone often gives a few pairs this many times more variance along the flow than across it."""
-_BLEND_PX_PER_YEAR = 2.0
+BLEND_PX_PER_YEAR = 2.0
 """On ice of about this speed or less, the correlation peak of the surface merges with that of the relief."""
 
 
@@ -67,7 +67,7 @@ def measure_contradiction(cell: Cell, n: int, flow: complex, stuck_prior: float,
     scatter = math.sqrt(max(excess_along / total_weight - (UNSTEADY_FRACTION * speed) ** 2, 0.0))
     # Stuck pairs do not move backwards.
     shortfall = 2 * min(scatter, speed)
-    probability = stuck_prior * math.exp(-((speed / (_BLEND_PX_PER_YEAR * pixel)) ** 2) / 2)
+    probability = stuck_prior * math.exp(-((speed / (BLEND_PX_PER_YEAR * pixel)) ** 2) / 2)
     return math.sqrt(probability) * shortfall
 
 

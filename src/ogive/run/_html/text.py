@@ -122,7 +122,7 @@ _FLAGS = {
     flags.NEIGHBOURS: "Too few neighbouring vectors agree.",
     flags.OUTLIER: "An outlier filter rejected the vector.",
     flags.FEW_NEIGHBOURS: "Warning only: the outlier test could not be made.",
-    flags.INTERPOLATED: "Warning only: filled in from neighbours, not measured.",
+    flags.INTERPOLATED: "Warning only: filled in from neighbours or from other months, not measured.",
     flags.PRIOR_MISSING: "Warning only: no first guess, so the whole window was searched.",
     flags.REJECTED: "The other pairs of the cell show that this was a chance match or an outlier.",
     flags.NOT_COMPUTED: "This part of the run is unfinished.",

@@ -1,0 +1,104 @@
+"""The mean map that `invert` fits to pairs which have none, and what they take from it."""
+
+import logging
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+
+import numpy as np
+import xarray as xr
+
+from .. import flags
+from ..clean._scales import scales_of
+from ..core import provenance
+from ..core._advice import advise
+from ..core._columns import read_in_columns
+from ..core._datasets.variables import DATES
+from ..core._velocity.baselines import has_vector_flags
+from ..core._velocity.corrections import IS_STUCK, drop_vectors, read_findings
+from ..core._velocity.error_parts import STUCK
+from ..core._velocity.vector_errors import total_error
+from ..core.blocks import find_jobs
+from ._apply_map import STRAY_STUCK_SHARE, apply_lazily
+from ._end_windows import is_quiet
+from ._from_mean import read_own_error
+from ._mean_fit.relief import BLEND_PX_PER_YEAR
+from ._mean_map import mean_map
+from ._outlines import MIN_CELLS
+from ._pairs import read_pair_fields
+
+log = logging.getLogger("ogive")
+
+_MAX_LAZY_VECTORS = 2**24
+"""A lazy cube of up to so many vectors is read for its map when `invert` is called. That takes some seconds."""
+_MAX_STUCK_SIGMAS = 3.0
+"""Without a pace, a pair that moves along the flow by more sigmas may be of a quiet year, and is not called stuck."""
+_is_skipped = ContextVar("is_skipped", default=False)
+
+
+@contextmanager
+def skip_first_map() -> Iterator[None]:
+    """Keep `invert` from fitting a first map, for samples of cells that are no neighbours."""
+    token = _is_skipped.set(True)
+    try:
+        yield
+    finally:
+        _is_skipped.reset(token)
+
+
+def apply_first_map(velocity: xr.Dataset) -> xr.Dataset:
+    """Correct pairs by their first mean map. They stay as they are if they had one, or if none can be fitted now."""
+    _, *dates = read_pair_fields(velocity)
+    if _is_skipped.get() or read_findings(velocity) is not None or velocity.sizes["mid_date"] < 2:
+        return velocity
+    if obstacle := _describe_obstacle(velocity):
+        if not is_quiet():
+            log.warning("invert: no mean map was fitted, so stuck pairs can make the series far too slow. %s", obstacle)
+        return velocity
+    velocity = velocity.assign({name: ("mid_date", in_utc) for name, in_utc in zip(DATES, dates, strict=True)})
+    mean = mean_map(assume_registered(velocity))
+    velocity = read_in_columns(velocity)
+    corrected = apply_lazily(velocity, mean)
+    if mean["vx"].count() < MIN_CELLS:
+        corrected = _take_stuck_pairs(velocity, corrected, mean)
+    # With this flag, the series counts the removed measurements as screened.
+    is_removed = velocity["vx"].notnull() & corrected["vx"].isnull() & (total_error(velocity, "vx") > 0)
+    if has_vector_flags(velocity):
+        is_removed = is_removed & ~flags.has(velocity["flag"], flags.INTERPOLATED)
+    return drop_vectors(corrected, is_removed.variable, flags.REJECTED)
+
+
+def _describe_obstacle(velocity: xr.Dataset) -> str:
+    """Say why no map can be fitted during the call, and what to do; "" if one can."""
+    for axis in ("y", "x"):
+        steps = np.diff(velocity[axis].values)
+        if not (steps.all() and np.allclose(steps, steps[:1], rtol=1e-4)):
+            return f"The cells are not evenly spaced along {axis}. Fix: invert a whole slice, or each point by itself"
+    is_lazy = velocity["vx"].chunks is not None
+    if is_lazy and (velocity["vx"].size > _MAX_LAZY_VECTORS or find_jobs(velocity[["vx"]])):
+        fix = advise("invert {ogive.apply_mean_map(velocity)}", "select fewer cells")
+        return f"The lazy pairs are too costly to read now. Fix: {fix}"
+    return ""
+
+
+def assume_registered(velocity: xr.Dataset) -> xr.Dataset:
+    """Mark pairs as registered unless they state otherwise: on uniform flow, offsets can take up a change of speed."""
+    if "stable_shift_flag" in velocity or provenance.correction(velocity).uncorrected:
+        return velocity
+    return velocity.assign(stable_shift_flag=("mid_date", np.ones(velocity.sizes["mid_date"], np.uint8)))
+
+
+def _take_stuck_pairs(velocity: xr.Dataset, corrected: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
+    """Take from the map of a few cells only what a series cannot find by itself.
+
+    Such a map has no pace and hardly any neighbours, so the series knows its level and its errors better. But it
+    believes stuck pairs that are rare in the record, if they fill some years. And on slow ice it cannot tell them.
+    """
+    is_slow = mean["v"].variable < BLEND_PX_PER_YEAR * scales_of(velocity).pixel
+    if IS_STUCK in corrected:
+        is_rare = mean["stuck_count"].variable < STRAY_STUCK_SHARE * mean["count"].variable
+        along = velocity["vx"].variable * mean["vx"].variable + velocity["vy"].variable * mean["vy"].variable
+        error = (read_own_error(velocity, "vx_error").variable + read_own_error(velocity, "vy_error").variable) / 2
+        is_still = along < _MAX_STUCK_SIGMAS * error * mean["v"].variable
+        velocity = drop_vectors(velocity, (corrected[IS_STUCK].variable == 1) & is_still & is_rare & ~is_slow)
+    return velocity.assign({name: mean[name].variable * is_slow for name in STUCK.variables})
