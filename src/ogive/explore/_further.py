@@ -206,7 +206,7 @@ def _colour(cells: Cells, show: str) -> FurtherLayer:
     norm = Normalize(0, 1) if name == "flag" else cells.norm(show)
     values = cells.numbers(show)
     label = cells.label(show)
-    colours = cells.colours(show)
+    colours = str(cells.colours(show))  # the explorer offers only quantities whose colours have a name
     return FurtherLayer(
         name, values, cells.geobox, label, colours, norm, veiled=cells.find_doubtful(show), cells=cells, show=show
     )

@@ -12,12 +12,13 @@ from typing import Any, NamedTuple
 
 import numpy as np
 import xarray as xr
-from matplotlib.colors import Normalize
+from matplotlib.colors import Colormap, LinearSegmentedColormap, Normalize
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ..core import grid, provenance
 from ..core._velocity.median_map import time_dimension
+from ..core._velocity.unseen import CYCLE_SIGMAS
 from ..core.kinds import kind_of
 from ..errors import ParameterError, join_names
 from . import style
@@ -30,7 +31,15 @@ _GAP_COLOURS = (style.INVALID, "#ddcc77", "#44aa99", "#555555", "#999933", "#117
 """The colours of gaps, in the order of a kind's reasons, so that its maps can be compared. None is red, blue or purple,
 as values are."""
 _WARNING_COLOURS = ("#99ddbb", "#bbddff", "#ffccdd", "#ddccff", "#ffffaa")
-_FIXED_COLOURS = {"no_ice": GROUND, "off_ice": GROUND, "outside_ice": GROUND, "not_computed": "#000000"}
+_FIXED_COLOURS = {
+    "no_ice": GROUND,
+    "off_ice": GROUND,
+    "outside_ice": GROUND,
+    "not_computed": "#000000",
+    "no_significant_cycle": "#a6a6a6",
+}
+_YEAR_COLOURS = LinearSegmentedColormap.from_list("year", ["#332288", "#44aa99", "#f0e442", "#cc3311", "#332288"])
+"""From winter to winter. Matplotlib's cyclic maps pass through the grey of gaps."""
 _CLASS_COLOURS = {
     "no_ice_seen": GROUND,
     "unknown": "#f0e6c8",
@@ -48,7 +57,7 @@ class Quantity(NamedTuple):
     """The name, unit and colours with which a variable is shown.
 
     A `signed` one has colours that are symmetric about 0. A `dotted` one is smooth, so that its errors look like a
-    signal: it is dotted where it is not significant. One without `colours` has classes, named by the attributes
+    signal: it is dotted within `sigmas` errors of 0. One without `colours` has classes, named by the attributes
     `flag_values` and `flag_meanings`. `limits` fix the ends of the colours. One with a `kind` has a name that other
     results use, too, and is known only in results of that kind.
     """
@@ -56,13 +65,14 @@ class Quantity(NamedTuple):
     variable: str
     name: str
     unit: str
-    colours: str
+    colours: str | Colormap
     signed: bool
     made_by: str
     dotted: bool = False
     has_error: bool = True
     limits: tuple[float, float] | None = None
     kind: str = ""
+    sigmas: float = 1.96
 
     def is_in(self, dataset: xr.Dataset) -> bool:
         """Test whether a dataset has a map of this quantity."""
@@ -91,6 +101,9 @@ QUANTITIES = {
         ),
         Quantity("ice", "Ice cover", "", "", False, "structure.map_ice", has_error=False, kind="ogive.ice_cover"),
         Quantity("motion", "Motion", "", "", False, "structure.classify_motion", has_error=False),
+        Quantity("dv_dt", "Trend of speed", "m/yr²", style.DIFFERENCE_COLOURS, True, "invert", dotted=True),
+        Quantity("v_amp", "Seasonal amplitude", "m/yr", "YlOrBr", False, "invert", dotted=True, sigmas=CYCLE_SIGMAS),
+        Quantity("v_phase", "Seasonal peak", "day", _YEAR_COLOURS, False, "invert", limits=(0, 365.25)),
     )
 }
 
@@ -140,7 +153,7 @@ class Cells:
         """Return the values that do not differ from 0 at 95 %; None if nothing is dotted."""
         if show != "value" or not self.quantity.dotted or self.errors is None:
             return None
-        return np.asarray(np.abs(self.values) <= 1.96 * self.errors)
+        return np.asarray(np.abs(self.values) <= self.quantity.sigmas * self.errors)
 
     def label(self, show: str) -> str:
         """Return the text of the colour bar."""
@@ -149,8 +162,8 @@ class Cells:
         name = f"1-sigma error of the {name[0].lower()}{name[1:]}" if show == "error" else name
         return f"{name} ({unit})" if unit else name
 
-    def colours(self, show: str) -> str:
-        """Return the name of the colour map."""
+    def colours(self, show: str) -> str | Colormap:
+        """Return the colour map, or its name."""
         return "magma" if show == "error" else self.quantity.colours
 
     def norm(self, show: str, limits: tuple[float, float] | None = None) -> Normalize:

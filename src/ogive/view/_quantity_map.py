@@ -35,6 +35,7 @@ _OPACITY_OF_CLASSES = 0.55
 """The opacity of classes over an image, against which the eye checks them."""
 _UNSURVEYED = ("no value", "no data", "too few dates")
 """Gaps where DEMs do not overlap. Other gaps belong in the picture if they adjoin values."""
+_MONTH_STARTS = {"1 Jan": 0, "1 Mar": 59, "1 May": 120, "1 Jul": 181, "1 Sep": 243, "1 Nov": 304}
 _MAX_ZOOMED_SHARE = 0.75
 """Data that span more of the map's area are not worth computing again."""
 
@@ -106,6 +107,8 @@ def draw_quantity(
         image = draw(ax, values, cells.geobox, cmap=colours.cmap, norm=colours.norm, alpha=opacity)
         if colours.has_bar:
             colour_bar(panel.figure, ax, image, cells.label(show), values)
+            if quantity.variable == "v_phase" and limits is None and image.colorbar is not None:
+                image.colorbar.set_ticks(list(_MONTH_STARTS.values()), labels=list(_MONTH_STARTS))
     painted = np.isnan(values) if is_coloured else np.ones(values.shape, bool)
     is_sheer = setting.background is not None and (is_bare or bool(cells.classes))
     states = cells if show == "flag" else cells.merge_classes()

@@ -27,6 +27,7 @@ from ..core._velocity.speed import with_speed_error
 from ..errors import ParameterError
 from . import maps, style
 from ._areas import change_limit, change_maps, change_title
+from ._climatology import CLIMATOLOGY, select_climatology
 from ._doubt import DOT, encode_picture
 from ._mosaic import SEASONAL, find_remarks, find_seasonal, fit_to_page
 from ._quantities import QUANTITIES, SHOWN, find_quantity
@@ -253,6 +254,8 @@ def layer_map(
     dataset, name, when, scale, limits
         As in `layer`; speed and flags are drawn by `speed_map` and `flag_map`. Of a result of `ogive.elevation`
         or `ogive.structure`, `name` is "value", "error", "flag" or that of a map, such as "flux_divergence" or "e2".
+        A series also has the trend "dv_dt" and the seasonal amplitude "v_amp", which are dotted where they are not
+        significant, and the day of the peak "v_phase", which is grey there.
     outlines, clip, background, opacity, title, width_mm, path, ax, cmap, colorbar, units
         As in `speed_map`.
     **options
@@ -267,6 +270,8 @@ def layer_map(
         raise ParameterError(unknown[0], rule="is no argument of layer_map", fix="see help(ogive.view.layer_map)")
     around = {"outlines": outlines, "clip": clip, "background": background, "opacity": opacity, "ax": ax}
     colours = {"cmap": cmap, "colorbar": colorbar}
+    if name in CLIMATOLOGY:
+        dataset = select_climatology(dataset, name)
     quantity = find_quantity(dataset)
     unit = read_unit(units)
     if unit != PER_YEAR and (quantity is not None or name in ("count", "flag")):
