@@ -23,6 +23,7 @@ nav:
       - A first map and series: first-map.md
       - A study of Rhone Glacier: rhone.md
       - Your glacier: tutorial.md
+      - Trends and seasons: trends.md
       - Can I trust this map?: trust.md
       - Gallery: gallery.md
   - How-to:
