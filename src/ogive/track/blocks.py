@@ -40,6 +40,7 @@ from ._block_matcher import BlockMatcher
 from ._chunk_windows import cut_windows, measure_largest_chunk
 from ._cost import estimate_cost
 from ._cost import memory as memory
+from ._function_trial import try_function
 from ._gpu import CARD_FRACTION, why_no_card
 from ._gpu import on_gpu as on_gpu
 from ._ice import IceMask
@@ -215,7 +216,7 @@ def map_overlapping(
         source = Windows(image, mask)
     job = MatchJob(
         source=source,
-        kernel=kernel,
+        kernel=try_function(kernel, blocks.bands),
         blocks=blocks,
         prior=prior,
         unreadable=unreadable,
