@@ -12,7 +12,7 @@ from .. import store
 from ..core._advice import advise
 from ..core._storage.paths import AnyPath, read_file
 from ..errors import ParameterError
-from ..track._image_faults import REPEATED_IMAGE, REPEATED_PIXELS
+from ..track._image_faults import FLAT_BORDER, REPEATED_IMAGE, REPEATED_PIXELS
 from ._display import format_html, format_rows, shorten_path
 from ._guide import BIASED_KERNEL, CONTRADICTED
 from ._schema import elevation, structure
@@ -42,6 +42,7 @@ CALVING = "Calving front"
 DOUBTS = (
     REPEATED_PIXELS,
     REPEATED_IMAGE,
+    FLAT_BORDER,
     MOVING_GROUND,
     CHANGED_OUTLINES,
     SQUARE_CHIPS,

@@ -12,7 +12,7 @@ from ...core._runtime.words import format_percent
 from ...core._velocity.map_variables import COARSE_STUCK, Remark
 from ...core._velocity.rock_check import read_check
 from ...products.regional.layout import describe_months
-from ...track._image_faults import REPEATED_IMAGE, REPEATED_PIXELS
+from ...track._image_faults import FLAT_BORDER, REPEATED_IMAGE, REPEATED_PIXELS
 from .. import _guide as guide
 from .._answer import mask_place, name_contradiction
 from .._guide import Doubt
@@ -35,6 +35,7 @@ _SECTIONS = {
     "Warning": guide.SEARCH,
     REPEATED_PIXELS: guide.REPEATS,
     REPEATED_IMAGE: guide.REPEATS,
+    FLAT_BORDER: guide.MARGIN,
     MOVING_GROUND: guide.OFFSETS,
     CHANGED_OUTLINES: guide.MARGIN,
     SQUARE_CHIPS: guide.MARGIN,

@@ -22,7 +22,7 @@ from ...kernels import Multipass
 from ...store._warning import read_block_warnings
 from ...track import radar
 from ...track._ice import AUTO
-from ...track._image_faults import REPEATED_IMAGE, REPEATED_PIXELS, REPEATED_PIXELS_FIX
+from ...track._image_faults import FLAT_BORDER, REPEATED_IMAGE, REPEATED_PIXELS, REPEATED_PIXELS_FIX
 from ...track.ladder import ANNUAL, describe_baselines
 from ...track.pairs import describe_unpaired
 from .._defaults.choices import Choices, chooses_pairs, load_choices
@@ -242,6 +242,7 @@ def list_doubts(notes: dict[str, str], velocity: xr.Dataset) -> list[str]:
     doubts = {
         "images were enlarged by nearest neighbour, so slow ice can read too slow": REPEATED_PIXELS in notes,
         "two dates have the same image": REPEATED_IMAGE in notes,
+        "the images have a flat border, beside which ice reads too slow": FLAT_BORDER in notes,
         "ice narrower than the square chips reads too slow": SQUARE_CHIPS in notes,
         _RAFT_BIAS: BIASED_KERNEL in notes,
         "ground off the outlines moves": MOVING_GROUND in notes,
