@@ -1,19 +1,22 @@
-"""Orbits for exports that do not name theirs, from the days on which a satellite returns.
+"""Orbits for exports that do not name theirs, from the days and times at which a satellite returns.
 
 Two orbits see ice that has thinned in different places, which looks like motion. Sentinel-2 repeats an orbit every five
 days and Landsat every eight, so the date modulo this cycle names the orbit. Other images have dates too: orbits are
 assumed only if the pixel size is the satellite's, and chance would hardly put the dates on so few neighbouring orbits.
+Times of day, where all scenes have them, tell apart any number of orbits (`_pass_times`).
 """
 
 import math
 from collections.abc import Iterable, Sequence
-from datetime import date
+from datetime import UTC, date
 from itertools import pairwise
 from typing import NamedTuple
 
+import numpy as np
 import pystac
 
 from . import _acquisitions, sensors
+from ._pass_times import DAY_S, are_orbits, group_passes
 from .sensors._metadata import ASSUMED_ORBIT
 
 
@@ -35,16 +38,45 @@ _METRES_PER_DEGREE = 111_320
 
 
 def assume_orbits(items: Sequence[pystac.Item]) -> None:
-    """Give the scenes without an orbit the property `ASSUMED_ORBIT`, if their dates reveal one."""
+    """Give the scenes without an orbit the property `ASSUMED_ORBIT`, if their times or dates reveal one."""
     for cycle in _list_cycles():
         scenes = [item for item in items if _may_be_of(cycle, item)]
-        days = [_acquisitions.date_of(item).toordinal() for item in scenes]
+        names = _name_by_times(scenes, cycle) or _name_by_dates(scenes, cycle)
         # Images of unknown origin are paired with each other anyway, so one orbit would tell nothing new.
-        is_needed = len({day % cycle.days for day in days}) > 1 or not all(map(sensors.relative_orbit, scenes))
-        if is_needed and _fit_orbits(days, cycle):
-            for item, day in zip(scenes, days, strict=True):
-                # The name depends on no other scene, so it stays when the folder grows.
-                item.properties[ASSUMED_ORBIT] = f"day {day % cycle.days + 1} of {cycle.days}"
+        if len(set(names)) > 1 or not all(map(sensors.relative_orbit, scenes)):
+            for item, name in zip(scenes, names, strict=False):
+                item.properties[ASSUMED_ORBIT] = name
+
+
+def _name_by_dates(scenes: Sequence[pystac.Item], cycle: _Cycle) -> list[str]:
+    """Name the orbit of each scene by its day of the cycle; no names if chance could explain the dates."""
+    days = [_acquisitions.date_of(item).toordinal() for item in scenes]
+    return [_name_day(day, cycle) for day in days] if _fit_orbits(days, cycle) else []
+
+
+def _name_by_times(scenes: Sequence[pystac.Item], cycle: _Cycle) -> list[str]:
+    """Name the orbit of each scene by the time of its pass; no names if the scenes have no such times."""
+    times = [_acquisitions.date_of(item) for item in scenes]
+    seconds = np.array([time.timestamp() for time in times])
+    is_nominal = len(set(seconds % DAY_S)) < 2
+    if is_nominal or any(map(_acquisitions.time_error, scenes)):
+        return []
+    orbits = group_passes(seconds, cycle.days)
+    is_of_fleet = all(sensors.sensor_of(item).name == cycle.sensor for item in scenes)
+    if not (is_of_fleet or are_orbits(seconds, orbits)):
+        return []
+    names = np.full(len(scenes), "", object)
+    for orbit in sorted(orbits, key=lambda orbit: seconds[orbit].min()):
+        first = min(times[k] for k in orbit).astimezone(UTC)
+        name = _name_day(first.toordinal(), cycle)
+        # Near the poles, one day has several passes.
+        names[orbit] = f"{name}, {first:%H:%M}" if name in names else name
+    return list(names)
+
+
+def _name_day(day: int, cycle: _Cycle) -> str:
+    """Name an orbit by the number of a day on which it is flown. The name stays when later scenes are added."""
+    return f"day {day % cycle.days + 1} of {cycle.days}"
 
 
 def _list_cycles() -> list[_Cycle]:

@@ -31,7 +31,7 @@ MIN_REFERENCE_PAIRS = 2
 _SEASON_WIDTH_DAYS = 30.0
 """Width of the bell curve that turns the dates of images into their density over the year."""
 _PATH_AND_ROW = re.compile(r"^(\d{3})\d{3}\b")
-_ASSUMED = re.compile(r"day \d of (\d)")
+_ASSUMED = re.compile(r"day \d of (\d)(?:, [\d:]+)?")
 """The name of an orbit that was assumed from the date of its scene; the group is the cycle in days."""
 
 

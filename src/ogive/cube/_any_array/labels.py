@@ -5,6 +5,7 @@ stackstac turns the properties of STAC items into coordinates. Here they become 
 """
 
 import logging
+import re
 from typing import Any
 
 import numpy as np
@@ -30,6 +31,8 @@ _REQUIRED = {"scene_id", "mission_code", "satellite_code", "sensor_code", "resam
 """A cube that has these coordinates is labelled already."""
 MISSING_LABELS = "missing_labels"
 """Key in the `encoding` of a cube: the warning of what its coordinates did not tell."""
+_STAC_PREFIX = re.compile(r"^(sat|s2|landsat|eo|view)_")
+"""odc-stac spells the property `sat:relative_orbit` as `sat_relative_orbit`."""
 _MAX_TILE_GAP = np.timedelta64(120, "s")
 """The tiles of one overpass are at most this far apart in time."""
 _MIN_SATELLITE_PIXEL_M = 2.5
@@ -97,7 +100,8 @@ def _tabulate_coordinates(cube: xr.Dataset) -> pd.DataFrame:
     columns = {}
     for key, variable in cube.variables.items():
         if variable.dims == ("time",) or (variable.ndim == 0 and key not in ("id", "scene_id")):
-            columns[str(key)] = np.broadcast_to(variable.values, cube.sizes["time"]).astype(object)
+            name = _STAC_PREFIX.sub(r"\1:", str(key))
+            columns[name] = np.broadcast_to(variable.values, cube.sizes["time"]).astype(object)
     table = pd.DataFrame(columns).drop(columns="time")
     if "sat:relative_orbit" in table and not {"platform", "constellation", "relative_orbit"} & set(table):
         table["relative_orbit"] = table["sat:relative_orbit"]
