@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import geopandas as gpd
 import numpy as np
 import pandas as pd
+import pyproj
 import pytest
 import xarray as xr
 from matplotlib.figure import Figure
@@ -172,3 +173,18 @@ def test_wrong_arguments_leave_the_axes_empty(given):
         with pytest.raises(ParameterError, match=words):
             view.speed_map(given.series, **{"ax": left} | arguments)
     assert not left.has_data()
+
+
+@pytest.mark.parametrize("draw", [view.speed_map, view.flag_map, view.layer_map])
+def test_axes_in_another_projection_are_refused_before_anything_is_drawn(draw):
+    """Cartopy's axes have a `projection`, which is a coordinate system of pyproj."""
+    pairs = velocity_cube("100")[0].isel(mid_date=[0])
+    ax = Figure().add_subplot()
+    for code in (3413, 4326, pairs.odc.crs.epsg + 1):
+        ax.projection = pyproj.CRS(code)
+        with pytest.raises(ParameterError, match=rf"ax: .*projection=ccrs.epsg\({pairs.odc.crs.epsg}\)"):
+            draw(pairs, ax=ax)
+    assert not ax.has_data()
+    ax.projection = pyproj.CRS(pairs.odc.crs.wkt)
+    draw(pairs, ax=ax)
+    assert ax.images

@@ -1,18 +1,20 @@
 """What a user puts around the values of a map: the ice to clip to, outlines, and the image below."""
 
+import math
 from dataclasses import dataclass, replace
 from numbers import Real
 from typing import Any
 
 import geopandas as gpd
 import numpy as np
+import pyproj
 import shapely
 import xarray as xr
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from rasterio.features import geometry_mask
 
-from ..core import grid, provenance
+from ..core import grid, ground, provenance
 from ..core._advice import advise
 from ..core._velocity import not_asked
 from ..core._velocity.map_variables import GLACIER
@@ -24,6 +26,7 @@ from ..products._layers import clip_mask
 from ..store._run_place import read_scene
 from ._background import read_background
 from ._page import check_target, is_for_print
+from .style import crs_text
 
 _MARGIN = 0.08
 """Ground around the ice of a clipped map, as a share of its longer side."""
@@ -56,6 +59,9 @@ class Setting:
     shows_scene: bool = False
     """Whether the background is the run's scene, for which the caller did not ask."""
 
+    def __post_init__(self) -> None:
+        _assert_same_projection(self.ax, self.geobox)
+
     @property
     def window(self) -> tuple[slice, slice]:
         """Rows and columns that the figure shows."""
@@ -77,6 +83,30 @@ class Setting:
     def clip_values(self, values: NDArray[Any]) -> NDArray[Any]:
         """Return values (y, x) with NaN outside the cells that are shown."""
         return values if self.inside is None else np.where(self.inside, values, np.nan)
+
+
+def _assert_same_projection(ax: Any, geobox: GeoBox) -> None:
+    """Refuse cartopy axes in another projection. Libraries name projections differently, so a point is compared."""
+    projection = getattr(ax, "projection", None)
+    if not isinstance(projection, pyproj.crs.CRS):
+        return
+    corner = geobox.affine.c, geobox.affine.f
+    try:
+        moved = pyproj.Transformer.from_crs(str(geobox.crs), projection, always_xy=True).transform(*corner)
+    except pyproj.exceptions.ProjError:
+        moved = math.inf, math.inf
+    if math.dist(moved, corner) > abs(geobox.resolution.x):
+        code = geobox.crs and geobox.crs.epsg
+        if not ground.is_map(geobox):
+            same = "ccrs.PlateCarree()"
+        else:
+            same = f"ccrs.epsg({code})" if code else "ccrs.Projection(data.odc.crs.wkt)"
+        raise ParameterError(
+            "ax",
+            rule=f"must have the projection of the map, {crs_text(geobox)}",
+            value=type(projection).__name__,
+            fix=f"in Python, make the axes with `projection={same}`, or move the data to theirs with `ogive.regrid`",
+        )
 
 
 def read_setting(
