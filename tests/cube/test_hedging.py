@@ -19,8 +19,9 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 import ogive as og
+from ogive.core._runtime import handles
 from ogive.core._runtime.interrupts import Abandoned, abandon_when
-from ogive.cube._io import aligned, cache_policy, environment, handles
+from ogive.cube._io import aligned, cache_policy, environment
 from ogive.cube._io.backscatter import RadarFile
 from ogive.cube._io.cache_policy import TileCachePolicy
 from ogive.cube._io.environment import read_environment

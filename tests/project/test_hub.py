@@ -248,6 +248,44 @@ with client_of(RunConfig(output="nowhere", cluster="gateway", workers=1)) as cli
     ends_with(hub, before)
 
 
+BUCKET_IMAGES = f"""
+import os, sys, tempfile
+from pathlib import Path
+import boto3, cv2
+import ogive as og
+sys.path.append({str(ROOT / "tests")!r})
+from support.own_scenes import save, sentinel, texture
+
+folder = os.environ["SCRATCH_BUCKET"] + "/images"
+bucket, _, prefix = folder.removeprefix("s3://").partition("/")
+with tempfile.TemporaryDirectory() as temporary:
+    for k in range(3):
+        save(file := Path(temporary, sentinel(10 * k, "B08")), texture((200, 200), (k, 2 * k)))
+        boto3.client("s3").upload_file(str(file), bucket, prefix + "/" + file.name)
+
+def dis(image1, image2):
+    grey = [cv2.normalize(image, None, 0, 255, cv2.NORM_MINMAX, cv2.CV_8U) for image in (image1, image2)]
+    flow = cv2.DISOpticalFlow_create(cv2.DISOPTICAL_FLOW_PRESET_MEDIUM).calc(*grey, None)
+    return flow[..., 1], flow[..., 0]
+
+cube = og.open_cube(og.search(None, source=folder))
+with og.cluster.connect("gateway", workers=1) as client:
+    store = og.write(og.track(cube, og.make_pairs(cube, days=(5, 25)), dis), folder + ".zarr", client=client)
+velocity = og.open_velocity(store).compute()
+print("velocity", velocity.sizes["mid_date"], float(velocity["vx"].median()), float(velocity["vy"].median()))
+"""
+
+
+@pytest.mark.long
+def test_images_in_the_bucket_are_tracked_with_a_function_of_the_notebook(hub: hubs.Hub, user: HubUser) -> None:
+    before = set(running_in(hub.folder))
+    notebook = new_notebook(cells=[new_code_cell(BUCKET_IMAGES)])
+    nbformat.write(notebook, hub.folder / "home" / user.name / "dis.ipynb")
+    (found,) = re.findall("^velocity (.*)$", said(user.run_notebook("dis.ipynb"), "def dis"), re.M)
+    assert list(map(float, found.split())) == pytest.approx([3, 730, -365], rel=0.02)
+    ends_with(hub, before)
+
+
 def test_workers_without_a_disk_of_their_own_are_the_fallback(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     assert bool(hubs.make_pod_command(tmp_path)) == mounts()
     monkeypatch.setenv("PATH", str(tmp_path))  # a system without unshare

@@ -200,6 +200,21 @@ def test_the_overcast_half_of_a_real_winter_is_found(data):
 
 
 @pytest.mark.slow
+@pytest.mark.real("imagery/still_s2_planchon")
+def test_real_overcast_days_are_found_in_a_tile_that_covers_part_of_the_area(data, tmp_path):
+    folder = data / "imagery/still_s2_planchon/images"
+    for path in folder.glob("*.tif"):
+        with rasterio.open(path) as file:
+            image, profile = file.read(1), file.profile
+        for tile, part in (("T19HCA", image), ("T19HCB", image[:, : int(0.6 * image.shape[1])])):
+            name = tmp_path / path.name.replace("T19HCA", tile)
+            with rasterio.open(name, "w", **profile | {"width": part.shape[1]}) as file:
+                file.write(part, 1)
+    overcast = screen(folder)
+    assert {*overcast, *(scene.replace("T19HCA", "T19HCB") for scene in overcast)} <= set(screen(tmp_path))
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("second_tile", [np.s_[:], np.s_[:, 100:]])
 def test_a_cloud_is_not_cleared_by_its_copy_in_another_tile(tmp_path, second_tile):
     for day, image in {0: GROUND, 5: GROUND, 10: cloud(0), 15: GROUND}.items():

@@ -193,8 +193,8 @@ def catalog(
 
 @app.command()
 def items(
-    folder: Annotated[Path, typer.Argument(help="Folder of images: scenes of satellites, orthophotos, pictures.")],
-    output: Annotated[Path, typer.Option("--output", "-o", help="ItemCollection to write.")] = Path("items.json"),
+    folder: Annotated[str, typer.Argument(help="Folder or bucket of images: satellite scenes, orthophotos, pictures.")],
+    output: Annotated[str, typer.Option("--output", "-o", help="ItemCollection to write.")] = "items.json",
     band: Annotated[
         str | None, typer.Option(help="Band of files that do not tell it; of several bands: blue,green,red,nir")
     ] = None,

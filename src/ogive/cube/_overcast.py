@@ -1,4 +1,4 @@
-"""Overcast scenes among local images without a cloud mask, found by comparing previews.
+"""Overcast scenes among the user's images without a cloud mask, found by comparing previews.
 
 That a scene resembles no other proves nothing: its ice may be fast, its snow smooth, or its partners elsewhere. So it
 is overcast only if an earlier and a later scene also resemble each other where it has data. The ground has then kept a
@@ -17,15 +17,16 @@ from numpy.typing import NDArray
 from scipy import fft, ndimage
 
 from ..core import grid as grids
-from ..core._inputs.urls import is_url
 from ..core._runtime.progress import begin_step, count_parts
 from ..core._runtime.words import format_count
 from ..errors import ReadError
 from ..scenes import sensors
 from ..scenes._acquisitions import OVERPASS
+from ..scenes._assets import is_own
 from ._io.loaders import OdcReader
 from ._open import BandChoice, open_cube
 from ._previews import map_previews
+from ._window_reader import is_remote
 
 Texture = NDArray[np.float16]
 """(y, x): the sign of a preview's curvature, which is the same at any contrast; NaN without data."""
@@ -51,10 +52,10 @@ _CLEAR_NEIGHBOURS = 3
 
 
 def find_overcast(items: Iterable[pystac.Item], cube: xr.Dataset, band: BandChoice) -> list[str]:
-    """Return the ids of a cube's overcast scenes, among those that are local, optical and without a cloud mask.
+    """Return the ids of a cube's overcast scenes, among the user's own optical ones without a cloud mask.
 
     The scenes of each sensor are compared with each other. All their pixels in the area are read, because the sparse
-    samples of `usable_share` miss the pattern of a misregistered scene. That is why remote scenes are not screened.
+    samples of `usable_share` miss the pattern of a misregistered scene. That is why archives are not screened.
     """
     full = grids.geobox_of(cube)
     factor = math.ceil(math.sqrt(full.height * full.width) / _PREVIEW_SIDE_PX)
@@ -79,8 +80,7 @@ def find_overcast(items: Iterable[pystac.Item], cube: xr.Dataset, band: BandChoi
 
 
 def _needs_screening(item: pystac.Item) -> bool:
-    is_local = not any(is_url(asset.href) for asset in item.assets.values())
-    return is_local and not sensors.sensor_of(item).radar and sensors.mask_asset(item) is None
+    return is_own(item) and not sensors.sensor_of(item).radar and sensors.mask_asset(item) is None
 
 
 def _read_textures(previews: xr.DataArray) -> list[Texture]:
@@ -91,7 +91,9 @@ def _read_textures(previews: xr.DataArray) -> list[Texture]:
         return np.asarray(np.sign(curvature), np.float16)
 
     no_data = np.full(previews.shape[1:], np.nan, np.float16)
-    outcomes = count_parts(map_previews(read_texture, range(len(previews)), is_remote=False), len(previews))
+    outcomes = count_parts(
+        map_previews(read_texture, range(len(previews)), is_remote=is_remote(previews.variable)), len(previews)
+    )
     return [no_data if isinstance(outcome, ReadError) else outcome for outcome in outcomes]
 
 
@@ -121,9 +123,20 @@ def _flag_overcast(textures: Sequence[Texture], days: NDArray[np.float64]) -> ND
 
 
 def _measure_peak(first: Texture, second: Texture) -> float:
-    """Return the highest correlation of two textures at any shift, in standard deviations of all shifts."""
-    shape = [fft.next_fast_len(side, real=True) for side in first.shape]
-    spectra = fft.rfft2(np.nan_to_num(np.array([first, second], np.float32)), shape)
-    correlation = fft.irfft2(spectra[0] * spectra[1].conj(), shape)
-    spread = correlation.std()
+    """Return the highest correlation of two textures at any shift, in standard deviations of all shifts.
+
+    Chance grows with the root of the overlap, which varies with the shift if both cover only part of the area.
+    """
+    textures = np.array([first, second], np.float32)
+    overlap = _correlate(np.isfinite(textures).astype(np.float32))
+    is_compared = overlap > max(1, overlap.max() / 4)
+    correlation = _correlate(np.nan_to_num(textures))[is_compared] / np.sqrt(overlap[is_compared])
+    spread = correlation.std() if correlation.size else 0.0
     return float(correlation.max() / spread) if spread else 0.0
+
+
+def _correlate(images: NDArray[np.float32]) -> NDArray[np.float32]:
+    """Return the cyclic cross-correlation of two images (2, y, x)."""
+    shape = [fft.next_fast_len(side, real=True) for side in images.shape[1:]]
+    spectra = fft.rfft2(images, shape)
+    return np.asarray(fft.irfft2(spectra[0] * spectra[1].conj(), shape))

@@ -17,6 +17,7 @@ from ..core._affine import apply_affine
 from ..core._crs import get_transformer
 from ..core._inputs.urls import is_url
 from ..errors import ReadError
+from ._io.rasters import OwnFile
 from ._pixel_sizes import OWN_PIXEL, group_sizes
 from ._stack import Scene, SceneStack
 from ._window_reader import Windows, stack_behind
@@ -90,7 +91,8 @@ def find_native_pixels(cube: xr.Dataset, known: Mapping[str, float]) -> dict[str
     grid = grids.geobox_of(cube)
     sizes = {}
     for scene_id, scene in zip(cube["scene_id"].values, windows.scenes() or [], strict=True):
-        if scene_id not in known and not is_url(scene.bands[0].asset.href):
+        asset = scene.bands[0].asset
+        if scene_id not in known and (isinstance(asset, OwnFile) or not is_url(asset.href)):
             size = _measure_native_pixel(stack, scene, grid)
             if size * (1 - _MIN_REPEATED_SHARE) >= abs(grid.resolution.x):
                 sizes[str(scene_id)] = size

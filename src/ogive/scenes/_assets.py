@@ -16,6 +16,7 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 from ..core._affine import compose_affine
+from ..core._inputs.urls import is_url
 from ..errors import ItemError
 
 NODATA = "ogive:blank"
@@ -34,6 +35,12 @@ ONLY_BAND = "ogive:only_band"
 """Item property: the asset key of the only band that the scenes of its sensor have in its folder."""
 _DISPLAY_ROLES = {"visual", "overview", "thumbnail", "metadata"}
 """Roles of assets that are only for display."""
+
+
+def is_own(item: pystac.Item) -> bool:
+    """Test whether a scene is of the user's own files: all are local, or `local_items` has found them in a bucket."""
+    is_described = any({NODATA, FILLED} & asset.extra_fields.keys() for asset in item.assets.values())
+    return is_described or not any(is_url(asset.href) for asset in item.assets.values())
 
 
 def split_key(item: pystac.Item, asset: str) -> tuple[str, int]:

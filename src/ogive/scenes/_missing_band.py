@@ -7,9 +7,9 @@ import pystac
 
 from ..core._advice import translate
 from ..core._inputs.untrusted import wrap_parse_errors
-from ..core._inputs.urls import is_url
 from ..errors import ItemError, get_message, join_names
 from . import sensors
+from ._assets import is_own
 
 log = logging.getLogger("ogive")
 
@@ -26,7 +26,7 @@ def drop_scenes_without_band(
     sensors_with_band = set()
     for number, item in enumerate(items):
         with wrap_parse_errors(f"item {item.id!r:.80}"):
-            if any(is_url(asset.href) for asset in item.assets.values()):
+            if not is_own(item):
                 continue
             sensor = sensors.sensor_of(item).name
             wanted = band.get(sensor) if isinstance(band, Mapping) else band

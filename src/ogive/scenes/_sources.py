@@ -7,7 +7,7 @@ filters only to transfer less: an API by area, dates, collection and cloud, a st
 import json
 import operator
 from collections.abc import Iterable
-from functools import reduce
+from functools import partial, reduce
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +20,8 @@ from ..core._inputs.urls import strip_secrets
 from ..core._runtime.extras import assert_installed
 from ..core._runtime.progress import Progress
 from ..core._runtime.words import format_count
-from ..errors import OgiveError, SearchError
+from ..core._storage.paths import AnyPath, BucketPath, as_path, map_files, read_size, reading
+from ..errors import OgiveError, SearchError, StoreError
 from ._query import Query
 from ._remote import endpoints, odata
 from ._remote.documents import (
@@ -52,8 +53,8 @@ def read_candidates(source: Any, query: Query) -> tuple[list[pystac.Item], str]:
         return kept.fetch_once(stac_api.fetch_candidates, url, query), strip_secrets(source)
     if isinstance(source, str | Path):
         try:
-            return _read_path(Path(source), query), str(source)
-        except OSError as error:
+            return _read_path(as_path(source), query), str(source)
+        except (OSError, StoreError) as error:
             raise SearchError(f"source {source!s:.200}", rule="must be readable", value=error) from error
     if isinstance(source, pystac.Catalog):
         return collect_items(source, f"catalog {source.id!r}"), f"catalog {source.id!r}"
@@ -70,16 +71,17 @@ def read_candidates(source: Any, query: Query) -> tuple[list[pystac.Item], str]:
     )
 
 
-def _read_path(path: Path, query: Query) -> list[pystac.Item]:
-    """Read the items of a local file or folder."""
+def _read_path(path: AnyPath, query: Query) -> list[pystac.Item]:
+    """Read the items of a file or folder, on a disk or in a bucket."""
     if path.is_dir():
         entry = next((path / name for name in ("catalog.json", "collection.json") if (path / name).is_file()), None)
         if entry:
             return _read_path(entry, query)
         items: list[pystac.Item] = []
         progress = Progress(f"folder {path}: %d scenes in %d files so far")
-        for number, file in enumerate(sorted(path.rglob("*.*json")), 1):
-            items += _read_json(file, strict=False, files=query.files or path)
+        read = partial(_read_json, strict=False, files=query.files or _allow_folder(path))
+        for number, found in enumerate(map_files(read, sorted(path.rglob("*.*json")), path), 1):
+            items += found
             limits.ITEMS.check(len(items), f"source {path}")
             progress.update(len(items), number)
         return items or list(_read_images(path))
@@ -103,7 +105,7 @@ _FOLDER_ARGUMENTS = Vocabulary(
 """A search has none of the arguments that describe the images of a folder."""
 
 
-def _read_images(path: Path) -> Iterable[pystac.Item]:
+def _read_images(path: AnyPath) -> Iterable[pystac.Item]:
     """Make items of the images in a folder that contains no STAC items."""
     from .local import local_items
 
@@ -116,10 +118,10 @@ def _read_images(path: Path) -> Iterable[pystac.Item]:
         ) from error
 
 
-def _read_json(path: Path, strict: bool, files: Path | None = None) -> list[pystac.Item]:
+def _read_json(path: AnyPath, strict: bool, files: Path | None = None) -> list[pystac.Item]:
     """Read a JSON file of items. With `strict`, follow catalogues and refuse a file without items."""
     try:
-        limits.ITEM_FILE.check(path.stat().st_size, f"source {path}")
+        limits.ITEM_FILE.check(read_size(path), f"source {path}")
         doc = json.loads(decode_json(path.read_bytes()))
     except (ValueError, RecursionError, OSError) as error:
         raise SearchError(
@@ -130,7 +132,9 @@ def _read_json(path: Path, strict: bool, files: Path | None = None) -> list[pyst
         catalogued = read_catalogue(doc, path, FolderIO(resolved.parent), f"source {path}") if strict else None
         if catalogued is not None:
             return [
-                make_hrefs_absolute(item, item.get_self_href() or str(resolved), files or resolved.parent)
+                make_hrefs_absolute(
+                    item, item.get_self_href() or str(resolved), files or _allow_folder(resolved.parent)
+                )
                 for item in catalogued
             ]
         # A folder may contain unrelated JSON files; a file that the user names must contain items.
@@ -142,12 +146,19 @@ def _read_json(path: Path, strict: bool, files: Path | None = None) -> list[pyst
         ]
 
 
-def _folder_of(path: Path) -> Path:
-    """Return the folder of a file. A network share retains the user's spelling, which may be an alias."""
+def _allow_folder(folder: AnyPath) -> Path | None:
+    """Return the local folder whose images the items in a folder may name; those in a bucket may name none."""
+    return folder if isinstance(folder, Path) else None
+
+
+def _folder_of(path: AnyPath) -> Path | None:
+    """Return the folder of a local file. A network share retains the user's spelling, which may be an alias."""
+    if isinstance(path, BucketPath):
+        return None
     return (path.resolve() if path.is_symlink() else path.absolute()).parent
 
 
-def _read_parquet(path: Path, query: Query) -> list[pystac.Item]:
+def _read_parquet(path: AnyPath, query: Query) -> list[pystac.Item]:
     """Read the items of a stac-geoparquet file that match the area and dates."""
     assert_installed(f"source {path}", "rustac", extra="search", error=SearchError)
     import pyarrow
@@ -156,8 +167,9 @@ def _read_parquet(path: Path, query: Query) -> list[pystac.Item]:
     import rustac
 
     try:
-        dataset = ds.dataset(path)
-        table = dataset.to_table(filter=_parquet_filter(dataset.schema.names, query, pc))
+        with reading(path) as file:
+            dataset = ds.dataset(file)
+            table = dataset.to_table(filter=_parquet_filter(dataset.schema.names, query, pc))
     except (pyarrow.ArrowException, OSError) as error:
         raise SearchError(
             f"source {path}", rule="must be stac-geoparquet", value=error, fix="write it again"

@@ -11,6 +11,7 @@ import pystac
 
 from ..core._files import write_file
 from ..core._inputs.untrusted import wrap_parse_errors
+from ..core._storage.paths import AnyPath, put_file
 
 _EXTENSIONS = {
     prefix: f"https://stac-extensions.github.io/{name}/schema.json"
@@ -45,12 +46,12 @@ def list_used_extensions(feature: dict[str, Any]) -> list[str]:
     return [url for url in feature.get("stac_extensions", ()) if url in needed or url not in _EXTENSIONS.values()]
 
 
-def collection_link(document: Path) -> dict[str, str]:
+def collection_link(document: AnyPath) -> dict[str, str]:
     """Build the link from an item to its local collection document."""
     return {"rel": "collection", "href": str(document), "type": "application/json"}
 
 
-def add_collections(features: list[dict[str, Any]], path: Path) -> None:
+def add_collections(features: list[dict[str, Any]], path: AnyPath) -> None:
     """Write a sidecar document for each collection that items name but do not link to.
 
     STAC allows the field `collection` only with a link, and programs follow that link when they copy an item.
@@ -80,6 +81,7 @@ def add_collections(features: list[dict[str, Any]], path: Path) -> None:
             feature["links"].append(collection_link(document))
 
 
-def write_json(path: Path, document: dict[str, Any]) -> Path:
+def write_json(path: AnyPath, document: dict[str, Any]) -> AnyPath:
     """Write a JSON file atomically."""
-    return write_file(path, json.dumps(document))
+    text = json.dumps(document)
+    return write_file(path, text) if isinstance(path, Path) else put_file(path, text)

@@ -1,4 +1,4 @@
-"""Image files on disk -> STAC items, so that they enter the same pipeline as scenes of an archive.
+"""Image files on disk or in a bucket -> STAC items, so that they enter the same pipeline as scenes of an archive.
 
     list the files (`listing`) ─► parse product names and metadata (`product_names`) ─► read headers (`headers`)
         ─► set masks, angles and heights aside (`layers`) ─► name the bands (`band_names`)
@@ -25,9 +25,10 @@ from affine import Affine
 from ..core._advice import Advice, advise, translate
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.untrusted import wrap_parse_errors
-from ..core._inputs.urls import strip_signature
+from ..core._inputs.urls import is_url, scheme_of, strip_secrets, strip_signature
 from ..core._runtime.progress import Progress
 from ..core._runtime.words import format_count
+from ..core._storage.paths import AnyPath, BucketPath, as_path, map_files
 from ..core.ground import PICTURE_GRID
 from ..errors import ItemError, OgiveError, ParameterError, SearchError, get_message, join_names
 from . import _acquisitions, _assets, _stac_schema
@@ -75,6 +76,7 @@ def local_items(
     Parameters
     ----------
     folder : str or Path
+        On a disk, or in a bucket (`s3://`, `gs://`). In a bucket, .tar archives, VRT and HDF5 files are left out.
     band : str or sequence of str, optional
         Common names for bands that the files leave unnamed. Give one name for files of one band (default: `nir` for
         Sentinel-2, else `pan`), or the names of all bands of a file in order (`["blue", "green", "red", "nir"]`).
@@ -158,7 +160,7 @@ def local_items(
 
     Orbits that are inferred from dates get names such as `day 2 of 5`. The file's name must say Sentinel-2, or its
     pixels must measure 10 or 20 m (Sentinel-2), or 15 or 30 m (Landsat). There must also be enough dates to rule out
-    chance at the 5 % level: for two orbits, six of Sentinel-2 or four of Landsat.
+    chance at the 5 % level: for two orbits, six of Sentinel-2 or four of Landsat. With times of day, two repeats do.
 
     Matching warns of an enlarged image if at least a tenth of its rows and of its columns repeat. A new run matches
     such files at their native pixel size, which removed two thirds of the bias on one pair of Yahtse Glacier. Regions
@@ -186,7 +188,10 @@ def read_folder(
     crs: Any,
 ) -> pystac.ItemCollection:
     """Do the work of `local_items` without its warning, for callers that report skipped files themselves."""
-    root = Path(folder)
+    root = as_path(folder)
+    if isinstance(root, BucketPath) and scheme_of(root) not in ("s3", "gs"):
+        rule = "must lie on a disk, or in a bucket at s3:// or gs://"
+        raise SearchError(f"folder {strip_secrets(root)!r}", rule=rule, fix="copy the images there")
     if not root.is_dir():
         raise SearchError(f"folder {str(folder)!r}", rule="must exist", fix="check the path")
     if pixel_size is not None and not 0 < pixel_size < 1e6:
@@ -207,7 +212,7 @@ def read_folder(
     return pystac.ItemCollection(items, extra_fields={LEFT_OUT: left_out} if left_out else {}, clone_items=False)
 
 
-def _raise_no_images(root: Path, left_out: Mapping[str, str], errors: Sequence[OgiveError]) -> NoReturn:
+def _raise_no_images(root: AnyPath, left_out: Mapping[str, str], errors: Sequence[OgiveError]) -> NoReturn:
     """Raise the error for a folder without usable images."""
     if len(left_out) == 1 and errors:
         raise errors[-1]
@@ -243,7 +248,7 @@ class _FolderReader:
     def __init__(
         self,
         files: Folder,
-        root: Path,
+        root: AnyPath,
         bands: tuple[str, ...],
         relative_orbit: int | None,
         dates: Dates,
@@ -277,17 +282,26 @@ class _FolderReader:
             self.errors.append(error)
             return None
 
+    def _read_all(self, files: Sequence[File], read: Callable[[File], T | None], kind: str) -> dict[File, T]:
+        """Return `read(file)` for each file that gives a result."""
+        progress = Progress(f"folder {self.root}: %d of %d {kind} read")
+        outcomes = map_files(lambda file: self._attempt(file, partial(read, file)), files, self.root)
+        results = {}
+        for number, (file, outcome) in enumerate(zip(files, outcomes, strict=True)):
+            progress.update(number, len(files))
+            if outcome is not None:
+                results[file] = outcome
+        return results
+
     def build_items(self) -> list[pystac.Item]:
         """Build all items of the folder."""
         items: dict[str, pystac.Item] = {}
         # 1. Radar products; Landsat, whose MTL files name their images.
         for scene, file in radar_items(self.files, self.left_out, self.layers, self._attempt):
             self._add(items, scene, file)
-        progress = Progress(f"folder {self.root}: %d of %d MTL files read")
-        for number, mtl in enumerate(self.files.mtls):
-            progress.update(number, len(self.files.mtls))
-            band_files = self.files.claim_for_mtl(mtl)
-            item = self._attempt(mtl, partial(_mtl.landsat_item, mtl, band_files))
+        bands = {mtl: self.files.claim_for_mtl(mtl) for mtl in self.files.mtls}
+        landsat = self._read_all(self.files.mtls, lambda mtl: _mtl.landsat_item(mtl, bands[mtl]), "MTL files")
+        for mtl, item in landsat.items():
             self._add(items, item, mtl)
         # 2. All other images: inspect each, then group them into scenes.
         images = self._inspect_unclaimed()
@@ -307,12 +321,8 @@ class _FolderReader:
 
     def _inspect_unclaimed(self) -> list[Image]:
         """Inspect the image files that belong to no radar product and to no MTL file."""
-        progress = Progress(f"folder {self.root}: %d of %d other images read")
-        files = self.files.list_unclaimed()
-        images = []
-        for number, file in enumerate(files):
-            progress.update(number, len(files))
-            images.append(self._attempt(file, partial(self._inspect_image, file)))
+        headers = self._read_all(self.files.list_unclaimed(), self._read_image, "other images")
+        images = [self._attempt(file, partial(self._inspect_image, file, *read)) for file, read in headers.items()]
         return [image for image in images if image is not None]
 
     def _inspect_hillshades(self) -> list[Image]:
@@ -324,7 +334,7 @@ class _FolderReader:
     def _report_layers(self, items: Iterable[pystac.Item]) -> None:
         """Record auxiliary layers as skipped, except those delivered with an image that is used."""
         assets = (asset for item in items for asset in item.assets.values())
-        used_files = (File(Path(asset.href), asset.extra_fields.get(_assets.MEMBER, "")) for asset in assets)
+        used_files = (File(as_path(asset.href), asset.extra_fields.get(_assets.MEMBER, "")) for asset in assets)
         products = set(map(layers.product_key, used_files))
         for file, layer in self.layers.items():
             if not layer.delivered or layers.product_key(file) not in products:
@@ -341,8 +351,8 @@ class _FolderReader:
         elif item is not None:
             items[item.id] = item
 
-    def _inspect_image(self, file: File) -> Image | None:
-        """Inspect an image file; return None for the auxiliary files of a product."""
+    def _read_image(self, file: File) -> tuple[Header, Recording | None, str] | None:
+        """Return a file's header, its product, and its key if it is a mask; None for a product's auxiliary files."""
         recording = (
             product_names.parse_sentinel2(file, self.relative_orbit)
             or self.dimap.lookup(file)
@@ -357,7 +367,10 @@ class _FolderReader:
         if not mask and (layer := layers.identify_layer(file.stem, collection)):
             self.layers[file] = layer
             return None
-        header = read_header(file.path, file.member, satellite=recording is not None, mask=bool(mask))
+        return read_header(file.path, file.member, satellite=recording is not None, mask=bool(mask)), recording, mask
+
+    def _inspect_image(self, file: File, header: Header, recording: Recording | None, mask: str) -> Image:
+        """Give an image its georeference, its date and the names of its bands."""
         if recording is not None and header.transform is not None:
             if (header.crs or self.crs) is None:
                 raise _georeferencing_error(header)
@@ -433,7 +446,7 @@ def _make_local_crs(transform: Affine | None) -> str:
 
 
 @accepts_text
-def write_items(items: Iterable[pystac.Item], path: str | Path) -> Path:
+def write_items(items: Iterable[pystac.Item], path: str | Path) -> AnyPath:
     """Save items as one GeoJSON file that `ogive.search(source=path)` reads back; signatures are left out.
 
     The items are valid STAC 1.1. No archive describes the collections of local files, so each is written to a
@@ -443,7 +456,7 @@ def write_items(items: Iterable[pystac.Item], path: str | Path) -> Path:
     ----------
     items : ItemCollection or iterable of items
     path : str or Path
-        Written atomically.
+        On a disk or in a bucket; written atomically.
 
     Returns
     -------
@@ -454,8 +467,8 @@ def write_items(items: Iterable[pystac.Item], path: str | Path) -> Path:
         feature["stac_extensions"] = _stac_schema.list_used_extensions(feature)
         for linked in (*feature["assets"].values(), *feature["links"]):
             linked["href"] = strip_signature(linked["href"])
-    _stac_schema.add_collections(features, Path(path))
-    return _stac_schema.write_json(Path(path), {"type": "FeatureCollection", "features": features})
+    _stac_schema.add_collections(features, as_path(path))
+    return _stac_schema.write_json(as_path(path), {"type": "FeatureCollection", "features": features})
 
 
 @accepts_text
@@ -470,7 +483,8 @@ def beyond(items: Iterable[pystac.Item], path: str | Path) -> Path | None:
     path : str or Path
         The file in which the items are saved.
     """
-    folders = [Path(asset.href).resolve().parent for item in items for asset in item.assets.values()]
+    hrefs = (asset.href for item in items for asset in item.assets.values())
+    folders = [Path(href).resolve().parent for href in hrefs if not is_url(href)]
     if all(folder.is_relative_to(Path(path).resolve().parent) for folder in folders):
         return None
     return Path(os.path.commonpath(folders))

@@ -92,7 +92,8 @@ def search(
         Largest cloud cover of the scene [percent]; scenes that do not state it are left out.
     source : str, Path, ItemCollection or iterable of items
         Name of an endpoint of `catalogs/stac.yaml`; address of a STAC API; path or address of a static catalog
-        (catalog.json, collection.json); file of items (.json, .geojson, or stac-geoparquet .parquet); folder of them.
+        (catalog.json, collection.json); file of items (.json, .geojson, or stac-geoparquet .parquet); folder of them,
+        or of images. Files and folders may lie in a bucket.
     limit : int, optional
         Return only this many scenes, the earliest. If the API can sort, later pages are not requested.
     outlines : path or GeoDataFrame, optional

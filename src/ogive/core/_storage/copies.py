@@ -30,7 +30,7 @@ _download_lock = Lock()
 def upload_copies(files: Iterable[str], folder: str) -> str:
     """Copy files and their companions into a folder of a bucket, unless they are there; return their version."""
     bucket = Bucket(folder)
-    originals = {_name_copy(path): path for file in files for path in _list_parts(file) if Path(path).is_file()}
+    originals = {_name_copy(path): path for file in files for path in list_parts(file) if Path(path).is_file()}
     states = {key: [(stat := Path(path).stat()).st_size, stat.st_mtime_ns] for key, path in originals.items()}
     index = _read_index(bucket)
     present = set(bucket.objects())
@@ -46,7 +46,7 @@ def download_copy(file: str, folder: str, target: Path) -> Path | None:
     index = _read_index(bucket)
     try:
         # The file itself comes last, so that it is never there without its companions.
-        for key in reversed([key for key in map(_name_copy, _list_parts(file)) if key in index]):
+        for key in reversed([key for key in map(_name_copy, list_parts(file)) if key in index]):
             Folder(target).put(key, bucket.get(key))
     except FileNotFoundError:
         return None
@@ -85,7 +85,8 @@ def _name_copy(file: str) -> str:
     return f"{hashlib.sha256(os.fsencode(file.removesuffix(name))).hexdigest()[:12]}/{name}"
 
 
-def _list_parts(file: str) -> list[str]:
+def list_parts(file: str) -> list[str]:
+    """List a file and the companions that it may have."""
     stem = file.removesuffix(PureWindowsPath(file).suffix)
     return [file, *(stem + suffix for suffix in _COMPANIONS), *(file + suffix for suffix in _SIDECARS)]
 

@@ -6,15 +6,21 @@ written through their `Storage`, as stores and regions are.
 
 import hashlib
 import os
-from collections.abc import Iterator
+import warnings
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from contextvars import copy_context
 from pathlib import Path, PurePosixPath
 from tempfile import TemporaryDirectory
-from typing import Any, Self
+from typing import Any, Self, TypeVar
 
 from .._files import expand_home
 from .._inputs.urls import is_url, local_path, scheme_of
-from .objects import Bucket, folder_or_bucket
+from .._runtime.interrupts import interruptible_pool
+from .objects import CONNECTIONS, Bucket, folder_or_bucket
+
+_File = TypeVar("_File")
+_Content = TypeVar("_Content")
 
 
 class BucketPath(str):
@@ -43,6 +49,16 @@ class BucketPath(str):
         return PurePosixPath(self.name).suffix
 
     @property
+    def stem(self) -> str:
+        """The name without its ending."""
+        return PurePosixPath(self.name).stem
+
+    @property
+    def parts(self) -> tuple[str, ...]:
+        """The scheme, the bucket, the folders and the name."""
+        return PurePosixPath(self).parts
+
+    @property
     def parent(self) -> "BucketPath":
         """The folder that holds it."""
         return BucketPath(self.rpartition("/")[0])
@@ -54,6 +70,24 @@ class BucketPath(str):
     def resolve(self) -> Self:
         """Return the address, which is absolute already."""
         return self
+
+    absolute = as_posix = resolve
+
+    def is_relative_to(self, folder: str | Path) -> bool:
+        """Test whether it lies below a folder."""
+        return self.startswith(f"{folder}/")
+
+    def relative_to(self, folder: str | Path) -> PurePosixPath:
+        """Return the part of the path below a folder."""
+        return PurePosixPath(self).relative_to(folder)
+
+    def rglob(self, pattern: str) -> list["BucketPath"]:
+        """List the files below this folder, at any depth, whose names match a pattern."""
+        return [self / key for key in Bucket(self).objects() if PurePosixPath(key).match(pattern)]
+
+    def glob(self, pattern: str) -> list["BucketPath"]:
+        """List the files in this folder whose names match a pattern."""
+        return [path for path in self.rglob(pattern) if path.parent == self]
 
     def is_file(self) -> bool:
         """Test whether an object has this name."""
@@ -76,6 +110,8 @@ class BucketPath(str):
         return self.read_bytes().decode(encoding)
 
     def _describe(self) -> Any:
+        if len(self.parts) < 3:  # the bucket itself
+            return None
         try:
             return Bucket(self.parent).head(self.name)
         except FileNotFoundError:
@@ -118,6 +154,24 @@ def read_time(path: AnyPath) -> float | None:
     if isinstance(path, BucketPath):
         return None if (about := path._describe()) is None else float(about["last_modified"].timestamp())
     return path.stat().st_mtime if path.exists() else None
+
+
+def read_size(path: AnyPath) -> int:
+    """Return the size of a file [bytes]; raise FileNotFoundError if there is none."""
+    if isinstance(path, BucketPath):
+        return int(Bucket(path.parent).head(path.name)["size"])
+    return path.stat().st_size
+
+
+def map_files(read: Callable[[_File], _Content], files: Iterable[_File], folder: AnyPath) -> Iterator[_Content]:
+    """Yield `read(file)` for the files of a folder in their order. In a bucket, many are read at the same time."""
+    if isinstance(folder, Path):
+        yield from map(read, files)
+        return
+    # A thread that changes the filters of warnings can leave them changed; this restores them.
+    with warnings.catch_warnings(), interruptible_pool(CONNECTIONS) as pool:
+        for future in [pool.submit(copy_context().run, read, file) for file in files]:
+            yield future.result()
 
 
 @contextmanager

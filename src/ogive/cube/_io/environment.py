@@ -20,7 +20,7 @@ from .refusals import are_warnings_enabled
 
 GDAL_OPTIONS = {
     "GDAL_DISABLE_READDIR_ON_OPEN": "EMPTY_DIR",
-    "CPL_VSIL_CURL_ALLOWED_EXTENSIONS": ".tif,.TIF,.tiff,.jp2,.img",
+    "CPL_VSIL_CURL_ALLOWED_EXTENSIONS": ".tif,.TIF,.tiff,.jp2,.j2k,.png,.jpg,.jpeg,.img",
     # GDAL caches failures and partial responses; without this a second attempt would send no request.
     "CPL_VSIL_CURL_NON_CACHED": "/vsicurl/:/vsis3/",
     # Less than a byte a second is a stall.

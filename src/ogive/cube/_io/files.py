@@ -12,7 +12,7 @@ from odc.geo.geobox import GeoBox
 
 from ...core._inputs.untrusted import driver_of_scene
 from ...core._inputs.urls import is_url
-from .handles import CLOSER
+from ...core._runtime.handles import CLOSER
 from .hedging import hedge
 from .tile_cache import Layout, unit_side
 

@@ -99,7 +99,9 @@ def share_rasters(config: RunConfig, dataset: xr.Dataset, client: "Client | None
             str(Path(files[0]).parent),
             rule=f"workers do not see this folder, and get copies of at most {format_size(MAX_RASTER_BYTES / 1e9)}",
             value=format_size(size / 1e9),
-            fix=advise("put the images into a bucket, and name them in a file of STAC items", "run without a cluster"),
+            fix=advise(
+                "put the images into a bucket, and name that folder in {search.source}", "run without a cluster"
+            ),
         )
     text = "workers do not see %s, so they get copies from %s (%s)"
     folder = str(output / INPUTS)

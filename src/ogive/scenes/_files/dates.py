@@ -6,7 +6,7 @@ Ambiguous dates are refused: `01-07-2021` may be in July or in January. The erro
 import re
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
-from os import PathLike
+from os import PathLike, fspath
 from pathlib import Path
 from typing import Any
 
@@ -26,6 +26,7 @@ from ...core._dates import (
 )
 from ...core._dates import readings as readings
 from ...core._files import expand_home
+from ...core._storage.paths import AnyPath, as_path
 from ...core._tables.sheets import read_rows
 from ...errors import ItemError, OgiveError, ParameterError, join_names
 from .periods import find_period, parse_period
@@ -130,7 +131,7 @@ class Dates:
         Accept a year or a month alone, as a `MidPeriod`.
     """
 
-    def __init__(self, dates: Any, folder: Path, *, periods: bool = False) -> None:
+    def __init__(self, dates: Any, folder: AnyPath, *, periods: bool = False) -> None:
         self._periods = periods
         self._pattern: Callable[[str], datetime | None] | None = None
         self._common_date: datetime | None = None
@@ -143,8 +144,8 @@ class Dates:
             self._table = {**dict.fromkeys(texts), **_parse_acquisition_times(nonempty, "", "dates", periods)}
         elif isinstance(dates, str) and "%" in dates:
             self._pattern = _compile_pattern(dates, periods)
-        elif isinstance(dates, str | PathLike) and Path(dates).is_file():
-            self._table = dict(_read_date_table(Path(dates), periods))
+        elif isinstance(dates, str | PathLike) and (table := as_path(fspath(dates))).is_file():
+            self._table = dict(_read_date_table(table, periods))
         elif periods and (middle := parse_period(str(dates))):
             self._common_date = middle
         elif dates is not None:
@@ -166,7 +167,7 @@ class Dates:
 
         self._keys_by_lowercase = {name.lower(): name for name in self._table}
 
-    def lookup(self, path: Path) -> datetime | None:
+    def lookup(self, path: AnyPath) -> datetime | None:
         """Return the date that the user, or a table in the folder, specifies for an image; None if there is none.
 
         Raises
@@ -196,7 +197,7 @@ class Dates:
             raise ItemError(f"file {path}", rule=f"needs a date, and dates has none for {key!r}", fix=_FIX_DATES)
         return self._table[key]
 
-    def parse_name(self, path: Path, text: str | None = None) -> datetime:
+    def parse_name(self, path: AnyPath, text: str | None = None) -> datetime:
         """Parse the date in the name of an image, else in the names of its folders.
 
         Raises
@@ -270,7 +271,7 @@ def _compile_pattern(pattern: str, periods: bool) -> Callable[[str], datetime | 
     return read
 
 
-def _read_date_table(path: Path, periods: bool) -> dict[str, datetime]:
+def _read_date_table(path: AnyPath, periods: bool) -> dict[str, datetime]:
     """Read a table of names and dates. The date column is found by its content, the name column by its heading."""
     what = f"table {path}"
     rows = read_rows(path, ParameterError)

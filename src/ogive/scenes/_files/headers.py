@@ -5,7 +5,6 @@ import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -16,8 +15,10 @@ from rasterio.enums import ColorInterp, MaskFlags
 from rasterio.errors import NotGeoreferencedWarning, RasterioError
 from rasterio.windows import Window
 
+from ...core._storage.paths import AnyPath, BucketPath
 from ...errors import ItemError
 from .. import _assets
+from .bucket import open_in_bucket
 from .drivers import MissingDriverError, assert_driver, assert_safe_vrt, driver_of
 from .raw_geometry import assert_not_raw
 
@@ -68,7 +69,7 @@ class Header:
         The nodata value that the file declares.
     """
 
-    path: Path
+    path: AnyPath
     member: str
     shape: tuple[int, int]
     transform: Affine | None
@@ -98,7 +99,7 @@ class Header:
         return GeoBox(self.shape, self.transform or Affine.identity(), self.crs)
 
 
-def read_header(path: Path, member: str = "", *, satellite: bool = False, mask: bool = False) -> Header:
+def read_header(path: AnyPath, member: str = "", *, satellite: bool = False, mask: bool = False) -> Header:
     """Read the header of an image.
 
     Parameters
@@ -143,7 +144,7 @@ def read_header(path: Path, member: str = "", *, satellite: bool = False, mask: 
 
 
 @contextmanager
-def open_image(path: Path, member: str = "") -> Iterator[Any]:
+def open_image(path: AnyPath, member: str = "") -> Iterator[Any]:
     """Open an image with rasterio; raise ItemError if it cannot be opened or read."""
     assert_driver(member or path.name)
     try:
@@ -151,14 +152,16 @@ def open_image(path: Path, member: str = "") -> Iterator[Any]:
             warnings.simplefilter("ignore", NotGeoreferencedWarning)
             if driver_of(path.name) == "VRT":
                 assert_safe_vrt(str(path))
-            with rasterio.open(
-                f"/vsitar/{{{path}}}/{member.removeprefix('./')}" if member else path,
-                driver=driver_of(member or path.name),
-            ) as file:
+            address = f"/vsitar/{{{path}}}/{member.removeprefix('./')}" if member else str(path)
+            open_file = open_in_bucket if isinstance(path, BucketPath) else rasterio.open
+            with open_file(address, driver=driver_of(member or path.name)) as file:
                 yield file
     except MissingDriverError:
         raise
     except (RasterioError, OSError) as error:
+        if isinstance(path, BucketPath):
+            fix = "check that the keys for scenes may read it (docs/stores.md), or copy the file again"
+            raise ItemError(f"file {path}", rule="must be a readable image", value=error, fix=fix) from error
         with suppress(OSError), path.open("rb") as start:
             if start.read(200).lstrip(b"\xef\xbb\xbf \t\r\n").lower().startswith((b"<!doctype html", b"<html")):
                 fix = "download the file itself, and not the page that shows it or asks you to log in"

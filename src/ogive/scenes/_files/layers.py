@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from ...core._advice import advise
+from ...core._storage.paths import as_path
 from ...errors import ItemError
 from .. import sensors
 from .listing import File
@@ -174,4 +175,4 @@ def ambiguous_words(file: File) -> set[str]:
 def product_key(file: File) -> str:
     """Return the key that a product's files share: an OPERA burst, else the first date in the name, else the folder."""
     match = re.search(r"T\d{3}-\d{6}-IW\d|\d{7,}|\d{4}-\d\d-\d\d", file.stem)
-    return match[0] if match else Path(file.folder).absolute().as_posix()
+    return match[0] if match else as_path(file.folder).absolute().as_posix()

@@ -10,6 +10,7 @@ from pathlib import Path, PurePosixPath
 
 from ...core import limits
 from ...core._runtime.progress import Progress
+from ...core._storage.paths import AnyPath, BucketPath, read_size
 from ...errors import ItemError
 
 IMAGE_SUFFIXES = (".tif", ".tiff", ".jp2", ".j2k", ".vrt", ".png", ".jpg", ".jpeg")
@@ -17,14 +18,14 @@ _DOCUMENT_SUFFIXES = (".xml", ".dim", ".json")
 _MTL_ENDINGS = ("_MTL.TXT", "_MTL.XML", "_MTL.JSON")
 """Name endings of Landsat's metadata, in order of preference where a product has several."""
 _UNSUPPORTED_FORMATS = {
-    **dict.fromkeys((".zip", ".gz", ".tgz", ".bz2", ".xz", ".7z", ".rar"), "unpack it"),
+    **dict.fromkeys((".tar", ".zip", ".gz", ".tgz", ".bz2", ".xz", ".7z", ".rar"), "unpack it"),
     **dict.fromkeys(
         (".img", ".hdf", ".h5", ".nc", ".ecw", ".sid", ".bil", ".bip", ".bsq", ".ntf", ".pix", ".kmz"),
         "gdal_translate it to a GeoTIFF",
     ),
     **dict.fromkeys((".bmp", ".gif", ".webp", ".heic", ".dng", ".cr2", ".cr3", ".nef", ".arw"), "save it as a TIFF"),
 }
-"""Suffixes of unsupported formats that may contain images -> the fix to suggest."""
+"""Suffixes of unsupported formats that may contain images -> the fix to suggest. A .tar is read only on a disk."""
 _PREVIEW_NAME = re.compile(
     r"(browse|thumb\w*|quicklook|qkl|preview|(?<![a-z])icon|[-_]ql|[-_]pvi|prev_\w+)(?=[-_.]|$)", re.IGNORECASE
 )
@@ -37,7 +38,7 @@ _LOGO_NAME = re.compile(r"logo\w*\.(jpe?g|png|gif|bmp)$", re.IGNORECASE)
 class File:
     """A file, or a member of an archive."""
 
-    path: Path
+    path: AnyPath
     member: str = ""
 
     @property
@@ -70,7 +71,7 @@ class File:
 
     def header_contains(self, marker: bytes) -> bool:
         """Return True if the first 4000 bytes contain `marker`."""
-        if self.member:
+        if self.member or isinstance(self.path, BucketPath):
             return marker in self.read()[:4000]
         with self.path.open("rb") as stream:
             return marker in stream.read(4000)
@@ -78,7 +79,7 @@ class File:
     def read(self) -> bytes:
         """Read the complete file, within the size limit for documents."""
         if not self.member:
-            limits.DOCUMENT.check(self.path.stat().st_size, f"file {self}")
+            limits.DOCUMENT.check(read_size(self.path), f"file {self}")
             return self.path.read_bytes()
         try:
             with tarfile.open(self.path, "r:") as archive:
@@ -89,7 +90,7 @@ class File:
             raise ItemError(f"file {self}", rule="must be readable", value=error, fix="copy it again") from error
 
 
-def _is_run_figure(path: Path) -> bool:
+def _is_run_figure(path: AnyPath) -> bool:
     """Return True for a figure, or the scene for figures, of a run that was made in the folder of its scenes."""
     if path.name == "scene.tif" and path.is_file():
         return File(path).header_contains(b"a run of ogive")
@@ -115,7 +116,7 @@ class Folder:
 
     Parameters
     ----------
-    root : Path
+    root : Path or BucketPath
 
     Attributes
     ----------
@@ -125,7 +126,7 @@ class Folder:
         Files that cannot be read -> reason.
     """
 
-    def __init__(self, root: Path) -> None:
+    def __init__(self, root: AnyPath) -> None:
         self.mtls: list[File] = []
         self.documents: list[File] = []
         self.left_out: dict[str, str] = {}
@@ -134,12 +135,13 @@ class Folder:
         self._previews: list[File] = []
         unsupported: list[File] = []
         progress = Progress(f"folder {root}: %d files so far")
-        for number, path in enumerate(_walk(root, [root.resolve()]), 1):
+        paths: Iterable[AnyPath] = root.rglob("*") if isinstance(root, BucketPath) else _walk(root, [root.resolve()])
+        for number, path in enumerate(paths, 1):
             limits.FOLDER.check(number, f"folder {root}")
             progress.update(number)
             if any(part.endswith((".zarr", ".ledger")) for part in path.parts[:-1]) or _is_run_figure(path):
                 continue
-            if path.suffix.lower() == ".tar" and path.is_file():
+            if path.suffix.lower() == ".tar" and isinstance(path, Path) and path.is_file():
                 self._add_archive(path)
             elif path.suffix.lower() in _UNSUPPORTED_FORMATS and path.is_file():
                 unsupported.append(File(path))

@@ -10,14 +10,14 @@ from typing import Any
 
 import numpy as np
 import pystac
-import rasterio
 
+from ...core._inputs.urls import is_url
 from ...errors import ItemError
 from .. import _passes
 from . import gcov
 from . import layers as _layers
 from .grouping import build_item, file_asset
-from .headers import read_header
+from .headers import open_image, read_header
 from .listing import File, Folder
 
 _SENTINEL_1 = re.compile(r"(?:OPERA_L2_RTC-S1_T[-\w]+?|(?<![A-Z0-9])S1[A-D]_\w*?)(\d{8}T\d{6})")
@@ -55,7 +55,7 @@ def radar_items(
         `attempt(file, build)` returns `build()`, or records why it failed and returns None.
     """
     items = []
-    for path in [Path(name) for name in sorted(left_out) if _GCOV.fullmatch(Path(name).name)]:
+    for path in [Path(name) for name in sorted(left_out) if _GCOV.fullmatch(Path(name).name) and not is_url(name)]:
         del left_out[str(path)]
         items.append((attempt(path, partial(_gcov_item, path)), File(path)))
     for name in [name for name in left_out if _SIDECAR_NAME.fullmatch(Path(name).name)]:
@@ -148,7 +148,7 @@ def _detect_scale(file: File, band: int) -> str:
     """Detect the scale of the backscatter. Power is hardly ever negative; decibels mostly are."""
     if match := _HYP3.search(file.stem):
         return _HYP3_SCALES[match[1]]
-    with rasterio.open(file.path, driver="GTiff") as source:
+    with open_image(file.path) as source:
         sample = source.read(band, out_shape=(8, 256), masked=True).compressed()
     sample = sample[(sample > -100) & (sample != 0)]  # fill values without a tag
     return "decibels" if sample.size and np.mean(sample < 0) > 0.25 else "power"

@@ -5,6 +5,7 @@ not leave its folder, and a file of items may name images only in its folder or 
 """
 
 import json
+import logging
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -15,29 +16,38 @@ from pystac.stac_io import DefaultStacIO
 
 from ...core import limits
 from ...core._advice import advise
-from ...core._inputs.urls import is_in_folder, is_rooted, is_web, local_path, scheme_of, strip_secrets
+from ...core._inputs.urls import is_in_folder, is_rooted, is_url, is_web, local_path, scheme_of, strip_secrets
 from ...core._runtime.progress import Progress
+from ...core._storage.paths import AnyPath, BucketPath
 from ...errors import ItemError, SearchError
 from . import odata
 
+log = logging.getLogger("ogive")
+
 
 class FolderIO(DefaultStacIO):
-    """Reader of a catalogue on disk that refuses paths outside its folder."""
+    """Reader of a catalogue on disk or in a bucket, which refuses paths outside its folder."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: AnyPath) -> None:
         super().__init__()
         self.folder = folder
 
     def read_text_from_href(self, href: str) -> str:
         """Read the document at a path."""
-        if not is_in_folder(href, self.folder):
+        if isinstance(self.folder, BucketPath):
+            path: AnyPath = BucketPath(href)
+            is_inside = path.is_relative_to(self.folder) and ".." not in path.parts
+        else:
+            path = local_path(href)
+            is_inside = is_in_folder(href, self.folder)
+        if not is_inside:
             raise SearchError(
                 f"catalogue in {self.folder}",
                 rule="must not lead out of its folder",
                 value=strip_secrets(href),
                 fix="use that location as the source, if you trust it",
             )
-        return decode_json(local_path(href).read_bytes())
+        return decode_json(path.read_bytes())
 
 
 def decode_json(body: bytes | bytearray, errors: str = "strict") -> str:
@@ -109,10 +119,26 @@ def iter_features(doc: Any) -> Iterator[dict[str, Any]]:
     if isinstance(doc, list):
         for part in doc:
             yield from iter_features(part)
-    elif isinstance(doc, dict) and doc.get("type") == "FeatureCollection":
-        yield from iter_features(doc.get("features", []))
+    elif isinstance(doc, dict) and "features" in doc:
+        yield from iter_features(doc["features"])
     elif isinstance(doc, dict) and doc.get("type") == "Feature" and "stac_version" in doc:
         yield doc
+    elif isinstance(doc, dict) and {"id", "properties", "assets"} <= doc.keys() and "extent" not in doc:
+        fault = "stac_version" if doc.get("type") == "Feature" else "type"
+        log.warning(
+            'item %.80r is left out: it needs "type": "Feature" and a "stac_version", and its %s is %.40r. '
+            "Fix: correct the item",
+            *(doc["id"], fault, doc.get(fault)),
+        )
+
+
+def _join(document: str, href: str) -> str:
+    """Return the absolute form of a path that is relative to a document."""
+    if not is_url(document) or scheme_of(document) == "file":
+        return (local_path(document).parent / href).as_posix()
+    # `urljoin` does not know the schemes of buckets.
+    scheme, _, address = document.partition("://")
+    return scheme + urljoin(f"http://{address}", href).removeprefix("http")
 
 
 def make_hrefs_absolute(item: pystac.Item, origin: str, files: Path | None) -> pystac.Item:
@@ -129,7 +155,7 @@ def make_hrefs_absolute(item: pystac.Item, origin: str, files: Path | None) -> p
     for key, asset in item.assets.items():
         href = asset.href if isinstance(asset.href, str) else ""
         if not scheme_of(href) and not is_rooted(href):
-            asset.href = href = urljoin(base, href) if is_web(base) else (local_path(base).parent / href).as_posix()
+            asset.href = href = _join(base, href)
         if scheme_of(href) not in ("", "file"):
             continue  # `open_cube` decides which URL schemes are allowed
         if files is None or not is_in_folder(href, files):
@@ -139,6 +165,14 @@ def make_hrefs_absolute(item: pystac.Item, origin: str, files: Path | None) -> p
                 if files is None
                 else f"names a file outside {files}",
                 value=href,
-                fix="leave the item out" if files is None else advise("set {files=<folder of the images>}"),
+                fix=_advise_on_local_file(origin, files),
             )
     return item
+
+
+def _advise_on_local_file(origin: str, files: Path | None) -> str:
+    if files is not None:
+        return advise("set {files=<folder of the images>}")
+    if scheme_of(origin) in ("s3", "gs"):
+        return advise("upload the images too, and make the items of their folder with {ogive.local_items}")
+    return "leave the item out"

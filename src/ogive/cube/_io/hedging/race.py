@@ -23,8 +23,8 @@ from rasterio.env import getenv, setenv
 from rasterio.session import DummySession, Session
 
 from ....core._inputs.urls import is_http, is_web, strip_secrets
+from ....core._runtime.handles import CLOSER
 from ....core._runtime.interrupts import Abandoned, stop_if_abandoned
-from ..handles import CLOSER
 from ..refusals import require_whole_header
 from .hosts import Host, host_of
 
