@@ -118,15 +118,19 @@ class CheckedBucket(_Checked, ObjectStore):  # type: ignore[type-arg]
             return data
 
     async def _request(self, key: str, start: int, stop: int | None) -> Any:
+        client = self.store
+        if self.version is not None and isinstance(bucket := self.version.ledger.target, Bucket):
+            client = bucket.client  # it is logged in already
+            key = bucket.prefix + key
         if stop is not None:
-            return await obstore.get_async(self.store, key, options={"range": (start, stop)})
+            return await obstore.get_async(client, key, options={"range": (start, stop)})
         if start < 0:
             try:
-                return await obstore.get_async(self.store, key, options={"range": {"suffix": -start}})
+                return await obstore.get_async(client, key, options={"range": {"suffix": -start}})
             except NotSupportedError:  # Azure
-                size = (await obstore.head_async(self.store, key))["size"]
+                size = (await obstore.head_async(client, key))["size"]
                 start = max(size + start, 0)
-        return await obstore.get_async(self.store, key, options={"range": {"offset": start}} if start else None)
+        return await obstore.get_async(client, key, options={"range": {"offset": start}} if start else None)
 
 
 def make_checked_store(version: OpenedVersion, required: RequiredObjects | None, *, n_batches: int = 0) -> Any:

@@ -144,8 +144,8 @@ def write(
     allow read, create, write, delete and list. For a public container, set `AZURE_SKIP_SIGNATURE=true`.
 
     An `https://` address of Amazon S3 is read as public, unless AWS keys are in the environment;
-    `AWS_SKIP_SIGNATURE=true` or `false` overrides that. ITS_LIVE's bucket is always read without keys. Name private
-    buckets by `s3://`.
+    `AWS_SKIP_SIGNATURE=true` or `false` overrides that. The `https://` addresses of ITS_LIVE are read without keys.
+    Name private buckets by `s3://`.
 
     * Only programs that support Icechunk (1 or 2) can read a repository. It holds one store, cannot live in memory, and
       cannot change from pairs to a series.

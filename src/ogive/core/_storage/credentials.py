@@ -145,11 +145,11 @@ def s3_settings() -> dict[str, Any]:
             "virtual_hosted_style_request": False,
             "client_options": {"allow_http": is_http},
         }
-    if region := os.environ.get(f"{_STORE_PREFIX}REGION"):
+    profile = os.environ.get("AWS_PROFILE", "default")
+    if region := os.environ.get(f"{_STORE_PREFIX}REGION") or _region_from_profile(profile):
         settings["region"] = region
     if f"{_STORE_PREFIX}ACCESS_KEY_ID" in os.environ:
         return {**settings, "credential_provider": Keys()}
-    profile = os.environ.get("AWS_PROFILE", "default")
     if not any(name in os.environ for name in _PROFILE_OVERRIDES) and _keys_from_profile(profile).get("access_key_id"):
         settings["credential_provider"] = Keys(profile)
     return settings
@@ -161,11 +161,23 @@ def _keys_from_environment(prefix: str) -> dict[str, str | None]:
 
 def _keys_from_profile(name: str) -> dict[str, str | None]:
     """Read the keys of a profile; they are None if it has none, as in a profile that requires a login."""
-    path = Path(os.environ.get("AWS_SHARED_CREDENTIALS_FILE") or "~/.aws/credentials").expanduser()
+    section = _read_section("AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials", name)
+    return {key: section.get("aws_" + variable.lower()) for key, variable in _KEY_VARIABLES.items()}
+
+
+def _region_from_profile(name: str) -> str | None:
+    """Read the region that `aws configure` has saved. It applies only if no variable names a region or a server."""
+    if any(map(os.environ.get, ("AWS_REGION", "AWS_DEFAULT_REGION", f"{_STORE_PREFIX}ENDPOINT_URL"))):
+        return None
+    heading = name if name == "default" else f"profile {name}"
+    return _read_section("AWS_CONFIG_FILE", "~/.aws/config", heading).get("region")
+
+
+def _read_section(variable: str, default_path: str, heading: str) -> dict[str, str]:
+    """Read one section of a file of AWS's tools; nothing if it is missing or unreadable."""
     profiles = configparser.ConfigParser(interpolation=None)
     try:
-        profiles.read(path, encoding="utf-8")
-        section = profiles[name]
+        profiles.read(Path(os.environ.get(variable) or default_path).expanduser(), encoding="utf-8")
+        return dict(profiles[heading])
     except (KeyError, OSError, UnicodeError, configparser.Error):
         return {}
-    return {key: section.get("aws_" + variable.lower()) for key, variable in _KEY_VARIABLES.items()}

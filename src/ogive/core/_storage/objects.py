@@ -21,7 +21,6 @@ from urllib.parse import unquote
 
 import obstore
 from obstore.exceptions import AlreadyExistsError, BaseError, PreconditionError
-from obstore.store import HTTPStore, from_url
 
 from ...errors import StoreError
 from .. import _files, options
@@ -31,6 +30,7 @@ from .._inputs.urls import local_path, scheme_of
 from .._runtime.interrupts import interruptible_pool
 from .._runtime.retries import BUSY_FIX, BUSY_STATUSES, BusyError, Retries
 from . import credentials
+from .clients import get_client, split_address
 
 _MAX_OPEN_FILES = 14
 """Files that a thread writes in one batch, as many as a block has. macOS allows a process 256 open files."""
@@ -41,6 +41,7 @@ Tag = dict[str, str]
 """The identifier of an object's version: the ETag for S3 and Azure, the generation for Google."""
 _Response = TypeVar("_Response")
 _WRITE_FIX = "make room or get write access"
+_DELETE_FIX = "get the right to delete objects there, which even a first write needs (on S3, s3:DeleteObject)"
 _READ_FIX = "check address and access rights"
 
 
@@ -190,11 +191,12 @@ class Bucket(Storage):
         self.service = ""
         try:
             self.service = credentials.service_of(self.url)
-            settings = credentials.settings_for(self.url, self.service)
+            self._settings = credentials.settings_for(self.url, self.service)
             if retry_timeout is not None:
                 self._is_patient = False
-                settings.setdefault("retry_config", {"retry_timeout": timedelta(seconds=retry_timeout)})
-            self.store: Any = (HTTPStore.from_url if self.service == "http" else from_url)(self.url, **settings)
+                self._settings.setdefault("retry_config", {"retry_timeout": timedelta(seconds=retry_timeout)})
+            self._root, self.prefix = split_address(self.url)
+            get_client(self._root, self.service, self._settings)  # it refuses a wrong address
         except Exception as error:
             raise StoreError(
                 self.name,
@@ -202,6 +204,16 @@ class Bucket(Storage):
                 value=_first_line(error),
                 fix=credentials.LOGIN_FIXES.get(self.service, "begin it with s3://, gs:// or az://"),
             ) from None
+
+    @property
+    def client(self) -> Any:
+        """obstore's client of the whole bucket, in which the keys of this storage begin with `prefix`."""
+        return get_client(self._root, self.service, self._settings)
+
+    @property
+    def store(self) -> Any:
+        """obstore's client of this folder alone, for zarr. It logs in again if it is used."""
+        return get_client(self.url, self.service, self._settings)
 
     def sidecar(self, suffix: str) -> "Bucket":
         path, mark, query = self.url.partition("?")
@@ -214,14 +226,16 @@ class Bucket(Storage):
                 return True
             return False
         with self._wrap_read_errors():
-            return self._send(lambda: any(len(chunk) for chunk in obstore.list(self.store, chunk_size=1)))
+            return self._send(
+                lambda: any(len(chunk) for chunk in obstore.list(self.client, self.prefix or None, chunk_size=1))
+            )
 
     def get(self, key: str) -> bytes:
         return self.get_with_tag(key)[0]
 
     def put(self, key: str, data: bytes) -> None:
         with self._wrap_write_errors(key):
-            self._send(lambda: obstore.put(self.store, key, data))
+            self._send(lambda: obstore.put(self.client, self.prefix + key, data))
 
     def swap(self, key: str, data: bytes, tag: Tag | None) -> Tag | None:
         """Write an object only if its version is still `tag`, or, with None, only if it does not exist.
@@ -234,27 +248,28 @@ class Bucket(Storage):
         mode: Any = "create" if tag is None else tag
         conflicts = (AlreadyExistsError, PreconditionError, *([] if tag is None else [FileNotFoundError]))
         with self._wrap_write_errors(key), suppress(*conflicts):
-            return _tag_from(self._send(lambda: obstore.put(self.store, key, data, mode=mode)))
+            return _tag_from(self._send(lambda: obstore.put(self.client, self.prefix + key, data, mode=mode)))
         return None
 
     def get_with_tag(self, key: str) -> tuple[bytes, Tag]:
         """Read an object and the tag of its version; raise FileNotFoundError if it does not exist."""
         with self._wrap_read_errors(key):
-            response = self._send(lambda: obstore.get(self.store, key))
+            response = self._send(lambda: obstore.get(self.client, self.prefix + key))
             return bytes(response.bytes()), _tag_from(response.meta)
 
     def head(self, key: str) -> Mapping[str, Any]:
         """Return the size, time and tag of an object; raise FileNotFoundError if it does not exist."""
         with self._wrap_read_errors(key):
-            return self._send(lambda: obstore.head(self.store, key))
+            return self._send(lambda: obstore.head(self.client, self.prefix + key))
 
     def delete(self, key: str) -> None:
-        with self._wrap_write_errors(key), suppress(FileNotFoundError):
-            self._send(lambda: obstore.delete(self.store, key))
+        with self._wrap_write_errors(key, _DELETE_FIX), suppress(FileNotFoundError):
+            self._send(lambda: obstore.delete(self.client, self.prefix + key))
 
     def objects(self) -> list[str]:
         with self._wrap_read_errors():
-            return self._send(lambda: sorted(entry["path"] for chunk in obstore.list(self.store) for entry in chunk))
+            entries = self._send(lambda: obstore.list(self.client, self.prefix or None).collect())
+        return sorted(entry["path"].removeprefix(self.prefix) for entry in entries)
 
     def clear(self) -> None:
         self.delete_all(self.objects())
@@ -264,13 +279,13 @@ class Bucket(Storage):
         if self.service != "s3":
             map_keys(self.delete, keys, self)
         elif keys:
-            with self._wrap_write_errors(min(keys)):
-                self._send(lambda: obstore.delete(self.store, list(keys)))
+            with self._wrap_write_errors(min(keys), _DELETE_FIX):
+                self._send(lambda: obstore.delete(self.client, [self.prefix + key for key in keys]))
 
     def copy(self, key: str, new_key: str) -> None:
         """Let the server copy an object."""
         with self._wrap_write_errors(new_key):
-            self._send(lambda: obstore.copy(self.store, key, new_key))
+            self._send(lambda: obstore.copy(self.client, self.prefix + key, self.prefix + new_key))
 
     def zarr(self) -> Any:
         from zarr.storage import ObjectStore
@@ -289,12 +304,12 @@ class Bucket(Storage):
                 wait_if_busy(self.name, error, retries)
 
     @contextmanager
-    def _wrap_write_errors(self, key: str) -> Iterator[None]:
+    def _wrap_write_errors(self, key: str, fix: str = "") -> Iterator[None]:
         """Convert obstore's errors to an UnwritableError."""
         try:
             yield
         except Exception as error:
-            fix = credentials.LOGIN_FIXES.get(self.service, _WRITE_FIX)
+            fix = _advise_on_region(error) or fix or credentials.LOGIN_FIXES.get(self.service, _WRITE_FIX)
             if isinstance(error, FileNotFoundError):  # in a write, only the bucket can be missing
                 fix = "make the bucket, or check its name"
             if isinstance(error, BusyBucketError):
@@ -312,7 +327,17 @@ class Bucket(Storage):
                 raise FileNotFoundError(name) from None
             if isinstance(error, BusyBucketError):
                 raise
-            raise _read_error(name, error, credentials.LOGIN_FIXES.get(self.service, _READ_FIX)) from None
+            fix = _advise_on_region(error) or credentials.LOGIN_FIXES.get(self.service, _READ_FIX)
+            raise _read_error(name, error, fix) from None
+
+
+def _advise_on_region(error: Exception) -> str:
+    """Return the fix if S3 has refused a request that went to the wrong region; else ""."""
+    if not re.search("incorrectly configured region|PermanentRedirect|AuthorizationHeaderMalformed", str(error)):
+        return ""
+    variable = "OGIVE_STORE_REGION" if "OGIVE_STORE_REGION" in os.environ else "AWS_REGION"
+    expected = re.search(r"expecting (?:'|&apos;)([\w-]+)", str(error))
+    return f"the bucket is in another region; set {variable} to {expected[1] if expected else 'that region'}"
 
 
 def wait_if_busy(name: str, error: Exception, retries: Retries) -> None:
