@@ -1,6 +1,7 @@
 """Whole years borrow a few scenes of the years beside them, in runs and regions alike."""
 
 import json
+from unittest import mock
 
 import geopandas as gpd
 import numpy as np
@@ -12,7 +13,7 @@ from benchmarks.maps import stakes
 from scipy import ndimage
 
 import ogive as og
-from ogive.errors import ParameterError
+from ogive.errors import ParameterError, SearchError
 from ogive.run import RunConfig, prepare
 from ogive.run._defaults import borrowing
 from ogive.run._steps.changed_settings import read_saved_config
@@ -191,3 +192,23 @@ def test_rhone_in_2017(data, tmp_path):
     speed = run.tables["Speed"].iloc[0]
     assert abs(region.glaciers["v_whole"].item() - speed["v"]) < 0.5 * speed["v_error"]
     assert region.glaciers["v_whole_error"].item() == pytest.approx(speed["v_error"], rel=0.3)
+
+
+@pytest.mark.long
+def test_a_run_goes_on_if_it_cannot_search_the_other_years_and_borrows_later(tmp_path, caplog):
+    arguments = write_images(tmp_path, list_summers(2019, 2020, 2021))
+
+    def search(**query):
+        if query["datetime"] != "2020":
+            raise SearchError("archive", rule="is busy")
+        return og.search(**query)
+
+    failing = mock.patch("ogive.run._search.search", search)
+    with answer_only():
+        with failing:
+            assert not list_borrowed(og.measure(None, "2020", **arguments).open_velocity())
+        assert "archive: is busy. Fix: borrow them later with `ogive update" in caplog.text
+        updated = update(arguments["output"], progress=False)
+        assert len(list_borrowed(updated.open_velocity())) == 6
+        with failing:
+            assert og.measure(None, "2020", **arguments).summary["Speed"] == updated.summary["Speed"]

@@ -8,7 +8,7 @@ from unittest import mock
 import geopandas as gpd
 import pandas as pd
 import pytest
-from shapely import box
+from shapely import Polygon, box
 
 import ogive as og
 from ogive import run
@@ -250,3 +250,50 @@ def test_bad_input_and_signed_addresses_leave_nothing(archive, tmp_path):
     with kept.keep_searches("out"):
         run.find(configure())
         assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("item_bytes", "limits"), [(80_000, {50}), (200_000, {50, 25})])
+def test_no_page_exceeds_what_the_server_can_send(archive, item_bytes, limits):
+    items = tile_items("32TLR", pd.date_range("2018-11-01", periods=70, freq="2D"))
+    archive.features = [make_feature(item, OLD, archive.url, padding="x" * item_bytes) for item in items]
+    assert len(og.search(AREA, "2018/2019", sensor="sentinel-2")) == 70
+    assert {search["limit"] for search in archive.searches} == limits
+
+
+def test_an_outline_with_a_repeated_point_is_searched():
+    corners = list(box(*AREA).exterior.coords)
+    assert len(og.search(Polygon([corners[0], *corners]), "2021", sensor="sentinel-2")) == 3
+
+
+@pytest.mark.parametrize(
+    ("dates", "options", "lack"),
+    [
+        ("2021-05/2021-08", {}, ""),
+        ("2020/2021-08", {}, "before 2021-06-02"),
+        ("2021-06/2021-12", {}, "after 2021-07-12"),
+        ("2021-06/..", {}, "after 2021-07-12"),
+        ("2021", {"max_cloud": 100}, ""),
+    ],
+)
+def test_a_run_says_which_end_of_its_dates_the_archive_lacks(dates, options, lack, caplog):
+    assert len(run.find(configure(datetime=dates, **options))) == 3
+    said = [message for message in caplog.messages if "has no scene" in message]
+    assert len(said) == bool(lack)
+    assert all(re.search(f"here {lack}, .*source.*planetary-computer", message) for message in said)
+
+
+def test_polar_night_and_the_years_before_a_launch_are_no_gaps(archive, caplog):
+    for tile, first, last, dates in (
+        ("33XWG", "2021-03-25", "2021-09-20", "2021"),
+        ("32TLR", "2015-07-10", "2015-12-20", "2010/2015"),
+    ):
+        items = tile_items(tile, pd.date_range(first, last, periods=3).normalize())
+        archive.features = [make_feature(item, OLD, archive.url) for item in items]
+        assert len(run.find(configure(aoi=list(items[0].bbox), datetime=dates))) == 3
+    assert "has no scene" not in caplog.text
+
+
+def test_a_year_that_the_archive_lacks_names_another():
+    with pytest.raises(SearchError, match=r"should have them, set .*planetary-computer"):
+        run.find(configure(datetime="2016"))

@@ -11,6 +11,7 @@ from typing import Any
 from unittest import mock
 
 import pystac
+import shapely
 from rasterio._env import del_gdal_config
 from shapely.geometry import shape
 
@@ -19,6 +20,7 @@ from ogive.scenes._remote.endpoints import endpoints
 from .servers import Server, _Handler, _handler, _running
 
 OLD, NEW, LANDSAT = "sentinel-2-l2a", "sentinel-2-c1-l2a", "landsat-c2-l2"
+MAX_PAGE_BYTES = 6_000_000
 Feature = dict[str, Any]
 _BANDS = "coastal blue green red rededge1 rededge2 rededge3 nir nir08 nir09 swir16 swir22 aot wvp visual"
 _LANDSAT_BANDS = "coastal blue green red nir08 swir16 swir22 lwir11 atran cdist drad emis emsd trad urad qa qa_pixel"
@@ -95,8 +97,12 @@ class _ApiHandler(_Handler):
         if status := archive.refuse(body):
             self.answer(status, b"refused", {"Retry-After": "0"})
             return
-        first, last = map(datetime.fromisoformat, body["datetime"].split("/"))
+        first, last = map(datetime.fromisoformat, body["datetime"].replace("/..", "/9999-01-01T00:00Z").split("/"))
         area, max_cloud = shape(body["intersects"]), body.get("query", {}).get("eo:cloud_cover", {}).get("lte", 100)
+        rings = map(shapely.get_coordinates, shapely.get_rings(shapely.get_parts(area)))
+        if any((points[1:] == points[:-1]).all(1).any() for points in rings):
+            self.answer(400, b"the shape has duplicate consecutive coordinates", {})
+            return
         matching = [
             feature
             for feature in archive.features
@@ -114,6 +120,9 @@ class _ApiHandler(_Handler):
 
     def _send(self, document: dict[str, Any]) -> None:
         data = json.dumps(document).encode()
+        if len(data) > MAX_PAGE_BYTES:
+            self.answer(502, b"Internal server error", {})
+            return
         self.server_log.sent_bytes += len(data)
         self.answer(200, data, {"Content-Type": "application/json"})
 

@@ -18,7 +18,7 @@ from ..core.grid import geobox_of
 from ..cube._overcast import find_overcast
 from ..cube._pixel_sizes import mark_own_pixels
 from ..cube._repeats import find_native_pixels, mark_native_pixels
-from ..errors import GridError, ItemError, join_names
+from ..errors import GridError, ItemError, SearchError, join_names
 from ._defaults.borrowing import SCENES_PER_SIDE, choose_scenes, gains_by_borrowing, list_annual_pairs
 from ._defaults.choices import Choices, may_borrow
 from ._fallbacks import Fallbacks, preview_run
@@ -65,7 +65,14 @@ def borrow_scenes(config: RunConfig, found: pystac.ItemCollection, own: RunScene
     if not (kept or may_add):
         return own
 
-    beside = find_beside(config, found, {*kept, *own.cube["scene_id"].values})
+    try:
+        beside = find_beside(config, found, {*kept, *own.cube["scene_id"].values})
+    except SearchError as error:
+        if kept:  # the stored matches need them
+            raise
+        text = "no scene is borrowed from the years before and after, so the errors are wider: %s. Fix: %s"
+        log.warning(text, error.problem, "borrow them later with `ogive update`")
+        return own
     items = [item for item in beside if may_add or item.id in kept]
     lacks_previews = not kept <= choices.recall_previews().keys()  # the saved choices were lost
     if items and (may_add or lacks_previews):

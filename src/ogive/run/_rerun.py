@@ -1,7 +1,7 @@
 """A finished run whose images were deleted since: it repeats the later steps on its stored matches."""
 
 import logging
-from collections.abc import Container
+from collections.abc import Container, Set
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple, NoReturn
@@ -83,13 +83,18 @@ def prepare_rerun(config: RunConfig, items: pystac.ItemCollection) -> Rerun | No
     matched = set(history.get("items", ()))
     recorded = read_scene_record(Ledger(target))
     listed = list(items)
+    unreachable: Set[str] = set()
     if borrowed := read_borrowed(config):
-        listed += [item for item in find_beside(config, items, matched) if item.id in borrowed]
+        try:
+            listed += [item for item in find_beside(config, items, matched) if item.id in borrowed]
+        except SearchError as error:  # their stored matches are enough
+            log.info("%s", error)
+            unreachable = borrowed
     found = {item.id for item in listed if not _is_deleted(item, recorded.get(item.id, {}).get("files", ()))}
     gone = sorted(matched - found - set(config.search.leave_out))
     if not gone:
         return None
-    if APPENDED in history and history["items"][0] in found:
+    if APPENDED in history and history["items"][0] in found and not unreachable >= set(gone):
         return None  # this may be the list of scenes from before an update, which `write` refuses
     loss = f"{len(gone)} of its {format_count(len(matched), 'scene')} can no longer be found"
     if new := sorted(found - matched - load_left_out(output).keys()):

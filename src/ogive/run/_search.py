@@ -17,8 +17,9 @@ from ..errors import ItemError, ParameterError, SearchError, join_names
 from ..scenes import sensors
 from ..scenes._acquisitions import date_of
 from ..scenes.aoi import resolve_aoi
-from ..scenes.search import NOTHING_FOUND, search
+from ..scenes.search import NO_CANDIDATE, NOTHING_FOUND, search
 from ._advice import RUN_FILE
+from ._archive_gaps import advise_other_archive, describe_archive_gap, is_archive
 from ._defaults.choices import UserKernel
 from ._selection import FoundScenes, SceneSource, Selection
 from ._steps.alignment import align_run
@@ -75,8 +76,12 @@ def _search_scenes(
         scenes = search(**query, source=selection.narrow())
     except SearchError as error:
         if error.rule == NOTHING_FOUND:
+            if is_archive(source) and error.value == NO_CANDIDATE:
+                error.reword(fix=error.fix + "; " + advise_other_archive(source))
             selection.refuse_unpaid(error)
         raise
+    if gap := describe_archive_gap(config.search, source, scenes.items):
+        log.warning("%s", gap)
     excluded_ids = set(config.search.leave_out)
     selected = [item for item in scenes if item.id not in excluded_ids]
     if not selected:

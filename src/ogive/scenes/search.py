@@ -38,6 +38,8 @@ SEARCHED = "ogive:searched"
 """Key in the `extra_fields` of a search result: the bounding box of its area."""
 NOTHING_FOUND = "no scene is left"
 """The `rule` of the `SearchError` that a search without results raises."""
+NO_CANDIDATE = "no candidate in the source"
+"""The `value` of that error if the source itself has nothing for the area and dates."""
 _COLUMNS = [
     "id",
     "datetime",
@@ -119,6 +121,7 @@ def search(
     -----
     The archives report these gaps in their READMEs or issue trackers; none are known in `usgs` and `cdse`:
 
+    * `earth-search` has no Sentinel-2 before November 2016, and none of 2016 outside Europe.
     * `earth-search`, `sentinel-2-l2a` lacks most older scenes across 180°, and thousands of scenes a month (as of
       February 2025). Some items misstate whether the reflectance offset is applied.
     * `earth-search`, `sentinel-2-c1-l2a` lacks November 2016 to November 2019, and 2022 (as of April 2024). Some
@@ -242,7 +245,7 @@ def _make_empty_search_error(
         value = f"{len(candidates)} candidates; removed {_format_removed(removed)}"
         fix = "widen the filter that removed most"
     else:
-        value = "no candidate in the source"
+        value = NO_CANDIDATE
         fix = "check area, dates and source"
     is_image_search = not _dem_products.is_dem_search(query.sensor)
     if is_image_search and any(_dem_products.is_wanted_item(item, _dem_products.ANY_DEM) for item in candidates):

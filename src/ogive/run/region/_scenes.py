@@ -5,6 +5,7 @@ are then kept compressed, and without the assets that are not read: a range has 
 """
 
 import json
+import logging
 import math
 import re
 import zlib
@@ -30,10 +31,13 @@ from ...scenes._remote.payment import describe_bill
 from ...scenes._sources import URL_PREFIXES
 from ...scenes.aoi import resolve_aoi
 from ...scenes.search import NOTHING_FOUND, search
+from .._archive_gaps import advise_other_archive, is_archive
 from .._selection import FREE_SCENES_FIX, SceneSource, Selection, href_of, is_billed
 from .._selection import UNPAID as UNPAID
 from .._selection import list_image_keys as list_image_keys
 from ..config import RunConfig, pair_rules
+
+log = logging.getLogger("ogive")
 
 MAX_CLOUD_PERCENT = 80.0
 """Cloudier scenes are left out, unless `search.max_cloud` is given."""
@@ -165,7 +169,12 @@ def find_scenes(
                 _add_scene(scenes, item, selection.fallbacks.get(item.id, ()), config)
         selection.fallbacks.clear()  # they are compressed now
     if not any(scenes.by_year[year] for year in config.region.list_years()):
-        raise _make_empty_error(config, scenes, last_error)
+        refusal = _make_empty_error(config, scenes, last_error)
+        if is_archive(source) and refusal.fix != FREE_SCENES_FIX:
+            refusal.reword(fix=refusal.fix + "; " + advise_other_archive(source))
+        raise refusal
+    if is_archive(source) and not all(scenes.by_year[year] for year in config.region.list_years()):
+        log.warning("the archive lacks some of the region's years. Fix: %s", advise_other_archive(source))
     return scenes
 
 
@@ -174,8 +183,8 @@ def _list_searches(
 ) -> list[tuple[shapely.Geometry, _Period | str]]:
     """Return the area and the period of each search that a region needs."""
     squares = _list_squares(outlines)
-    is_archive = isinstance(source, str) and (source in endpoints() or source.startswith(URL_PREFIXES))
-    if not is_archive:  # files are read whole, whatever is asked of them
+    is_remote = isinstance(source, str) and (source in endpoints() or source.startswith(URL_PREFIXES))
+    if not is_remote:  # files are read whole, whatever is asked of them
         years = config.region.list_years()
         return [(shapely.union_all(squares), f"{years[0] - 1}/{years[-1] + 1}")]
     searches: list[tuple[shapely.Geometry, _Period | str]] = []

@@ -18,8 +18,14 @@ from ...errors import SearchError
 from .documents import decode_json, read_count
 
 _TRANSIENT_ERRORS = (BusyError, requests.ConnectionError, requests.Timeout, requests.exceptions.ChunkedEncodingError)
+_MIN_ITEMS_PER_PAGE = 12
+"""If a page of this size gets status 502, the server is busy."""
 _CHUNK_BYTES = 1 << 16
 """Size of the chunks in which a response is read."""
+
+
+class LargePageError(Exception):
+    """A page of a search was refused in the way that a gateway refuses a response that is too large."""
 
 
 class HostIO(StacApiIO):
@@ -51,6 +57,8 @@ class HostIO(StacApiIO):
         ------
         SearchError
             The URL names another host, the host stays busy, or the response is too large or too slow.
+        LargePageError
+            A smaller page may succeed.
         """
         self._check_host(href)
         method = (method or "GET").upper()
@@ -75,6 +83,9 @@ class HostIO(StacApiIO):
                 return self._exchange(send, name)
             except (APIError, BusyError, requests.RequestException) as error:
                 cause = error
+            is_bad_gateway = isinstance(cause, BusyError) and cause.status == 502 and not cause.wait_s
+            if is_bad_gateway and int((parameters or {}).get("limit", 0)) > _MIN_ITEMS_PER_PAGE:
+                raise LargePageError(name)
             is_transient = isinstance(cause, _TRANSIENT_ERRORS) or getattr(cause, "status_code", 0) >= 500
             if is_transient and retries.wait_after(cause):
                 continue

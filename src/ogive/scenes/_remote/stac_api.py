@@ -28,11 +28,11 @@ from .._antimeridian import cut_at_antimeridian, join_at_antimeridian
 from .._query import Query
 from . import endpoints, signing
 from .documents import make_hrefs_absolute, parse_items, read_catalogue, read_count
-from .http import HostIO
+from .http import HostIO, LargePageError
 
 log = logging.getLogger("ogive")
-ITEMS_PER_PAGE = 100
-"""Items requested per page: the largest number that every endpoint of `catalogs/stac.yaml` accepts."""
+ITEMS_PER_PAGE = 50
+"""Items requested per page. Earth Search refuses a page above 6 MB, and fifty of its largest items have 5.8."""
 MAX_VERTICES = 500
 """An area with more vertices is sent to an API as its convex hull: outlines of large glaciers exceed request limits."""
 _ITEM_FIELDS = "type stac_version stac_extensions id collection geometry bbox properties assets links"
@@ -110,9 +110,9 @@ def _search_api(stac_io: HostIO, url: str, query: Query) -> list[pystac.Item]:
         conditions["datetime"] = f"{start}/{end}"
     if query.region is not None:
         is_complex = shapely.get_num_coordinates(query.region) > MAX_VERTICES
-        conditions["intersects"] = mapping(
-            cut_at_antimeridian(join_at_antimeridian(query.region).convex_hull) if is_complex else query.region
-        )
+        area = cut_at_antimeridian(join_at_antimeridian(query.region).convex_hull) if is_complex else query.region
+        # Earth Search and USGS refuse a ring that has the same point twice in a row.
+        conditions["intersects"] = mapping(shapely.remove_repeated_points(area))
     asked = [
         sensor
         for sensor in sensors.sensors().values()
@@ -131,6 +131,8 @@ def _search_api(stac_io: HostIO, url: str, query: Query) -> list[pystac.Item]:
     while True:
         try:
             return _fetch_pages(client, stac_io, conditions | savings, url, query)
+        except LargePageError:  # from the first page on: a server may count its pages by their size
+            conditions["limit"] //= 2
         except APIError as error:  # the API may offer an extension, but not for these fields
             if not savings or getattr(error, "status_code", None) != HTTPStatus.BAD_REQUEST:
                 raise
