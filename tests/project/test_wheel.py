@@ -35,6 +35,15 @@ rasterio 1.5.0, requests 2.32.5, rich 14.3.1, rioxarray 0.21.0, scipy 1.17.0, sh
 pooch 1.8.2, urllib3 2.6.3, xarray 2025.12.0, zarr 3.1.5
 """
 """What the image pangeo-notebook of January 2026 has of the packages that ogive needs."""
+CRYOCLOUD = """
+affine 2.4.0, bokeh 3.9.0, cloudpickle 3.1.2, dask 2026.3.0, distributed 2026.3.0, geopandas 1.1.3, intake 2.0.9,
+jinja2 3.1.6, matplotlib 3.10.9, numba 0.65.1, numcodecs 0.15.1, numpy 2.4.3, pandas 2.3.3, pooch 1.9.0, pyarrow 21.0.0,
+pydantic 2.13.3, pyogrio 0.12.1, pyproj 3.7.2, pystac 1.14.3, pystac-client 0.9.0, pyyaml 6.0.3, rasterio 1.5.0,
+requests 2.32.5, rich 15.0.0, rioxarray 0.22.0, scipy 1.17.1, shapely 2.1.2, urllib3 2.6.3, xarray 2026.4.0, zarr 2.18.7
+"""
+"""The same for CryoCloud's image of May 2026. Both have Python 3.12."""
+HUBS = {"Pangeo": (PANGEO, "obstore"), "CryoCloud": (CRYOCLOUD, "zarr")}
+"""The packages of each hub, and the one among them that ogive needs newer."""
 
 QUICK = {
     "cube/test_cube.py": "window_is_the_slice or indexing or reflectance or usable_share",
@@ -140,15 +149,29 @@ def newest_python() -> str:
     return sys.executable
 
 
-def test_a_pangeo_image_keeps_its_packages_but_for_obstore() -> None:
-    image = dict(entry.split() for entry in PANGEO.replace("\n", " ").split(", "))
+def read_image(hub: str) -> dict[str, str]:
+    return dict(entry.split() for entry in HUBS[hub][0].replace("\n", " ").split(", "))
+
+
+@pytest.mark.parametrize("hub", HUBS)
+def test_a_hub_keeps_its_packages_but_for_one(hub: str) -> None:
+    image = read_image(hub)
     listed = map(Requirement, PROJECT["dependencies"])
     needed = [r for r in listed if r.marker is None or r.marker.evaluate({"sys_platform": "linux"})]
-    assert {r.name for r in needed if r.name not in image} == {"mgrs"}, "pip would add these"
-    outdated = [str(r) for r in needed if r.name in image and image[r.name] not in r.specifier]
-    assert outdated == ["obstore>=0.11"]
-    (line,) = re.findall(r"^RUN pip install .*", (ROOT / "deploy" / "pangeo.Dockerfile").read_text(), re.M)
-    assert {"--no-deps", "mgrs", '"obstore>=0.11"'} <= set(line.split())
+    assert [r.name for r in needed if r.name in image and image[r.name] not in r.specifier] == [HUBS[hub][1]]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("hub", HUBS)
+def test_the_line_of_the_manual_resolves_beside_the_packages_of_a_hub(hub: str, tmp_path: Path) -> None:
+    section = (ROOT / "docs" / "install.md").read_text().partition("## On a hub")[2]
+    (extra,) = re.findall(r'^pip install "\.\[(\w+)\]"$', section, re.M)
+    kept = [f"{name}=={version}" for name, version in read_image(hub).items() if name != HUBS[hub][1]]
+    (tmp_path / "kept.txt").write_text("\n".join(kept))
+    options = ["--extra", extra, "--constraint", "kept.txt", "--python-version", "3.12", "--python", sys.executable]
+    resolved = call(find_uv(), "pip", "compile", ROOT / "pyproject.toml", *options, cwd=tmp_path).split()
+    assert set(kept) <= set(resolved)
+    assert {"mgrs", "odc-stac", "typer", "dask-gateway"} <= {line.partition("==")[0] for line in resolved}
 
 
 @pytest.mark.long
