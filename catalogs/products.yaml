@@ -22,14 +22,14 @@ metadata:
         RGI13A: use RGI14A, one mosaic of the regions 13, 14 and 15 (High Mountain Asia)
         RGI15A: use RGI14A, one mosaic of the regions 13, 14 and 15 (High Mountain Asia)
         RGI16A: no mosaic covers region 16 (low latitudes); og.itslive_cubes(area) lists the cubes that there are
-    itslive_year: {at: itslive_mosaics, from: 1985, to: 2022}
+    itslive_year: {at: itslive_mosaics, from: 1985, to: 2024}
 user_parameters:
   rgi60_path: "~/.ogive/rgi60.gpkg"
   rgi70_path: "~/.ogive/rgi70.gpkg"
   itslive_url: "https://its-live-data.s3.amazonaws.com/datacubes/catalog_v02.json"
   itslive_stac: "https://stac.itslive.cloud"
   itslive_cube: ""
-  itslive_mosaics: "https://its-live-data.s3.amazonaws.com/velocity_mosaic/v2"
+  itslive_mosaics: "https://its-live-data.s3.amazonaws.com/velocity_mosaic/v2.1"
   itslive_region: RGI11A
   itslive_year: 2022
   region_output: "."
@@ -70,12 +70,12 @@ data:
     user_parameters: {}
   itslive-mosaic-files:
     datatype: intake.readers.datatypes:TIFF
-    kwargs: {url: "{itslive_mosaics}/static/cog/ITS_LIVE_velocity_120m_{itslive_region}_0000_v02"}
+    kwargs: {url: "{itslive_mosaics}/static/cog/ITS_LIVE_velocity_120m_{itslive_region}_0000_V02.1"}
     metadata: {title: ITS_LIVE mosaic of all years}
     user_parameters: {}
   itslive-annual-files:
     datatype: intake.readers.datatypes:TIFF
-    kwargs: {url: "{itslive_mosaics}/annual/cog/ITS_LIVE_velocity_120m_{itslive_region}_{itslive_year}_v02"}
+    kwargs: {url: "{itslive_mosaics}/annual/cog/ITS_LIVE_velocity_120m_{itslive_region}_{itslive_year}_V02.1"}
     metadata: {title: ITS_LIVE mosaic of one year}
     user_parameters: {}
   region-output:

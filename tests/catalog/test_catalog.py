@@ -346,7 +346,10 @@ def test_parameters_are_checked(own, parameters, said):
 
 def test_a_number_stays_a_number():
     read = og.catalog("products", itslive_year=2019, itslive_region="RGI01A")["itslive-annual"]
-    assert read.data.url.endswith("/annual/cog/ITS_LIVE_velocity_120m_RGI01A_2019_v02")
+    assert read.data.url.endswith("/v2.1/annual/cog/ITS_LIVE_velocity_120m_RGI01A_2019_V02.1")
+    for version, ending in ("v2", "v02"), ("v2.1", "V02.1"):
+        named = og.catalog(itslive_mosaics=f"https://mirror.example/{version}")["itslive-mosaic"]
+        assert named.data.url.endswith(f"/{version}/static/cog/ITS_LIVE_velocity_120m_RGI11A_0000_{ending}")
     with pytest.raises(ParameterError, match=r"'itslive_year': .*number \(found '2019'\)"):
         og.catalog("products", itslive_year="2019")
 
@@ -358,8 +361,8 @@ def test_a_number_stays_a_number():
         ({"itslive_region": "RGI15A"}, r"Fix: use RGI14A"),
         ({"itslive_region": "RGI16A"}, r"Fix: no mosaic .*16"),
         ({"itslive_region": "Alps"}, r"must be one of RGI01A"),
-        ({"itslive_year": 1984}, r"'itslive_year': .*1985 to 2022 \(found 1984\)"),
-        ({"itslive_year": 2019.0}, r"1985 to 2022 \(found 2019\.0\)"),
+        ({"itslive_year": 1984}, r"'itslive_year': .*1985 to 2024 \(found 1984\)"),
+        ({"itslive_year": 2019.0}, r"1985 to 2024 \(found 2019\.0\)"),
     ],
 )
 def test_what_a_catalog_has_nothing_for_is_refused_when_it_is_opened(parameters, said):

@@ -117,7 +117,9 @@ def open_catalog(name_or_path: str | Path | None = None, /, **parameters: str | 
     Overviews are for viewing: they include the rim around the outlines, and average `v` itself rather than its
     components.
 
-    The mosaics of `itslive-annual` cover 1985 to 2022. `RGI14A` includes regions 13 and 15, and region 16 has none.
+    The mosaics of `itslive-annual` cover 1985 to 2024. `RGI14A` includes regions 13 and 15, and region 16 has none.
+    They are version 2.1. An address in `itslive_mosaics` that lacks "v2.1" is taken for version 2, whose file names
+    differ.
 
     Examples
     --------
@@ -138,9 +140,18 @@ def open_catalog(name_or_path: str | Path | None = None, /, **parameters: str | 
         name = str(path)
     with wrap_parse_errors(f"catalog {name}", SearchError):
         doc = {**doc, "user_parameters": _override_defaults(doc["user_parameters"], parameters, _choices(doc))}
+        if "v2.1" not in str(parameters.get("itslive_mosaics", "v2.1")).lower():
+            _name_mosaics_of_version_2(doc)
         # Again: values given here may be templates, too.
         check_catalog(doc, name)
         return Catalog.from_dict(doc)
+
+
+def _name_mosaics_of_version_2(doc: dict[str, Any]) -> None:
+    """Give the files of ITS_LIVE's mosaics in a catalog the ending that they have in version 2."""
+    for name in doc["data"].keys() & {"itslive-mosaic-files", "itslive-annual-files"}:
+        arguments = doc["data"][name]["kwargs"]
+        arguments["url"] = arguments["url"].replace("_V02.1", "_v02")
 
 
 def _document(path: Path) -> dict[str, Any]:
