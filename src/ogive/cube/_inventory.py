@@ -170,4 +170,4 @@ def _find_year(grid: Any) -> float | None:
     if dates.empty:
         return None
     middle = dates.min() + (dates.max() - dates.min()) / 2
-    return float(middle.year + middle.dayofyear / 366)
+    return float(middle.year + middle.day_of_year / 366)

@@ -249,6 +249,6 @@ def choose_clearest(usable: pd.Series, dates: pd.Series, latitude: float) -> str
     usable = usable.fillna(0.0)
     clear_dates = dates[usable.index[usable >= usable.max() - _SIMILAR_FRACTION]]
     best_day = _LATE_SUMMER_DAY - 182 if latitude < 0 else _LATE_SUMMER_DAY
-    days_after = (clear_dates.dt.dayofyear - best_day) % 365
+    days_after = (clear_dates.dt.day_of_year - best_day) % 365
     days_away = days_after.where(days_after < 183, 365 - days_after)
     return str(days_away.iloc[::-1].idxmin())  # reversed, so that a tie goes to the last scene
