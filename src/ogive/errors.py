@@ -11,7 +11,7 @@ import os
 import re
 import reprlib
 import shlex
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from itertools import islice
 from typing import Any
@@ -211,6 +211,19 @@ class OgiveError(Exception):
     def _format_message(self) -> str:
         # Unlike an f-string, `+` keeps the marks of `core/_advice.py`.
         return self.problem + _FIX_SEPARATOR + get_message(self.fix) if self.fix else self.problem
+
+    @property
+    def _render_traceback_(self) -> Callable[[], list[str]]:
+        """Give IPython the message in place of the traceback, but only once, so that `%tb` shows the traceback."""
+        if "_is_shown" in vars(self):
+            raise AttributeError("_render_traceback_")
+
+        def render() -> list[str]:
+            vars(self)["_is_shown"] = True
+            fix = [f"Fix: {self.fix}"] if self.fix else []
+            return [f"{type(self).__name__}: {self.problem}", *fix, "(%tb shows the traceback.)"]
+
+        return render
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Pickle the finished message and its parts, so that an error from a Dask worker is not shortened twice."""

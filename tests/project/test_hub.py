@@ -286,6 +286,44 @@ def test_images_in_the_bucket_are_tracked_with_a_function_of_the_notebook(hub: h
     ends_with(hub, before)
 
 
+WATCHED = [
+    "import os\nimport ogive as og\nsample = og.sample()",
+    'og.measure(sample.outlines, "2022", source=sample.catalog, output=os.environ["SCRATCH_BUCKET"] + "/watched")',
+    'og.measure(sample.outlines, "2022", source=sample.catalog, max_cloud=160)',
+]
+
+
+@pytest.mark.long
+def test_a_running_a_finished_and_a_refused_cell_in_the_browser(hub: hubs.Hub, tmp_path: Path) -> None:
+    """The screenshots stay in the test's folder."""
+    before = set(running_in(hub.folder))
+    with browser.watched(hub.url, size=(1280, 900), scrolls=True, timeout=WAIT) as seen:
+        page = seen.page
+        log_in(page, hub, "nora")
+        kernel = {"kernelspec": {"name": "python3", "display_name": "Python 3"}}
+        cells = [new_markdown_cell("# Watched"), *map(new_code_cell, WATCHED)]
+        nbformat.write(new_notebook(cells=cells, metadata=kernel), hub.folder / "home" / "nora" / "watched.ipynb")
+        page.goto(f"{hub.url}/user/nora/lab/tree/watched.ipynb?reset")
+        page.get_by_role("heading", name="Watched").click()
+        run_all(page)
+        page.get_by_text(re.compile(r"^\d+ s +\w+ing ")).wait_for()
+        page.get_by_text("[1]:").wait_for()
+        page.get_by_text(re.compile(r"^[1-9]\d* s +\w+ing ")).wait_for()
+        page.screenshot(path=tmp_path / "running.png")
+        page.get_by_text("(ipykernel) | Idle").wait_for()
+        page.get_by_text("%tb shows the traceback").scroll_into_view_if_needed()
+        page.screenshot(path=tmp_path / "refused.png")
+        assert page.locator('.jp-OutputArea-output[data-mime-type$="stderr"]').count() == 1
+        page.get_by_text("The report", exact=True).click()
+        report = page.frame_locator('iframe[title="Report"]')
+        report.locator("img").first.scroll_into_view_if_needed()
+        page.screenshot(path=tmp_path / "finished.png")
+        assert seen.outside == []
+    with HubUser(hub, "nora", timeout=WAIT):  # her server ends with this
+        pass
+    ends_with(hub, before)
+
+
 def test_workers_without_a_disk_of_their_own_are_the_fallback(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     assert bool(hubs.make_pod_command(tmp_path)) == mounts()
     monkeypatch.setenv("PATH", str(tmp_path))  # a system without unshare

@@ -29,7 +29,7 @@ from PIL import Image
 import ogive as og
 from support import ROOT
 from support.mirror import ALPS_6, make_inventory, mirror
-from support.notebooks import check_scaling_out, check_whole_range
+from support.notebooks import check_scaling_out, check_whole_range, drop_progress
 from support.rhone import NEEDS_DATA, run_study
 from support.sample import shared_sample
 
@@ -87,9 +87,39 @@ def test_they_are_numbered_as_the_pages_list_them() -> None:
 
 
 @pytest.mark.parametrize("path", NOTEBOOKS, ids=lambda p: p.name)
-def test_no_cell_is_silent_for_long(path: Path) -> None:
-    first = code(nbformat.read(path, as_version=4))[0].source.splitlines()
-    assert first[:2] == ["%matplotlib inline", "%load_ext ogive.view.patience"]
+def test_none_hides_its_progress(path: Path) -> None:
+    assert not any("progress=False" in cell.source for cell in code(nbformat.read(path, as_version=4)))
+
+
+def run_cells(*cells: str) -> tuple[Any, list[str]]:
+    """Return the notebook that has run, and each text that it has shown meanwhile."""
+    notebook = nbformat.v4.new_notebook(cells=[nbformat.v4.new_code_cell(cell) for cell in cells])
+    seen = []
+    client = NotebookClient(notebook, timeout=300, startup_timeout=300, kernel_name="python3", allow_errors=True)
+    process = client.process_message
+    client.process_message = lambda message, *more: (seen.append(message), process(message, *more))[1]
+    client.execute()
+    return notebook, [m["content"]["data"].get("text/plain", "") for m in seen if "data" in m["content"]]
+
+
+WAITING_WRITE = """
+import time, dask.array as da, xarray as xr, ogive as og
+slow = da.ones((4, 4), chunks=2).map_blocks(lambda a: time.sleep(0.6) or a, dtype=float)
+lazy = xr.Dataset({{"a": (("y", "x"), slow)}})
+_ = og.write(lazy, {path!r}, workers=1)
+"""
+
+
+@pytest.mark.long
+def test_progress_is_one_line_and_a_refusal_is_its_message(tmp_path: Path) -> None:
+    write = WAITING_WRITE.format(path=str(tmp_path / "a.zarr"))
+    notebook, seen = run_cells(write, "og.NCC(chip=-1)", "%tb")
+    (line,), (refusal,), (traceback,) = (cell.outputs for cell in notebook.cells)
+    assert any(re.fullmatch(r"\d+ s  writing a.zarr, [0-3] of 4 blocks", text) for text in seen)
+    assert line["data"]["text/plain"].startswith("finished in ")
+    assert refusal["traceback"][0].startswith("ParameterError: chip: ")
+    assert len(refusal["traceback"]) <= 3
+    assert "ncc.py" in "".join(traceback["traceback"])
 
 
 @pytest.mark.slow
@@ -99,14 +129,7 @@ def test_a_cell_says_that_it_is_at_work_and_ends_clean() -> None:
         "said = _cell_timer.said\nsaid.clear()\nprint(said.wait(60))",
         "1 + 1",
     ]
-    notebook = nbformat.v4.new_notebook(cells=[nbformat.v4.new_code_cell(cell) for cell in cells])
-    seen = []
-    client = NotebookClient(notebook, timeout=300, startup_timeout=300, kernel_name="python3")
-    client.on_cell_executed = lambda cell, cell_index, execute_reply: None
-    process = client.process_message
-    client.process_message = lambda message, *more: (seen.append(message), process(message, *more))[1]
-    client.execute()
-    shown = [m["content"]["data"].get("text/plain", "") for m in seen if "data" in m["content"]]
+    notebook, shown = run_cells(*cells)
     assert any(text.startswith("Still at work") for text in shown)
     left = [output.get("data", {}).get("text/plain") or output.get("text") for output in notebook.cells[1].outputs]
     assert sorted(filter(None, left)) == ["True\n"]
@@ -179,9 +202,8 @@ def save(name: str, executed: Any) -> None:
     notebook = nbformat.read(PATHS[name], as_version=4)
     for cell, run in zip(code(notebook), code(copy.deepcopy(executed))):
         cell.execution_count = run.execution_count
-        shown = (
-            output for output in run.outputs if output.get("name") == "stdout" or any(output.get("data", {}).values())
-        )
+        kept = drop_progress(run.outputs)
+        shown = (output for output in kept if output.get("name") == "stdout" or any(output.get("data", {}).values()))
         cell.outputs = [output for output in shown if not any("widget" in kind for kind in output.get("data", {}))]
         for data in (output["data"] for output in cell.outputs if "image/png" in output.get("data", {})):
             data["image/png"] = reduce_colours(data["image/png"])
@@ -225,7 +247,6 @@ def executed(tmp_path_factory: pytest.TempPathFactory, downloads: dict[str, str]
         folder = tmp_path_factory.mktemp("notebook")
         shutil.copytree(shared_sample().folder, folder / "ogive-sample")
         for cell in code(notebook):
-            cell.source = cell.source.replace("%load_ext ogive.view.patience", "")  # a kernel loads it only once
             cell.source = cell.source.replace('"earth-search"', "og.sample().catalog")
             cell.source = cell.source.replace('folder / "sample"', '"ogive-sample"')  # not rendered once more
             cell.source = cell.source.replace('"../docs/', f'"{PAGE.parent.as_posix()}/')
@@ -255,7 +276,7 @@ def executed(tmp_path_factory: pytest.TempPathFactory, downloads: dict[str, str]
 def outputs(notebook: Any, start: str) -> list[Any]:
     """The outputs of the cell that contains a text."""
     (cell,) = [cell for cell in code(notebook) if start in cell.source]
-    return list(cell.outputs)
+    return drop_progress(cell.outputs)
 
 
 def text(notebook: Any, start: str) -> str:
@@ -358,7 +379,8 @@ def test_the_study_prints_what_its_page_prints(executed: Callable[[str], Any]) -
     assert len(blocks) == 4
     assert [block for block in blocks if block not in printed] == []
     assert sum("image/png" in output.get("data", {}) for output in shown) == 6
-    assert [line for line in list_warnings(notebook) if not re.search("stable ground|name no orbit", line)] == []
+    announced = "stable ground|name no orbit|may be stuck"
+    assert [line for line in list_warnings(notebook) if not re.search(announced, line)] == []
 
 
 def test_the_table_of_speeds_follows_its_rule() -> None:

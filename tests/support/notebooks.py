@@ -7,8 +7,12 @@ from typing import Any
 def said(notebook: Any, start: str) -> str:
     """What the cell that contains a text has said."""
     (cell,) = [cell for cell in notebook.cells if cell.cell_type == "code" and start in cell.source]
-    said = [o.get("text") or o.get("data", {}).get("text/plain", "") for o in cell.outputs]
-    return "".join(line for line in said if not line.startswith("Still at work"))
+    return "".join(o.get("text") or o.get("data", {}).get("text/plain", "") for o in drop_progress(cell.outputs))
+
+
+def drop_progress(outputs: list[Any]) -> list[Any]:
+    """Leave out the line that says how long a step has taken."""
+    return [o for o in outputs if not o.get("data", {}).get("text/plain", "").startswith("finished in ")]
 
 
 def check_scaling_out(notebook: Any, where: str, output: str) -> None:
@@ -17,7 +21,7 @@ def check_scaling_out(notebook: Any, where: str, output: str) -> None:
     problems = [o for cell in cells for o in cell.outputs if o.output_type == "error"]
     assert problems == []
     assert [cell.execution_count for cell in cells] == list(range(1, len(cells) + 1))
-    assert said(notebook, "import ogive") == f"on a {where} cluster, into {output}\n"
+    assert said(notebook, "import ogive").endswith(f"on a {where} cluster, into {output}\n")  # after the download
     assert said(notebook, "cluster.connect").endswith("2 workers, 2 threads\n")  # a slow start is announced before
     # As without a cluster, in docs/first-map.md.
     (fastest,) = re.findall(r"Speed: +(\d+) ± \d+ m/yr", said(notebook, "og.measure"))

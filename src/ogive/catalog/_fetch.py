@@ -8,7 +8,6 @@ import logging
 import os
 import re
 import shutil
-import sys
 import zipfile
 import zlib
 from collections.abc import Iterator
@@ -30,6 +29,7 @@ from ..core._files import expand_home, replacing
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.urls import is_http, strip_secrets
 from ..core._runtime.extras import assert_installed
+from ..core._runtime.progress import is_notebook, print_remark
 from ..core._runtime.retries import BusyError, Retries, raise_if_busy
 from ..errors import ParameterError, ReadError, WriteError, quote_value
 from ..scenes._places.inventory import CACHE, locate_cache, read_downloads, read_versions
@@ -97,7 +97,7 @@ def fetch_outlines(region: int | str, *, version: int = 6, progress: bool = True
         with replacing(target, overwrite=True) as draft:  # another process may have been faster
             pyogrio.write_dataframe(outlines, draft, promote_to_multi=True)
     if progress:
-        sys.stderr.write(f"Please cite: {source['credit']}, https://doi.org/{inventory['doi']} (CC BY 4.0)\n")
+        print_remark(f"Please cite: {source['credit']}, https://doi.org/{inventory['doi']} (CC BY 4.0)")
     return target
 
 
@@ -175,7 +175,7 @@ def _fetch_files(name: str, folder: str | Path, *, progress: bool) -> Path:
                 ):
                     shutil.copyfile(file, draft)
     if progress:
-        sys.stderr.write(f"{catalog['credit']}\n")
+        print_remark(catalog["credit"])
     return root
 
 
@@ -311,7 +311,7 @@ def _save_response(url: str, path: Path, name: str, session: requests.Session, *
         length = response.headers.get("Content-Length", "")
         total = int(length) if length.isdecimal() and "Content-Encoding" not in response.headers else None
         columns = TextColumn(name), BarColumn(20), DownloadColumn(), TimeRemainingColumn(elapsed_when_finished=True)
-        console = Console(stderr=True, force_jupyter=False, quiet=not progress)
+        console = Console(stderr=not is_notebook(), force_jupyter=False, quiet=not progress)
         with Progress(*columns, console=console, disable=not progress) as bar, path.open("wb") as file:
             task = bar.add_task(name, total=total)
             for chunk in response.iter_content(_CHUNK_BYTES):

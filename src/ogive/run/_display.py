@@ -13,7 +13,9 @@ from contextvars import ContextVar
 from io import BytesIO
 from pathlib import Path
 
+from ..core._inputs.urls import is_url
 from ..core._runtime.words import format_count, format_size
+from ..core._storage.paths import as_path, read_file
 from ..store.explain import Explanation
 
 _MAX_SIDE_PX = 1100
@@ -92,6 +94,17 @@ def format_html(rows: Mapping[str, str], picture: bytes | None, notes: Mapping[s
     if notes:
         page += f"<details><summary>What was chosen, and why</summary>{_format_table(notes)}</details>"
     return page
+
+
+def embed_report(path: str | Path) -> str:
+    """Return a collapsed section with a report that lies in a bucket, where no browser can open it; else ""."""
+    content = read_file(as_path(path)) if is_url(path) else None
+    if content is None:
+        return ""
+    # Without the base, a link within the report would load the notebook's page.
+    page = html.escape(content.decode("utf-8").replace("<head>", '<head><base href="about:srcdoc">', 1))
+    frame = f'<iframe sandbox title="Report" style="width:100%;height:80vh;border:0" srcdoc="{page}"></iframe>'
+    return f"<details><summary>The report</summary>{frame}</details>"
 
 
 def shorten_path(path: str | Path) -> str:

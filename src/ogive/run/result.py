@@ -13,7 +13,7 @@ from ..core._advice import advise
 from ..core._storage.paths import AnyPath, read_file
 from ..errors import ParameterError
 from ..track._image_faults import FLAT_BORDER, REPEATED_IMAGE, REPEATED_PIXELS
-from ._display import format_html, format_rows, shorten_path
+from ._display import embed_report, format_html, format_rows, shorten_path
 from ._guide import BIASED_KERNEL, CONTRADICTED
 from ._schema import elevation, structure
 from ._steps.exports import GLACIERS, is_export, list_exports
@@ -240,7 +240,7 @@ class RunResult:
         return format_rows(self.list_rows())
 
     def _repr_html_(self) -> str:
-        return format_html(self.list_rows(), read_file(self.map), self.notes)
+        return format_html(self.list_rows(), read_file(self.map), self.notes) + embed_report(self.report)
 
     def list_rows(self) -> dict[str, str]:
         """Return what is printed: the summary, the path of the report, and the names of the main files beside it."""

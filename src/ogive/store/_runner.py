@@ -15,7 +15,7 @@ from ..cluster._execute import execute
 from ..core import options
 from ..core._runtime.allocator import retain_freed_memory, return_freed_memory
 from ..core._runtime.block_warnings import warn_once
-from ..core._runtime.progress import count_blocks, on_compiling
+from ..core._runtime.progress import count_blocks, is_notebook, on_compiling, show_steps, shows_steps
 from ..core._runtime.unreadable import log_unreadable
 from ..core._runtime.words import format_count
 from ..core._storage._ledger import Ledger, Plan, key_of, list_checksums
@@ -237,10 +237,12 @@ def _record_death(ledger: Ledger, key: str, error: BaseException) -> dict[str, A
 
 @contextmanager
 def _bar(name: str, total: int, done: int, show: bool, threads: int | None = None) -> Iterator[Any]:
-    advance = count_blocks(total, done, threads) if show else lambda: None
-    if advance is not None:  # a run shows its steps as lines, so a bar would be a second style
-        yield advance
-        return
+    # A run shows its steps as lines, so a bar would be a second style. In a notebook, every write does.
+    with show_steps(f"writing {name}") if show and is_notebook() and not shows_steps() else nullcontext():
+        advance = count_blocks(total, done, threads) if show else lambda: None
+        if advance is not None:
+            yield advance
+            return
     from rich import progress as rich
 
     # Seconds per block measured over the entire run: blocks take long and differ, a short window would swing.
@@ -255,11 +257,8 @@ def _bar(name: str, total: int, done: int, show: bool, threads: int | None = Non
     )
     with rich.Progress(*columns, speed_estimate_period=3600) as bar:
         task = bar.add_task(name, total=total, completed=done)
-        try:
-            with on_compiling(lambda: bar.update(task, description=f"{name} (compiling, first run only)")):
-                yield lambda: bar.update(task, advance=1, description=name)
-        finally:
-            bar.refresh()  # the last frame: in a notebook rich draws none at the end
+        with on_compiling(lambda: bar.update(task, description=f"{name} (compiling, first run only)")):
+            yield lambda: bar.update(task, advance=1, description=name)
 
 
 # --- workers ----------------------------------------------------------------------------------------------------------

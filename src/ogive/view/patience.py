@@ -6,7 +6,7 @@ from typing import Any
 
 FIRST, STEP = 5.0, 1.0
 """The time after which a running cell first says that it is at work, and the interval of its updates [s]."""
-HINT = "The first run on a machine compiles, which takes a minute or two; the next one does not."
+HINT = "With `progress=True`, ogive names each step."
 
 
 class CellTimer:

@@ -1,7 +1,8 @@
 """Progress as lines of text, at a limited rate.
 
 A long loop anywhere logs its counts through `Progress`. A command also shows its steps on standard error: each one when
-it begins, and again while it lasts. The last line gives the time that all have taken.
+it begins, and again while it lasts. The last line gives the time that all have taken. A notebook shows one line,
+which it updates.
 """
 
 import logging
@@ -80,6 +81,9 @@ class _StepProgress(Progress):
         self._last_line_time = time.monotonic()
         self._write("%s", description + details)
 
+    def begin_count(self, count: str) -> None:
+        self.count = count
+
     def read_working_time(self) -> float:
         """Return the time of a clock that stands still while code is compiled [s]."""
         compiling_s: float = self.compile_timer.duration if self.compile_timer.done else 0.0
@@ -105,9 +109,49 @@ class _StepProgress(Progress):
         self._open_length = len(line) if end == "\r" else 0
 
 
+class _NotebookProgress(_StepProgress):
+    """Reporter of the current step in one line of a notebook's output. Standard error would be red there."""
+
+    def __init__(self) -> None:
+        from IPython.display import display
+
+        super().__init__()
+        self._template = "%s%s%s"
+        # Other threads only update the line: a new output of theirs could land in another cell.
+        self._line = display({"text/plain": "0 s  working"}, raw=True, display_id=True)  # type: ignore[no-untyped-call]
+
+    def begin(self, description: str, details: str) -> None:
+        super().begin(description + details, "")
+
+    def begin_count(self, count: str) -> None:
+        self.count = count
+        self._write("%s%s", self._step, count)
+
+    def _interval_s(self) -> float:
+        return INTERVAL_S / 5
+
+    def print_duration(self) -> None:
+        self._line.update({"text/plain": f"finished in {time.monotonic() - self._start_time:.1f} s"}, raw=True)
+
+    def _write(self, template: str, *values: object) -> None:
+        self.compiling = False
+        line = f"{self._last_line_time - self._start_time:.0f} s  {template % values}"
+        self._line.update({"text/plain": line}, raw=True)
+
+
+def is_notebook() -> bool:
+    """Test whether the output goes to a cell of a notebook."""
+    return type(sys.stderr).__module__.startswith("ipykernel")
+
+
+def print_remark(text: str) -> None:
+    """Print a line that is no result: on standard error, except in a notebook, where that looks like a failure."""
+    (sys.stdout if is_notebook() else sys.stderr).write(f"{text}\n")
+
+
 def _can_rewrite_lines() -> bool:
-    """Test for a terminal or a notebook, where the next line can replace one that says "still"."""
-    return type(sys.stderr).__module__.startswith("ipykernel") or bool(getattr(sys.stderr, "isatty", bool)())
+    """Test for a terminal, where the next line can replace one that says "still"."""
+    return bool(getattr(sys.stderr, "isatty", bool)())
 
 
 _step_progress: ContextVar[_StepProgress | None] = ContextVar("ogive_step_progress", default=None)
@@ -120,7 +164,7 @@ def show_steps(first_step: str, show: bool = True) -> Iterator[None]:
         begin_step(first_step)
         yield
         return
-    progress = _StepProgress()
+    progress = _NotebookProgress() if is_notebook() else _StepProgress()
     token = _step_progress.set(progress)
     begin_step(first_step)
     repeater = Thread(target=progress.repeat_until_finished, daemon=True)
@@ -133,6 +177,11 @@ def show_steps(first_step: str, show: bool = True) -> Iterator[None]:
         repeater.join()
         _step_progress.reset(token)
     progress.print_duration()
+
+
+def shows_steps() -> bool:
+    """Test whether this is within `show_steps`."""
+    return _step_progress.get() is not None
 
 
 def begin_step(description: str, details: str = "") -> None:
@@ -152,6 +201,7 @@ def count_blocks(total: int, done: int, threads: int | None = None) -> Callable[
     """
     if (progress := _step_progress.get()) is None:
         return None
+    progress.begin_count(f", {done} of {total} blocks")
     start_time = progress.read_working_time()
     numbers = iter(range(done + 1, total + 1))
     min_blocks = threads or _MIN_BLOCKS_FOR_ESTIMATE
@@ -174,6 +224,8 @@ def count_blocks(total: int, done: int, threads: int | None = None) -> Callable[
 def count_parts(parts: Iterable[T], total: int, done: int = 0) -> Iterator[T]:
     """Yield the parts of the current step, and add the number of finished parts to its lines."""
     progress = _step_progress.get()
+    if progress is not None:
+        progress.begin_count(f", {done} of {total}")
     for number, part in enumerate(parts, done + 1):
         yield part
         if progress is not None:

@@ -25,7 +25,7 @@ from ...products.regional._table import CSV
 from ...products.regional._tasks import read_state
 from ...products.regional.layout import MOSAIC
 from ...products.regional.ownership import find_owners
-from .._display import format_html, format_rows, shorten_path
+from .._display import embed_report, format_html, format_rows, shorten_path
 from ._report import summarize_region
 from ._units import load_units
 from .plan import UNIT_NAMES
@@ -136,7 +136,7 @@ class RegionResult:
         picture = None
         with suppress(FileNotFoundError):
             picture = storage_of(self.output).get("map.png")
-        return format_html(self.list_rows(), picture, {})
+        return format_html(self.list_rows(), picture, {}) + embed_report(self.files["report"])
 
     def list_rows(self) -> dict[str, str]:
         """Return what is printed: the summary, the notes, and the paths of the products."""
