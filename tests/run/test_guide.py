@@ -28,6 +28,7 @@ WARNINGS = {
     "Warning": guide.SEARCH,
     result.REPEATED_PIXELS: guide.REPEATS,
     result.REPEATED_IMAGE: guide.REPEATS,
+    result.FLAT_BORDER: guide.MARGIN,
     result.MOVING_GROUND: guide.OFFSETS,
     result.CHANGED_OUTLINES: guide.MARGIN,
     result.SQUARE_CHIPS: guide.MARGIN,

@@ -257,8 +257,11 @@ def _bar(name: str, total: int, done: int, show: bool, threads: int | None = Non
     )
     with rich.Progress(*columns, speed_estimate_period=3600) as bar:
         task = bar.add_task(name, total=total, completed=done)
-        with on_compiling(lambda: bar.update(task, description=f"{name} (compiling, first run only)")):
-            yield lambda: bar.update(task, advance=1, description=name)
+        try:
+            with on_compiling(lambda: bar.update(task, description=f"{name} (compiling, first run only)")):
+                yield lambda: bar.update(task, advance=1, description=name)
+        finally:
+            bar.refresh()  # the last frame, which rich does not draw in every console
 
 
 # --- workers ----------------------------------------------------------------------------------------------------------

@@ -6,6 +6,7 @@ not leave its folder, and a file of items may name images only in its folder or 
 
 import json
 import logging
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -138,7 +139,7 @@ def _join(document: str, href: str) -> str:
         return (local_path(document).parent / href).as_posix()
     # `urljoin` does not know the schemes of buckets.
     scheme, _, address = document.partition("://")
-    return scheme + urljoin(f"http://{address}", href).removeprefix("http")
+    return re.sub("^http(?=://)", scheme, urljoin(f"http://{address}", href))
 
 
 def make_hrefs_absolute(item: pystac.Item, origin: str, files: Path | None) -> pystac.Item:
