@@ -17,7 +17,6 @@ from matplotlib.text import Text
 import ogive as og
 from ogive import elevation, flags, view
 from ogive.core._velocity import not_asked
-from ogive.invert._first_map import skip_first_map
 from public_calls import CALLS, GATE, LEFT, LINE, SPEED, SUMMER, TOP, X, Y, content, make_inputs
 from support import LONG
 from support.series import invert_by_cell
@@ -88,8 +87,9 @@ def leave_out(velocity):
 
 @pytest.fixture(scope="module")
 def whole():
-    with skip_first_map():  # a map depends on the cells that were left out
-        return make_inputs()
+    made = make_inputs()
+    made.series = invert_by_cell(made.velocity, every="15D")  # a map would depend on the cells that are left out
+    return made
 
 
 @pytest.fixture(scope="module")

@@ -149,7 +149,7 @@ def test_pages_are_followed(recorded, api):
     before = len(api.requests)
     found = search(None, source=api.url)
     posts = [request for request in api.requests[before:] if (request.method, request.path) == ("POST", "/search")]
-    assert len(posts) == 2  # 148 items, 100 in a page
+    assert len(posts) == 3  # 148 items, 50 in a page
     assert ids(found) == ids(recorded)
 
 

@@ -119,24 +119,21 @@ def _flag_overcast(textures: Sequence[Texture], days: NDArray[np.float64]) -> ND
         has_data = np.isfinite(textures[k])
         return any(_measure_peak(textures[i] * has_data, textures[j]) > _SURE_PEAK for i, j in spans)
 
-    return np.array([not shows_ground[k] and lacks_pattern(k) for k in range(len(days))])
+    is_overcast = np.array([not shows_ground[k] and lacks_pattern(k) for k in range(len(days))])
+
+    def lies_under_cloud(k: int) -> bool:
+        # Tiles that cover a part of the area resemble each other more by chance, so a larger tile decides for them.
+        cloudy_tiles = np.flatnonzero(is_overcast & (overpasses == overpasses[k]))
+        has_data = np.isfinite(textures[k])
+        return any(np.isfinite(textures[tile][has_data]).all() for tile in cloudy_tiles)
+
+    return is_overcast | np.array([lies_under_cloud(k) for k in range(len(days))])
 
 
 def _measure_peak(first: Texture, second: Texture) -> float:
-    """Return the highest correlation of two textures at any shift, in standard deviations of all shifts.
-
-    Chance grows with the root of the overlap, which varies with the shift if both cover only part of the area.
-    """
-    textures = np.array([first, second], np.float32)
-    overlap = _correlate(np.isfinite(textures).astype(np.float32))
-    is_compared = overlap > max(1, overlap.max() / 4)
-    correlation = _correlate(np.nan_to_num(textures))[is_compared] / np.sqrt(overlap[is_compared])
-    spread = correlation.std() if correlation.size else 0.0
+    """Return the highest correlation of two textures at any shift, in standard deviations of all shifts."""
+    shape = [fft.next_fast_len(side, real=True) for side in first.shape]
+    spectra = fft.rfft2(np.nan_to_num(np.array([first, second], np.float32)), shape)
+    correlation = fft.irfft2(spectra[0] * spectra[1].conj(), shape)
+    spread = correlation.std()
     return float(correlation.max() / spread) if spread else 0.0
-
-
-def _correlate(images: NDArray[np.float32]) -> NDArray[np.float32]:
-    """Return the cyclic cross-correlation of two images (2, y, x)."""
-    shape = [fft.next_fast_len(side, real=True) for side in images.shape[1:]]
-    spectra = fft.rfft2(images, shape)
-    return np.asarray(fft.irfft2(spectra[0] * spectra[1].conj(), shape))

@@ -21,8 +21,6 @@ _MAX_CLOUDY_GAP_DAYS = 180
 """The same if `max_cloud` is set: a coast can be overcast for a season."""
 _MIN_SUN_DEG = 15.0
 """The height of the sun at noon from which satellites take their images regularly."""
-_FULLEST_ARCHIVE = "planetary-computer"
-_SECOND_ARCHIVE = "earth-search"
 
 
 def describe_archive_gap(query: SearchSection, source: object, scenes: Sequence[pystac.Item]) -> str:
@@ -57,8 +55,9 @@ def is_archive(source: object) -> bool:
 def advise_other_archive(source: object) -> str:
     """Name a free archive that may have the scenes that this one lacks."""
     endpoint = endpoints.find_endpoint(source)
-    other = _SECOND_ARCHIVE if endpoint and endpoint.name == _FULLEST_ARCHIVE else _FULLEST_ARCHIVE
-    return advise(f'for a free archive that should have them, set {{source="{other}"}}')
+    if endpoint and endpoint.name == "planetary-computer":
+        return advise('for a free archive that should have them, set {source="earth-search"}')
+    return advise('for a free archive that should have them, set {source="planetary-computer"}')
 
 
 def _count_light_days(start: date, end: date, latitude: float) -> int:

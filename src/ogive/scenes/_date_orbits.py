@@ -16,7 +16,7 @@ import numpy as np
 import pystac
 
 from . import _acquisitions, sensors
-from ._pass_times import DAY_S, are_orbits, group_passes
+from ._pass_times import DAY_S, do_recur, group_passes, have_own_clocks
 from .sensors._metadata import ASSUMED_ORBIT
 
 
@@ -63,7 +63,7 @@ def _name_by_times(scenes: Sequence[pystac.Item], cycle: _Cycle) -> list[str]:
         return []
     orbits = group_passes(seconds, cycle.days)
     is_of_fleet = all(sensors.sensor_of(item).name == cycle.sensor for item in scenes)
-    if not (is_of_fleet or are_orbits(seconds, orbits)):
+    if not (do_recur(seconds, orbits) and (is_of_fleet or have_own_clocks(seconds, orbits))):
         return []
     names = np.full(len(scenes), "", object)
     for orbit in sorted(orbits, key=lambda orbit: seconds[orbit].min()):

@@ -47,12 +47,16 @@ def group_passes(seconds: NDArray[np.float64], cycle_days: int) -> list[NDArray[
     return orbits
 
 
-def are_orbits(seconds: NDArray[np.float64], orbits: list[NDArray[np.intp]]) -> bool:
-    """Test whether groups of images behave as orbits do: they recur, and each has a time of day of its own."""
+def do_recur(seconds: NDArray[np.float64], orbits: list[NDArray[np.intp]]) -> bool:
+    """Test whether half the passes repeat an earlier one. The times at which images were processed do not."""
     n_repeats = sum(np.count_nonzero(np.diff(np.sort(seconds[orbit])) > DAY_S) for orbit in orbits)
+    return bool(n_repeats >= max(2, len(orbits)))
+
+
+def have_own_clocks(seconds: NDArray[np.float64], orbits: list[NDArray[np.intp]]) -> bool:
+    """Test whether each group has a time of day of its own. Daily pictures at about one time do not."""
     clocks = [np.median(_compare_clocks(seconds)[orbit]) for orbit in orbits]
-    are_apart = all(abs(first - second) > _OTHER_CLOCK_S for first, second in combinations(clocks, 2))
-    return bool(n_repeats >= 2 and are_apart)
+    return all(abs(first - second) > _OTHER_CLOCK_S for first, second in combinations(clocks, 2))
 
 
 def _compare_clocks(seconds: NDArray[np.float64]) -> NDArray[np.float64]:

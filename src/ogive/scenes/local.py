@@ -160,7 +160,8 @@ def local_items(
 
     Orbits that are inferred from dates get names such as `day 2 of 5`. The file's name must say Sentinel-2, or its
     pixels must measure 10 or 20 m (Sentinel-2), or 15 or 30 m (Landsat). There must also be enough dates to rule out
-    chance at the 5 % level: for two orbits, six of Sentinel-2 or four of Landsat. With times of day, two repeats do.
+    chance at the 5 % level: for two orbits, six of Sentinel-2 or four of Landsat. With times of day, half the passes
+    must repeat an earlier one, and at least two.
 
     Matching warns of an enlarged image if at least a tenth of its rows and of its columns repeat. A new run matches
     such files at their native pixel size, which removed two thirds of the bias on one pair of Yahtse Glacier. Regions
