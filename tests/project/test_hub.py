@@ -281,8 +281,10 @@ def test_images_in_the_bucket_are_tracked_with_a_function_of_the_notebook(hub: h
     before = set(running_in(hub.folder))
     notebook = new_notebook(cells=[new_code_cell(BUCKET_IMAGES)])
     nbformat.write(notebook, hub.folder / "home" / user.name / "dis.ipynb")
-    (found,) = re.findall("^velocity (.*)$", said(user.run_notebook("dis.ipynb"), "def dis"), re.M)
-    assert list(map(float, found.split())) == pytest.approx([3, 730, -365], rel=0.02)
+    notebook = user.run_notebook("dis.ipynb")
+    found = re.search("velocity (.*)$", said(notebook, "def dis"))
+    assert found, str(notebook.cells[0].outputs)
+    assert list(map(float, found[1].split())) == pytest.approx([3, 730, -365], rel=0.02)
     ends_with(hub, before)
 
 

@@ -122,12 +122,12 @@ def _flag_overcast(textures: Sequence[Texture], days: NDArray[np.float64]) -> ND
     is_overcast = np.array([not shows_ground[k] and lacks_pattern(k) for k in range(len(days))])
 
     def lies_under_cloud(k: int) -> bool:
-        # Tiles that cover a part of the area resemble each other more by chance, so a larger tile decides for them.
-        cloudy_tiles = np.flatnonzero(is_overcast & (overpasses == overpasses[k]))
+        # Tiles that cover a part of the area resemble each other more by chance, so any tile around one decides for it.
+        cloudy_tiles = np.flatnonzero(is_overcast & (overpasses == overpasses[k])).tolist()
         has_data = np.isfinite(textures[k])
         return any(np.isfinite(textures[tile][has_data]).all() for tile in cloudy_tiles)
 
-    return is_overcast | np.array([lies_under_cloud(k) for k in range(len(days))])
+    return np.array([lies_under_cloud(k) for k in range(len(days))])
 
 
 def _measure_peak(first: Texture, second: Texture) -> float:
