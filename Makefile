@@ -28,7 +28,7 @@ npm = PATH="$(CURDIR)/$(BIN):$$PATH" npm install --no-audit --no-fund --loglevel
 
 # The share of the test files that a target runs, such as 1/2.
 PART ?= 1/1
-# `make changed` looks at the changes since this commit.
+# `make changed` and `make bench-runs` compare with this commit.
 BASE ?= main
 
 # One process for each core, but four at most: each takes up to 3 GB. A test that hangs ends the run, and is named.
@@ -155,7 +155,7 @@ reference: $(VENV)/.torch  ## write docs/api.md anew, after a change of docs/api
 	$(BIN)/python docs/api.py
 
 ##@ Benchmarks of speed and memory
-.PHONY: bench bench-series bench-glacier bench-cluster bench-wait bench-first-run bench-cubes bench-large memory scale
+.PHONY: bench bench-series bench-glacier bench-cluster bench-runs bench-wait bench-first-run bench-cubes bench-large memory scale
 
 bench: EXTRAS := bench
 bench: $(VENV)/.installed  ## compare speed and accuracy of matching with other software; fails if a ratio fell by 20 %
@@ -174,6 +174,9 @@ bench-glacier: $(VENV)/.installed  ## time default runs of one glacier, and scor
 bench-cluster: $(VENV)/.installed  ## time a large glacier and a decade on a local cluster, and count the requests to their bucket; KEEP names a folder
 	OPENBLAS_NUM_THREADS=1 $(BIN)/python -m benchmarks.cost.cluster_gain valley decade update $(if $(KEEP),--keep $(KEEP))
 	OPENBLAS_NUM_THREADS=1 $(BIN)/python -m benchmarks.cost.cluster_gain valley decade update --bucket $(if $(KEEP),--keep $(KEEP))
+
+bench-runs: $(VENV)/.installed  ## time whole runs by step, as ratios to the commit BASE; KEEP names a folder
+	OPENBLAS_NUM_THREADS=1 $(BIN)/python -m benchmarks.cost.whole_runs $(BASE) $(if $(KEEP),--keep $(KEEP))
 
 bench-wait: $(VENV)/.installed  ## time the README's call on a local archive; KEEP names a folder
 	OPENBLAS_NUM_THREADS=1 $(BIN)/python -m benchmarks.cost.wait $(if $(KEEP),--keep $(KEEP))

@@ -25,6 +25,7 @@ from pathlib import Path
 from typing import Any
 
 import cloudpickle
+import numpy as np
 import pandas as pd
 from distributed import SchedulerPlugin, WorkerPlugin
 
@@ -174,7 +175,8 @@ def run_record(client: Any, log: RequestLog | None, folder: Path, output: AnyPat
     """Run the record that has the name of the output; its scenes lie in the folder."""
     name = output.name
     years, size = RECORDS[name]
-    source = glacier.write_scenes(folder / f"scenes of {name}", years, size)
+    is_ice = glacier.find_ice(*np.indices((size, size)), size)
+    source = glacier.write_scenes(folder / f"scenes of {name}", years, is_ice)
     outline = glacier.write_outline(folder / f"{name}.geojson", size)
     first = pd.Timestamp(glacier.LAST_YEAR + 1, 1, 1) - pd.DateOffset(months=round(12 * years))
     dates = f"{first:%Y-%m-%d}/{glacier.LAST_YEAR}"

@@ -82,15 +82,18 @@ def make_grid(size: int) -> GeoBox:
     return GeoBox((size, size), rasterio.Affine(PIXEL, 0, CORNER[0], 0, -PIXEL, CORNER[1]), "EPSG:32632")
 
 
-def write_scenes(folder: Path, years: float, size: int) -> Path:
-    """Write the scenes of the last years, unless they are there, and return the file of their items."""
+def write_scenes(folder: Path, years: float, is_ice: np.ndarray) -> Path:
+    """Write the scenes of the last years, unless they are there, and return the file of their items.
+
+    The mask of the ice is square, and gives the size of the images.
+    """
     listing = folder / "items.json"
     if listing.exists():
         return listing
     folder.mkdir(parents=True, exist_ok=True)
+    size = len(is_ice)
     grid = make_grid(size)
     rows, columns = np.indices((size, size), np.float32)
-    is_ice = find_ice(rows, columns, size)
     texture = fractal((size, size), np.random.default_rng(0), exponent=1.3, longest=32, psf=0.8).astype(np.float32)
     items = []
     for age in range(round(365.25 * years) + 31):
