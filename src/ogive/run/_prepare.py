@@ -225,7 +225,7 @@ def prepare_matching(
     pairs = pairs_of(config, cube_to_match, check=check, choices=choices)
     kernel = choices.kernel(config) if kernel is None else choices.keep_chips(kernel)
     if stack_of(kernel, config.stack) is None:
-        pairs = order_pairs(config, pairs)
+        pairs = order_pairs(config, cube_to_match, pairs)
     lengths = read_lengths(as_path(config.output) / MATCHES)
     options: dict[str, Any] = {"stack": config.stack, "unreadable": config.unreadable, "lengths": lengths, "ice": ice}
     matches = track(cube_to_match, pairs, kernel, **options)

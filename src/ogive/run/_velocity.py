@@ -70,7 +70,8 @@ def _write_corrected(config: RunConfig, velocity: xr.Dataset, options: dict[str,
 
     begin_step("estimating the mean map")
     mean = estimate_run_map(config, filtered)
-    corrected = sort_pairs(apply_mean_map(filtered, mean))
+    # A sorted block draws on several stored ones, so sorting last would correct each of these several times.
+    corrected = apply_mean_map(sort_pairs(filtered), mean)
     # Left lazy, these layers would make one block of each tile read all pairs.
     corrected = corrected.assign(corrected[list(CELL_SUMMARY)].compute().data_vars.variables)
 

@@ -2,7 +2,6 @@
 
 import logging
 from collections.abc import Sequence
-from contextlib import suppress
 
 import numpy as np
 import pandas as pd
@@ -20,9 +19,9 @@ from ...core._storage._ledger import LostError, is_store
 from ...core._storage.paths import AnyPath, as_path
 from ...cube._pixel_sizes import SAME_SIZE_RATIO, group_sizes, list_native_pixels
 from ...store._append import pair_names
-from ...track._dataset import compute_mid_dates
 from ...track._geometries import ANY_GEOMETRY, restore_geometries
 from ...track._orbits import is_assumed
+from ...track._order import order_for_blocks
 from ...track._overpasses import SceneCoverage
 from ...track._scenes import MATCHED_PAIRS, MAX_BASELINE_ERROR_FRACTION, build_scene_table
 from ...track.ladder import candidate_pairs
@@ -84,18 +83,31 @@ def _restore_times(cube: xr.Dataset, stored: xr.Dataset) -> xr.Dataset:
     return cube.assign_coords(time=times.astype("datetime64[ns]")).isel(time=order)
 
 
-def order_pairs(config: RunConfig, pairs: pd.DataFrame) -> pd.DataFrame:
-    """Sort the pairs of a run by `mid_date`, and number them anew.
+def order_pairs(config: RunConfig, cube: xr.Dataset, pairs: pd.DataFrame) -> pd.DataFrame:
+    """Put the pairs of a run in the order in which they are matched and stored, and number them anew.
 
-    A run that an earlier version began keeps the order of the first images.
+    A begun run keeps the order of its store.
     """
-    path = as_path(config.output) / MATCHES
-    if is_store(storage_of(path)):
-        with suppress(LostError):  # its table of pairs is gone; `write` compares what is left
-            if not store.open_store(path, partial=True).indexes["mid_date"].is_monotonic_increasing:
-                return pairs
-    ordered = pairs.iloc[np.argsort(compute_mid_dates(pairs), kind="stable")].reset_index(drop=True)
+    order = _read_stored_order(config, pairs)
+    if order is None:
+        order = order_for_blocks(build_scene_table(cube), pairs)
+    ordered = pairs.iloc[order].reset_index(drop=True)
     return ordered.assign(pair_id=pairs["pair_id"].to_numpy())
+
+
+def _read_stored_order(config: RunConfig, pairs: pd.DataFrame) -> list[int] | None:
+    """Return the rows of the pairs in the order of a run's matches; None unless these hold the same pairs."""
+    path = as_path(config.output) / MATCHES
+    if not is_store(storage_of(path)):
+        return None
+    try:
+        stored = pair_names(store.open_store(path, partial=True))
+    except LostError:  # its table of pairs is gone; `write` compares what is left
+        return None
+    row_of_pair = {pair: row for row, pair in enumerate(list_pair_ids(pairs))}
+    if sorted(stored) != sorted(row_of_pair):
+        return None
+    return [row_of_pair[pair] for pair in stored]
 
 
 def find_enforced_pixel(config: RunConfig, cube: xr.Dataset) -> float | None:
