@@ -1,12 +1,15 @@
 """Stripes along the flow do not hold a chip at zero where they bend, and other texture keeps its bits."""
 
 from dataclasses import replace
+from functools import partial
 
 import numpy as np
 import pytest
 from scipy import ndimage
 
 import ogive as og
+from ogive.kernels._correlation.tables import erode
+from ogive.kernels._strips import texture
 from ogive.kernels._strips.texture import Outline, add_texture
 
 pytestmark = pytest.mark.slow
@@ -22,8 +25,8 @@ def paint(radius=90, shift=5.0, stripes=2.5, noise=1.0, ogives=False, blur=0.9, 
     rng, (y, x) = np.random.default_rng(1), np.indices(shape) + 0.5
 
     def draw(shape=shape):
-        texture = ndimage.gaussian_filter(rng.normal(size=shape), blur, mode="wrap")
-        return texture / texture.std()
+        pattern = ndimage.gaussian_filter(rng.normal(size=shape), blur, mode="wrap")
+        return pattern / pattern.std()
 
     def turn(place):
         return np.exp(1j * shift * (1 - ((abs(place) - radius) / HALF_WIDTH) ** 4).clip(0) / abs(place))
@@ -107,3 +110,32 @@ def test_any_tiling_gives_the_same_bits(moving, step):
     assert tiled.equals(whole)
     plain = og.track(cube, og.make_pairs(cube), replace(kernel, half_chips=False), ice="auto").compute()
     assert (whole["v"] > 100).sum() > 1.5 * (plain["v"] > 100).sum()
+
+
+def test_stripes_are_separated_only_on_the_ice_near_wanted_cells(moving, monkeypatch):
+    cube = moving()[0].load().isel(time=slice(2))
+    images, ice, _ = paint(shape=cube["image"].shape[1:])
+    cube = cube.assign(image=cube["image"].copy(data=images))
+    # A piece of the bend, and a square of rock at the other end of the ice.
+    wanted = np.zeros_like(ice[4::8, 4::8][: ice.shape[0] // 8, : ice.shape[1] // 8])
+    wanted[5:10] = ice[4::8, 4::8][5:10, : wanted.shape[1]]
+    wanted[-4:, -4:] = True
+    matching = partial(og.track, cube, og.make_pairs(cube), KERNEL, ice=ice, where=wanted)
+
+    separated = []
+    separate = texture.separate_stripes
+
+    def separate_and_count(image, is_ice):
+        separated.append(is_ice.sum())
+        return separate(image, is_ice)
+
+    monkeypatch.setattr(texture, "separate_stripes", separate_and_count)
+    near = matching().compute()
+    n_near = max(separated)
+    assert matching(tile=7).compute().equals(near)
+
+    monkeypatch.setattr(Outline, "interior", property(lambda outline: erode(outline.ice, texture.RIM_PX)))
+    everywhere = matching().compute()
+    assert n_near < 0.75 * max(separated)
+    assert near["flag"].equals(everywhere["flag"])
+    assert abs(near["v"] - everywhere["v"]).max() < 0.1 * near["vx_error_px"].median()

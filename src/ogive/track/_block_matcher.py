@@ -5,6 +5,7 @@ cells. Its layers are then grouped by the pixel size on which they are matched (
 matched layer by layer.
 """
 
+import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass, replace
@@ -22,6 +23,8 @@ from ..cube import quality
 from ..cube._window_reader import Blocks, Span, Window, Windows, begin_reading, read_window
 from ..kernels import Kernel, KernelBase, Multipass
 from ..kernels._contract import Displacements
+from ..kernels._multipass.deform import dilate
+from ..kernels._strips.bends import SEARCH_PX as BEND_SEARCH_PX
 from ..kernels._strips.texture import Outline, add_texture
 from ._ice import IceMask
 from ._image_faults import WindowSample, describe_faults, sample_window
@@ -181,7 +184,7 @@ class BlockMatcher:
         near_edge = tile.find_edge_cells(edge_distance())
         begin_reading(self.source, last_use, blocks, tile.y, tile.x)
         extent = find_extent(self.kernel, blocks, tile.y, tile.x)
-        outline = None if self.ice is None else Outline(self.ice.read_window(*extent.spans))
+        outline = self._read_outline(tile, extent)
         wanted_with_halo = None
         if tile.wanted is not None and self.wanted is not None:
             halo_cells = blocks.halo // blocks.step
@@ -212,6 +215,23 @@ class BlockMatcher:
         for topic, text in describe_faults(samples, self.times).items():
             warn_once(self, topic, text)
         return result
+
+    def _read_outline(self, tile: _Tile, extent: Extent) -> Outline | None:
+        """Return the ice of a window. Its stripes are needed only where the chips of wanted cells on the ice reach."""
+        if self.ice is None:
+            return None
+        ice = self.ice.read_window(*extent.spans)
+        if tile.wanted is None or self.wanted is None:
+            return Outline(ice)
+        step = tile.blocks.step
+        reach = math.ceil((np.min(self.kernel.chip) + BEND_SEARCH_PX) / step)
+        # Cells beyond the window count too, so that the tiling does not matter.
+        margin = tile.blocks.halo // step + reach
+        spans = [((first - margin) * step, (last + margin) * step) for first, last in tile.spans]
+        is_ice = self.ice.read_window(*spans)[step // 2 :: step, step // 2 :: step]
+        is_needed = dilate(self.wanted.cells(tile.y, tile.x, margin) & is_ice, reach)
+        is_needed = extent.crop(is_needed[reach:-reach, reach:-reach], step)
+        return Outline(ice, is_needed.repeat(step, 0).repeat(step, 1))
 
     def _fill_layer(
         self,

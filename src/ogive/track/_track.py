@@ -83,7 +83,8 @@ def track(
     where : bool array (y, x) on the grid of the result, optional
         Match only these cells; the others have the flag NOT_COMPUTED. A block without any reads no pixel, and
         `write(..., where=)` leaves it out. The mask does not change the grid of the result. Nor does it change the
-        vectors, except that `Multipass` consults only the neighbours within half a chip of these cells.
+        vectors, except that `Multipass` consults only the neighbours within half a chip of these cells, and
+        judges the stripes of the ice only within a chip and a half.
     ice : outlines, mask or "auto", optional
         With `Multipass`: match narrow glaciers and margins in strips along the flow, ice on ice pixels and rock on rock
         pixels, as runs do. A mask is bool (y, x) on the grid of the cube. "auto" finds margins from the motion alone.

@@ -40,6 +40,8 @@ class Outline:
     """The ice of a window, for all its scenes; all False without outlines."""
 
     ice: NDArray[np.bool_]
+    is_needed: NDArray[np.bool_] | bool = True
+    """The pixels whose stripes matter. Separating them is the dearest part of preparing a scene."""
     cache: dict[Any, Any] = field(default_factory=dict)
     """The values that the pairs of a block derive from the outline."""
 
@@ -53,8 +55,8 @@ class Outline:
 
     @cached_property
     def interior(self) -> NDArray[np.bool_]:
-        """The ice without its rim, along which the high-pass turns the edge into a stripe."""
-        return erode(self.ice, RIM_PX) if self.ice.any() else self.ice
+        """The needed ice without its rim, along which the high-pass turns the edge into a stripe."""
+        return erode(self.ice, RIM_PX) & self.is_needed if self.ice.any() else self.ice
 
 
 class Texture(NamedTuple):
