@@ -15,6 +15,7 @@ from ogive import flags
 from ogive.core._velocity.map_variables import Remark
 from ogive.errors import GridError, ParameterError
 from ogive.invert import _mean_map
+from ogive.invert._mean_fit import shared
 from ogive.invert._mean_fit.passes import REACH_CELLS
 from ogive.testing.velocity_cubes import velocity_cube, velocity_of
 from support import long
@@ -329,6 +330,20 @@ def test_quiet_ice_beside_a_surge_gets_no_false_offsets():
     series = read_months(velocity, x=[0])[0]
     assert rmse(series, 30) < 4
     assert (abs(series["vx"] - 30) < 1.96 * series["vx_error"]).sum() > 0.9 * series["vx"].count() > 150
+
+
+@pytest.mark.slow
+def test_the_sample_is_fitted_until_the_offsets_have_settled(monkeypatch):
+    velocity = make_pairs(80.0, offset=5.0, corrected=False)
+    fits = []
+    fit_alone = shared.fit_alone
+    monkeypatch.setattr(shared, "fit_alone", lambda *given: fits.append(1) or fit_alone(*given))
+    settled = og.mean_map(velocity)
+    n_fits = len(fits)
+    monkeypatch.setattr(shared, "_SETTLED_PX", 0.0)
+    full = og.mean_map(velocity)
+    assert n_fits <= 3 < len(fits) - n_fits
+    assert (abs(settled["vx"] - full["vx"]) < 0.01 * full["vx_error"]).all()
 
 
 def understate_offsets(velocity, factor):

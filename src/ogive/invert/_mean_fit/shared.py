@@ -44,7 +44,9 @@ _MAX_FALSE_TRAVEL_PX = 4.0
 _PATCH_RADIUS_PX = 64.0
 """The distance up to which cells share a false motion: two chips."""
 _OFFSET_ITERATIONS = 6
-"""The number of iterations over the sample if the image offsets of any pair must be estimated."""
+"""The most iterations over the sample if the image offsets of any pair must be estimated."""
+_SETTLED_PX = 0.005
+"""The offsets have settled when an iteration moves none by more than this, half the least error of a pair."""
 _PACE_ITERATIONS = 3
 """The number of fits of the glaciers' speed histories if any of them shows a significant change."""
 _STEADY_ITERATIONS = 2
@@ -97,15 +99,18 @@ def estimate_shared(
         is_first = iteration == 0
         paced_pairs = solver.pairs._replace(gained=_tabulate_gained(paces, pairs, fields))
         classed = _classify(sample.vectors, solver.pair_offsets, paced_pairs, _find_pace_rows(sample, paces), pixel)
-        n_pace_fits = _PACE_ITERATIONS if has_trusted_pace else _STEADY_ITERATIONS
-        if iteration < n_pace_fits:
+        if iteration < _count_pace_fits(has_trusted_pace):
             paces = _fit_paces(sample, classed, pairs, fields, period, short_only=is_first)
         has_trusted_pace = any(pace.has_change for pace in paces.values())
         if needs_offsets:
+            previous = solver.pair_offsets
             # Steady flow has classed the first pairs, so the quiet years of a changing glacier look stuck.
             may_be_misclassed = is_first and has_trusted_pace
             gained = _tabulate_gained(paces, pairs, fields)
             solver.improve(classed, gained, _find_pace_rows(sample, paces), use_stuck=not may_be_misclassed)
+            has_settled = np.abs(solver.pair_offsets - previous).max() < _SETTLED_PX * pixel
+            if has_settled and iteration + 1 >= _count_pace_fits(has_trusted_pace):
+                break
         elif not has_trusted_pace:
             break
     offsets = solver.finish()
@@ -113,6 +118,10 @@ def estimate_shared(
     offsets = widen_drift(offsets, paces.values(), is_free)
     paced_pairs = offsets.pairs._replace(gained=_tabulate_gained(paces, pairs, fields))
     return Shared(offsets._replace(pairs=paced_pairs), paces)
+
+
+def _count_pace_fits(has_trusted_pace: bool) -> int:
+    return _PACE_ITERATIONS if has_trusted_pace else _STEADY_ITERATIONS
 
 
 def _tabulate_gained(paces: dict[int, Pace], pairs: Pairs, fields: Mapping[str, Any]) -> Float:
