@@ -119,7 +119,7 @@ def test_any_run_has_later_steps_compiled_from_its_start(tmp_path, monkeypatch, 
         raise CancelledError(f"helpers for {' and '.join(helpers())}")
 
     monkeypatch.setattr(_prepare, "_prepare_to_resume", before_any_matching)
-    with pytest.raises(CancelledError, match=f"helpers for {'series' if has_series else 'refinement'}"):
+    with pytest.raises(CancelledError, match=f"helpers for refinement,{'series,' * has_series}map$"):
         runs.run(config, progress=False)
     assert helpers() == []
 
