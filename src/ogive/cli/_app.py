@@ -16,6 +16,7 @@ from typer.core import TyperGroup
 
 from ..core._advice import advise_in, translate
 from ..core._files import expand_home, write_file
+from ..core._runtime.garbage import collect_less
 from ..core._runtime.progress import show_steps
 from ..core._runtime.words import format_count
 from ..errors import MEMORY, ClusterError, OgiveError, StoreError, command, quote_value
@@ -32,9 +33,6 @@ from ._training import finetune, train
 
 _CONTEXTS = "ogive.contexts"
 """The key in click's `ctx.meta` of an `ExitStack` that is closed when the command ends."""
-_COLLECTIONS_PER_FULL_PASS = 200
-"""Garbage collections of the middle generation per full one. Python's default is 10, and loading the libraries of a run
-takes about 100."""
 
 
 def _expand_argument(argument: str) -> str:
@@ -381,19 +379,10 @@ def _print_any_letter() -> None:
             stream.reconfigure(encoding=encoding, errors="surrogateescape" if as_bytes else "backslashreplace")
 
 
-def _collect_less() -> None:
-    """Spare the garbage collector its passes over all objects while libraries load, and at the exit.
-
-    Those objects live as long as the process. Young ones, such as the arrays of a block, are collected as usual.
-    """
-    young, middle, _ = gc.get_threshold()
-    gc.set_threshold(young, middle, _COLLECTIONS_PER_FULL_PASS)
-    atexit.register(gc.freeze)
-
-
 def main() -> None:
     """Run the command line; errors become one line and an exit code."""
-    _collect_less()
+    atexit.register(gc.freeze)  # the process ends sooner without a last collection
     _print_any_letter()
     show_log()
-    app()
+    with collect_less():
+        app()

@@ -15,6 +15,7 @@ from ..core._advice import advise_in
 from ..core._files import expand_home
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.urls import is_url
+from ..core._runtime.garbage import collect_less
 from ..core._runtime.progress import show_steps
 from ..core._storage import storage_of
 from ..core._storage._ledger import attributes_of
@@ -99,6 +100,7 @@ def update(config: RunConfig | str | Path, *, client: "Client | None" = None, pr
             return run(config, client=client, progress=progress)
     output = as_path(config.output)
     with ExitStack() as stack:
+        stack.enter_context(collect_less())
         stack.enter_context(hold_output(output))
         config = apply_stored_defaults(config)
         _check_updatable(config)

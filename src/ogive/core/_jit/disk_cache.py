@@ -62,7 +62,7 @@ class CodeCache:
                 return CompileResult._rebuild(context, *cloudpickle.loads(data))
             except Exception as error:
                 self._warn_of_numba(error)
-        self._held.callback(gc.set_threshold, *gc.get_threshold())
+        self._held.callback(gc.set_threshold, gc.get_threshold()[0])
         gc.set_threshold(_GC_THRESHOLD)
         return None
 

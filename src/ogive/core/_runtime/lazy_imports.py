@@ -8,6 +8,8 @@ from inspect import isfunction
 from types import ModuleType
 from typing import Any
 
+from .garbage import collect_less
+
 
 def list_public(module: ModuleType) -> list[str]:
     """List what tab completion offers: `__all__`, or else the module's own functions and classes, and constants."""
@@ -57,6 +59,7 @@ class LazyExports:
     def __contains__(self, name: str) -> bool:
         return name in self._module_of
 
+    @collect_less()
     def load(self, name: str) -> Any:
         """Import an exported name or a submodule, and store it in the package."""
         if name in self:
