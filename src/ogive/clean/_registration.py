@@ -22,7 +22,7 @@ from ..core._datasets.needs import provide
 from ..core._runtime.tasks import compute_calls, cut_evenly
 from ..core._statistics import MAD_TO_SIGMA
 from ..core._velocity.error_parts import PARTS, REGISTRATION, ErrorPart, list_outer_parts, subtract_parts
-from ..core._velocity.short_pairs import MATCH, MAX_SHORT_YEARS, find_short_pairs
+from ..core._velocity.short_pairs import MATCH, MAX_SHORT_YEARS, MIN_OVERRULING_PAIRS, find_short_pairs
 from ..core._velocity.vector_errors import is_corrected, sensor_error
 from ..core.provenance import record
 from ..cube import masks
@@ -361,7 +361,8 @@ def drop_stuck_baselines(sample: xr.Dataset, velocity: xr.Dataset) -> xr.Dataset
     matches["travel"] = years
     matches["variance"] = network.sensor_error**2  # the errors of the vectors are not calibrated yet
     is_kept = np.ones(flow.shape, np.bool_)
-    for cell, vectors in enumerate(flow.T):
+    for cell in np.flatnonzero(np.isfinite(flow).sum(0) > MIN_OVERRULING_PAIRS):
+        vectors = flow[:, cell]
         matches["displacement"] = vectors * years
         limit = find_short_pairs(matches[np.isfinite(vectors)], intervals, MAX_SHORT_YEARS, pixel).limit
         if limit < MAX_SHORT_YEARS:

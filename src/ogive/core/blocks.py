@@ -222,7 +222,8 @@ class JobContext:
 
 def find_jobs(ds: xr.Dataset) -> list[JobContext]:
     """Return the block jobs behind the lazy variables of a dataset, those of the largest variables first."""
-    lazy = [variable for variable in ds.variables.values() if variable.chunks is not None]
+    # `chunks` says the same, but takes far longer.
+    lazy = [variable for variable in ds.variables.values() if variable.__dask_graph__() is not None]
     contexts: dict[str, JobContext] = {}
     seen: set[str] = set()  # variables share most of their layers
     for variable in sorted(lazy, key=lambda variable: -math.prod(variable.shape)):

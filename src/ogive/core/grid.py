@@ -4,6 +4,7 @@ The cube, the velocity and every window of them is a GeoBox; coordinates and the
 it here and nowhere else. y comes before x, y descends, coordinates are pixel *centres*.
 """
 
+import math
 import warnings
 from collections.abc import Mapping
 from functools import cache
@@ -134,22 +135,28 @@ def mapping(geobox: GeoBox) -> xr.Variable:
 
     It is rebuilt after every spatial operation, because clipping through other libraries drops half of it.
     """
-    crs = pyproj.CRS.from_user_input(str(geobox.crs))
+    # affine 2 keeps NumPy's numbers, whose repr is "np.float64(...)".
+    transform = " ".join(repr(float(number)) for number in geobox.affine.to_gdal())
+    return xr.Variable((), np.int32(0), _describe_crs(str(geobox.crs)) | {"GeoTransform": transform})
+
+
+@cache
+def _describe_crs(name: str) -> dict[str, Any]:
+    """Return the attributes of a grid mapping, with an empty `GeoTransform`."""
+    crs = pyproj.CRS.from_user_input(name)
     # `crs_wkt` is WKT 2, as the CF conventions require.
     attrs: dict[str, Any] = {k: v for k, v in crs.to_cf().items() if isinstance(v, str | int | float)}
-    a = geobox.affine
     attrs |= {
         "long_name": "coordinate system of the map",
         "spatial_ref": crs.to_wkt("WKT1_GDAL"),
         "proj4text": _to_proj4(crs),
-        # affine 2 keeps NumPy's numbers, whose repr is "np.float64(...)".
-        "GeoTransform": " ".join(repr(float(number)) for number in a.to_gdal()),
+        "GeoTransform": "",
     }
-    if epsg := find_epsg(str(geobox.crs)):
+    if epsg := find_epsg(name):
         attrs["spatial_epsg"] = epsg
     if crs.utm_zone:
         attrs["utm_zone_number"] = int(crs.utm_zone[:-1])
-    return xr.Variable((), np.int32(0), attrs)
+    return attrs
 
 
 def georeference(geobox: GeoBox) -> dict[str, xr.Variable]:
@@ -208,10 +215,10 @@ def geobox_of(obj: object) -> GeoBox:
         if values.size > 1 and np.abs(np.diff(values) - step).max() > 1e-6 * abs(step):
             raise GridError(f"coordinate {name!r}", rule="must be evenly spaced", fix="select whole slices only")
         # Keep the exact figure of the file: a spacing recovered by subtraction carries rounding noise.
-        steps[name] = declared_step if np.isclose(step, declared_step, rtol=1e-9) else step
+        steps[name] = declared_step if math.isclose(step, declared_step, rel_tol=1e-9, abs_tol=1e-8) else step
     left, top = (float(coords[name].values[0]) - steps[name] / 2 for name in ("x", "y"))
-    left = c if np.isclose(left, c, rtol=0, atol=1e-6) else left
-    top = f if np.isclose(top, f, rtol=0, atol=1e-6) else top
+    left = c if abs(left - c) <= 1e-6 else left
+    top = f if abs(top - f) <= 1e-6 else top
     return GeoBox((obj.sizes["y"], obj.sizes["x"]), Affine(steps["x"], 0, left, 0, steps["y"], top), crs)
 
 

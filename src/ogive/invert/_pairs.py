@@ -152,13 +152,18 @@ def _read_satellites(velocity: xr.Dataset, k: int, n_pairs: int) -> NDArray[np.s
     """Return mission and satellite of image k of every pair, e.g. "L8", "S2A"; empty where unknown."""
     if f"satellite_img{k}" not in velocity:
         return np.full(n_pairs, "")
-    # Tables have NaN where a text is missing.
-    satellites = velocity[f"satellite_img{k}"].fillna("").values.astype(str)
+    satellites = _read_text(velocity, f"satellite_img{k}")
     missions = np.full(n_pairs, "")
     if f"mission_img{k}" in velocity:
-        missions = velocity[f"mission_img{k}"].fillna("").values.astype(str)
+        missions = _read_text(velocity, f"mission_img{k}")
     codes = [_name_satellite(mission, satellite) for mission, satellite in zip(missions, satellites, strict=True)]
     return np.array(codes, str)
+
+
+def _read_text(velocity: xr.Dataset, name: str) -> NDArray[np.str_]:
+    """Return a variable as text; tables have NaN where a text is missing."""
+    values = velocity.variables[name].values.astype(object)
+    return np.where(pd.isna(values), "", values).astype(str)
 
 
 def _name_satellite(mission: str, satellite: str) -> str:

@@ -13,6 +13,7 @@ import pandas as pd
 import pystac
 
 from ..core._advice import advise_in
+from ..core._runtime.garbage import collect_less
 from ..core._storage.paths import as_path
 from ..scenes._remote.kept import keep_searches
 from ._advice import RUN_FILE
@@ -72,6 +73,7 @@ def execute(
     return variables
 
 
+@collect_less()
 @advise_in(RUN_FILE)
 def run_area(
     config: RunConfig,
@@ -109,4 +111,5 @@ def run_area(
             config, matches, analyses = rerun
         variables = {"matches": matches, "analyses": analyses}
         stores = execute(STEPS_AFTER_MATCHING, config, variables, {"client": get_client(), **options})
-        return report_run(as_path(config.output), matches, stores["velocity"], stores["series"], tabulate_extra())
+        output = as_path(config.output)
+        return report_run(output, matches, stores["velocity"], stores["mean"], stores["series"], tabulate_extra())

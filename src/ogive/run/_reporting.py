@@ -99,24 +99,27 @@ def report(output: str | Path, *, extra: dict[str, pd.DataFrame] | None = None) 
     if not (as_path(output) / STABLE).exists() and began_since_0_2(provenance.read(raw)):
         find_and_save_ground(config, store.open_velocity(as_path(output) / MATCHES))
     warn_of_other_ice(config, velocity)
-    return _report_stores(config, raw, velocity, series, extra=extra)
+    mean = renew_map(config, velocity, progress=False)  # earlier releases wrote no mean map
+    return _report_stores(config, raw, velocity, mean, series, extra=extra)
 
 
 def report_run(
     output: AnyPath,
     raw: xr.Dataset,
     velocity: xr.Dataset,
+    mean: xr.Dataset,
     series: xr.Dataset | None,
     extra: dict[str, pd.DataFrame] | None = None,
 ) -> RunResult:
     """Write the report from a run's open stores and saved settings; show the summary before drawing the figures."""
-    return _report_stores(_read_config(output), raw, velocity, series, get_receiver(), extra=extra)
+    return _report_stores(_read_config(output), raw, velocity, mean, series, get_receiver(), extra=extra)
 
 
 def _report_stores(
     config: RunConfig,
     raw: xr.Dataset,
     velocity: xr.Dataset,
+    mean: xr.Dataset,
     series: xr.Dataset | None,
     show_answer: Receiver = lambda _: None,
     *,
@@ -124,7 +127,6 @@ def _report_stores(
 ) -> RunResult:
     """Write the report of a run whose stores are open."""
     output = as_path(config.output)
-    mean = renew_map(config, velocity, progress=False)  # earlier releases wrote no mean map
     begin_step("summing up")
     if raw.nbytes + velocity.nbytes <= _MAX_LOADED_BYTES:
         raw = raw.compute()

@@ -145,6 +145,8 @@ def read_packing(variable: xr.Variable, what: str, factor: float = 1.0) -> Readi
 
 def _numbers(attribute: Any) -> list[float]:
     """Return the distinct numbers in an attribute, without NaN."""
+    if attribute is None:  # as nearly always
+        return []
     try:
         return [number for number in np.unique(np.asarray(attribute, np.float64)).tolist() if not np.isnan(number)]
     except (TypeError, ValueError):

@@ -19,7 +19,8 @@ from ... import store
 from ...core import grid as grids
 from ...core import ground, provenance
 from ...core._advice import advise
-from ...core._storage._ledger import LostError
+from ...core._storage import storage_of
+from ...core._storage._ledger import LostError, attributes_of
 from ...core._storage.paths import as_path
 from ...cube import masks
 from ...cube._inventory import read_inventory
@@ -70,7 +71,7 @@ def assume_ice(
     Returns the config with these outlines in `stable.ice`, and the decision whether the run's area is a glacier.
     `map_motion` surveys which cells move; it is called only if the inventory and the polygon leave the question open.
     """
-    inventory = _find_inventory(config, cube)
+    inventory = _find_inventory(config, lambda: cube)
     if inventory:
         return name_ice(config, inventory), AreaChoice()
     area = _name_area(config) if config.stable.rock is None else None
@@ -96,9 +97,9 @@ def restore_outlines(config: RunConfig) -> RunConfig:
     polygon = (load_choices(config.output) or Choices()).polygon
     if polygon is None and not has_lost_choices(config.output):
         return config
+    path = as_path(config.output) / MATCHES
     try:
-        matches = store.open_velocity(as_path(config.output) / MATCHES, partial=True)
-        inventory = _find_inventory(config, matches)
+        inventory = _find_inventory(config, lambda: store.open_velocity(path, partial=True))
     except LostError:  # its grid is gone, so the outlines are chosen as for a new run
         return config
     except MaskError:  # its inventory has moved since, or an earlier version passed over one that it could not read
@@ -110,7 +111,7 @@ def restore_outlines(config: RunConfig) -> RunConfig:
         return name_ice(config, area if polygon.is_ice else None)
     if area is None or config.stable.rock is not None:
         return config
-    ice = provenance.read(matches).get("ice")  # only `Multipass` records it
+    ice = provenance.of(attributes_of(storage_of(path))).get("ice")  # only `Multipass` records it
     if ice is None:
         rule = "is lost, and said whether the area is the outline of the ice"
         fix = advise("put it back, repeat the run or the update with its images, or set {stable.ice}")
@@ -160,7 +161,7 @@ def find_glacier_column(table: gpd.GeoDataFrame) -> str | None:
     return next(iter(find_columns(table.columns, _GLACIER_COLUMNS)), None)
 
 
-def _find_inventory(config: RunConfig, grid: xr.Dataset) -> str | None:
+def _find_inventory(config: RunConfig, open_grid: Callable[[], xr.Dataset]) -> str | None:
     """Return the inventory of a run: `search.outlines`, or without that setting the file that holds its RGI id.
 
     The result is None if `search.outlines` has no ice on the grid.
@@ -174,6 +175,7 @@ def _find_inventory(config: RunConfig, grid: xr.Dataset) -> str | None:
     crs = config.stable.crs
     if query.outlines is None:
         return find_inventory(query.aoi)
+    grid = open_grid()
     glaciers = read_inventory(query.outlines, grid, crs=crs).glaciers
     has_ice = len(glaciers) > 0 and masks.rasterize(glaciers, grids.geobox_of(grid)).any()
     return query.outlines if has_ice else None
