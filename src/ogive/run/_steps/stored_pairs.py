@@ -23,6 +23,7 @@ from ...track._geometries import ANY_GEOMETRY, restore_geometries
 from ...track._orbits import is_assumed
 from ...track._order import order_for_blocks
 from ...track._overpasses import SceneCoverage
+from ...track._partners import Positions
 from ...track._scenes import MATCHED_PAIRS, MAX_BASELINE_ERROR_FRACTION, build_scene_table
 from ...track.ladder import candidate_pairs
 from ...track.pairs import EVERY_TILE, select_pairs
@@ -95,7 +96,7 @@ def order_pairs(config: RunConfig, cube: xr.Dataset, pairs: pd.DataFrame) -> pd.
     return ordered.assign(pair_id=pairs["pair_id"].to_numpy())
 
 
-def _read_stored_order(config: RunConfig, pairs: pd.DataFrame) -> list[int] | None:
+def _read_stored_order(config: RunConfig, pairs: pd.DataFrame) -> Positions | None:
     """Return the rows of the pairs in the order of a run's matches; None unless these hold the same pairs."""
     path = as_path(config.output) / MATCHES
     if not is_store(storage_of(path)):
@@ -107,7 +108,7 @@ def _read_stored_order(config: RunConfig, pairs: pd.DataFrame) -> list[int] | No
     row_of_pair = {pair: row for row, pair in enumerate(list_pair_ids(pairs))}
     if sorted(stored) != sorted(row_of_pair):
         return None
-    return [row_of_pair[pair] for pair in stored]
+    return np.array([row_of_pair[pair] for pair in stored], np.int64)
 
 
 def find_enforced_pixel(config: RunConfig, cube: xr.Dataset) -> float | None:
