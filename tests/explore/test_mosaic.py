@@ -15,7 +15,8 @@ from ogive.errors import ParameterError, StoreError
 from ogive.products._levels import Pyramid, read_reduced
 from ogive.products.overview import open_overview
 from ogive.view import style
-from ogive.view._mosaic import GROUND, INCOMPLETE, SEASONAL
+from ogive.view._doubt import DOT
+from ogive.view._mosaic import GROUND, INCOMPLETE
 from support import long, mosaics
 from support.mosaics import EAST, GLACIERS, GRID, WEST, centre_of
 from support.servers import range_server
@@ -113,7 +114,7 @@ def test_gaps_seasons_and_failures_look_different_and_a_click_says_why(output):
     (plain,) = colours_in(page, slice(40, 60))
     assert colours_in(page, slice(-3, 0)) == {rgb(GROUND)}
     assert colours_in(page, mosaics.GAP) == {rgb(style.INVALID)}
-    assert colours_in(page, mosaics.SEASONAL) >= {plain, rgb(SEASONAL)}
+    assert colours_in(page, mosaics.SEASONAL) >= {plain, rgb(DOT)}
     assert colours_in(page, mosaics.FAILED) == {rgb(INCOMPLETE)}
     assert colours_in(page, mosaics.PARTIAL) == {plain, rgb(INCOMPLETE)}
     assert re.findall(r"\((\S+) %\)", page.map.legend.value) == ["33.3", "16.7", "33.3"]
@@ -186,11 +187,8 @@ def test_figures_read_the_pyramid(server, tmp_path):
     assert {level for level, *_ in take_reads(server)} == {2}
     assert figure.axes[0].get_title() == "2022\nmeans over the ice in cells of 160 m"
     assert set(figure.axes[0].images[0].get_array().compressed().round(3).tolist()) == {40, 200}
-    assert [text.get_text().split(" (")[0] for text in figure.legends[0].get_texts()][:3] == [
-        "no value",
-        "seasonal mean",
-        "incomplete",
-    ]
+    labels = [text.get_text().split(" (")[0] for text in figure.legends[0].get_texts()]
+    assert labels[:3] == ["no value", "incomplete", "dotted: seasonal mean"]
     box = mosaic.isel(y=slice(300, 400), x=slice(0, 1100))
     last = og.view.speed_animation(box, tmp_path / "years.gif")
     assert {(level, row) for level, _, row, _ in take_reads(server)} == {(1, 1)}

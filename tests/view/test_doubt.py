@@ -137,7 +137,7 @@ def test_the_explorer_of_a_region_shows_dots(pixels):
     uncertain = make_mask(20, cells, cells)
     plain = layers.layer(make_map(50.0, uncertain), limits=LIMITS)
     remarks = Remarks(plain.valid, ~plain.valid, ~plain.valid)
-    shown = mosaic_map.MarkedLayer(**vars(plain), remarks=remarks, pixels=pixels, hatched=True)
+    shown = mosaic_map.MarkedLayer(**vars(plain), remarks=remarks, pixels=pixels)
     assert_is_coloured_and_dotted(cut(decode(shown.png()), 20, cells, cells), 50.0)
 
 

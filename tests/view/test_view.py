@@ -605,7 +605,7 @@ def test_stakes_scatter_without_errors_or_differences() -> None:
     (ax,) = figure.axes
     assert "error not known (3)" in texts(figure)
     assert "Stakes" in texts(figure)
-    assert ax.get_xlabel() == "Measured speed (m/yr)"
+    assert ax.get_xlabel() == "Speed at the stakes (m/yr)"
     with pytest.raises(ParameterError, match="at least one difference"):
         view.stakes_scatter(table[3:])
 

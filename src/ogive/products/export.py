@@ -66,7 +66,7 @@ def _carry_attributes(dataset: xr.Dataset, when: int | None = None) -> dict[str,
     cells = not_asked.find_cells(dataset)
     share = 0.0 if cells is None else float(cells.mean().values)
     if share:
-        attrs["not_asked"] = f"{100 * share:.0f} % of the grid is empty: {not_asked.LABEL}"
+        attrs["not_asked"] = f"{100 * share:.0f} % of the grid is empty: {not_asked.LABEL} (see all_cells)"
     return attrs
 
 

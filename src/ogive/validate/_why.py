@@ -413,7 +413,7 @@ def _explain_missing_window(window: xr.Dataset, cell: xr.Dataset) -> str:
     """Say why one window of a cell has no velocity."""
     bits = int(window["flag"])
     if flags.has(np.uint16(bits), flags.NOT_ASKED):
-        return not_asked.LABEL
+        return f"{not_asked.LABEL} (see all_cells)"
     if bits & flags.NOT_COMPUTED:
         return "the block was never computed, finish the write"
     if flags.has(np.uint16(bits), flags.BEYOND_FRONT):

@@ -46,7 +46,7 @@ def ground_hold_out(
     """Check errors on stable ground that the correction has not seen. The only check for a single pair.
 
     `correct.stable_ground` gets the western, eastern, northern and southern half of the mask in turn, and the opposite
-    half is scored. Regions are withheld, not cells: a cell shares its errors with its neighbours.
+    half is scored. Whole halves are withheld, not cells: a cell shares its errors with its neighbours.
 
     It cannot see what only ice has: deformation, melt, a smoothed margin. Ground that was found in these matches
     (`correct.find_stable_ground`) was chosen for standing still, and flatters them.

@@ -18,7 +18,7 @@ from odc.geo.geobox import GeoBox
 from PIL import Image
 
 from . import style
-from ._mosaic import Remarks, paint_marks, to_bytes
+from ._mosaic import to_bytes
 
 DOT, RIM = "#111111", "#ffffff"
 """The colours of a dot and of its rim."""
@@ -120,16 +120,10 @@ def explain_dots(
     return entry
 
 
-def encode_picture(
-    colours: NDArray[np.uint8], doubtful: NDArray[np.bool_] | None, seasonal: NDArray[np.bool_] | None = None
-) -> bytes:
-    """Return the colours of cells (y, x, 3 or 4) as a PNG, which is enlarged if it needs dots or hatching."""
-    if any(mask is not None and mask.any() for mask in (doubtful, seasonal)):
-        pixels = choose_pixels(colours.shape[:2])
-        colours = paint_dots(colours, doubtful, pixels)
-        if seasonal is not None:
-            marks = paint_marks(Remarks(seasonal, seasonal, np.zeros_like(seasonal)), seasonal, pixels)
-            colours[..., :3] = np.where(marks[..., 3:] > 0, marks[..., :3], colours[..., :3])
+def encode_picture(colours: NDArray[np.uint8], doubtful: NDArray[np.bool_] | None) -> bytes:
+    """Return the colours of cells (y, x, 3 or 4) as a PNG, which is enlarged if it needs dots."""
+    if doubtful is not None and doubtful.any():
+        colours = paint_dots(colours, doubtful, choose_pixels(colours.shape[:2]))
     file = BytesIO()
     Image.fromarray(colours).save(file, "PNG", compress_level=1)
     return file.getvalue()

@@ -29,7 +29,7 @@ from . import style
 from ._arrows import arrows_on, draw_arrows
 from ._colours import Colours, choose_colours
 from ._doubt import NOT_SIGNIFICANT, draw_dots, explain_dots
-from ._mosaic import GROUND, Remarks, draw_remarks
+from ._mosaic import GROUND, SEASONAL_MEAN, Remarks, choose_dotted, draw_remarks
 from ._panels import Panels
 from ._setting import Setting, read_outlines
 from ._significance import UNCERTAIN, find_significant, find_uncertain
@@ -116,6 +116,7 @@ def draw_values(
     if remarks:
         remarks = remarks if setting.inside is None else Remarks(*(mask & setting.inside for mask in remarks))
         entries = draw_remarks(ax, geobox, remarks, valid, shares=not setting.for_print)
+        doubts = {**doubts, SEASONAL_MEAN: choose_dotted(remarks.seasonal, valid)}
     return image, entries + draw_doubt(ax, image, {UNCERTAIN: uncertain, **doubts}, valid & ~is_bare, setting)
 
 

@@ -22,13 +22,13 @@ from . import style
 
 PAGE_CELLS = 1000
 """Cells along the longer side of a figure; a saved map is about 1300 pixels wide."""
-SEASONAL, INCOMPLETE = "#222222", "#E6007E"
-"""Colours of the marks; no colour bar has the second."""
+INCOMPLETE = "#E6007E"
+"""The colour of incomplete cells; no colour bar has it."""
+SEASONAL_MEAN = "seasonal mean"
 GROUND = "#8f989f"
 """Ground without ice. On white, the pale colours of slow glaciers would vanish."""
 _HATCH_PIXELS = 8
-"""Distance between the lines of a mark."""
-_SEASONAL_FACE: dict[str, Any] = {"fc": "white", "ec": SEASONAL, "hatch": "////"}
+"""Distance between the lines on incomplete cells."""
 _STRIDE = "thinned_by"
 
 
@@ -87,21 +87,19 @@ def find_remarks(dataset: xr.Dataset, when: int | None) -> Remarks | None:
     return Remarks(*(mask.any(0) for mask in ((flag != flags.NOT_COMPUTED) | incomplete, seasonal, incomplete)))
 
 
-def paint_marks(remarks: Remarks, valid: NDArray[np.bool_], pixels: int) -> NDArray[np.uint8]:
-    """Paint the marks as a picture (y, x, 4) with `pixels` along each cell, transparent elsewhere.
-
-    Seasonal means get rising lines. Incomplete cells get falling ones, or are filled if they have no value.
-    """
-    seasonal, incomplete, gap = (
-        mask.repeat(pixels, 0).repeat(pixels, 1) for mask in (remarks.seasonal, remarks.incomplete, ~valid)
-    )
+def paint_incomplete(remarks: Remarks, valid: NDArray[np.bool_], pixels: int) -> NDArray[np.uint8]:
+    """Hatch incomplete cells, or fill those without a value, in a picture (y, x, 4) with `pixels` along each cell."""
+    incomplete, gap = (mask.repeat(pixels, 0).repeat(pixels, 1) for mask in (remarks.incomplete, ~valid))
     row, column = np.ogrid[: gap.shape[0], : gap.shape[1]]
     picture = np.zeros((*gap.shape, 4), np.uint8)
-    picture[seasonal & ((row + column) % _HATCH_PIXELS == 0)] = to_bytes(SEASONAL)
-    # Dark lines alone would vanish on the fastest ice.
-    picture[seasonal & ((row + column) % _HATCH_PIXELS == 1)] = to_bytes("white", 0.6)
     picture[incomplete & (gap | ((row - column) % _HATCH_PIXELS < 2))] = to_bytes(INCOMPLETE)
     return picture
+
+
+def choose_dotted(seasonal: NDArray[np.bool_], valid: NDArray[np.bool_]) -> NDArray[np.bool_] | None:
+    """Return the seasonal cells if they get dots. If all cells are seasonal, dots would tell none from another."""
+    seasonal = seasonal & valid
+    return seasonal if 0 < seasonal.sum() < valid.sum() else None
 
 
 def to_bytes(colour: str, opacity: float = 1.0) -> NDArray[np.uint8]:
@@ -111,7 +109,7 @@ def to_bytes(colour: str, opacity: float = 1.0) -> NDArray[np.uint8]:
 
 def label_remarks(remarks: Remarks, valid: NDArray[np.bool_]) -> list[str]:
     """Name gaps, seasonal means and incomplete cells, each with its share of the mapped cells."""
-    masks = {"no value": remarks.mapped & ~valid, "seasonal mean": remarks.seasonal, "incomplete": remarks.incomplete}
+    masks = {"no value": remarks.mapped & ~valid, SEASONAL_MEAN: remarks.seasonal, "incomplete": remarks.incomplete}
     shares = {text: 100 * mask.sum() / max(1, remarks.mapped.sum()) for text, mask in masks.items()}
     return [f"{text} ({'< 0.1' if 0 < share < 0.1 else f'{share:.1f}'} %)" for text, share in shares.items()]
 
@@ -119,14 +117,15 @@ def label_remarks(remarks: Remarks, valid: NDArray[np.bool_]) -> list[str]:
 def draw_remarks(
     ax: Axes, geobox: GeoBox, remarks: Remarks, valid: NDArray[np.bool_], *, shares: bool = True
 ) -> list[Patch]:
-    """Draw gaps in the ice and the marks on a map; return their entries in the legend."""
+    """Draw gaps in the ice and incomplete cells; return their entries in the legend, and one if all is seasonal."""
     gaps = np.where((remarks.mapped & ~valid)[..., None], to_bytes(style.INVALID), np.uint8(0))
     ax.set_facecolor(GROUND)
     _lay_over(ax, geobox, gaps)
-    _lay_over(ax, geobox, _paint_for_page(remarks, valid))
-    faces: list[dict[str, Any]] = [{"fc": style.INVALID}, _SEASONAL_FACE, {"fc": INCOMPLETE}]
+    _lay_over(ax, geobox, paint_incomplete(remarks, valid, max(1, PAGE_CELLS // max(valid.shape))))
+    faces: list[dict[str, Any]] = [{"fc": style.INVALID}, {"fc": "none"}, {"fc": INCOMPLETE}]
     labels = [label if shares else label.partition(" (")[0] for label in label_remarks(remarks, valid)]
-    present = (remarks.mapped & ~valid, remarks.seasonal, remarks.incomplete)
+    is_undotted = choose_dotted(remarks.seasonal, valid) is None
+    present = (remarks.mapped & ~valid, remarks.seasonal & is_undotted, remarks.incomplete)
     entries = zip(labels, faces, present, strict=True)
     return [Patch(lw=0, label=label, **face) for label, face, mask in entries if mask.any()]
 
@@ -137,17 +136,12 @@ def find_seasonal(mean: xr.Dataset) -> NDArray[np.bool_] | None:
         return None
     has_value = mean["vx"].notnull()
     valid = (has_value.any("time") if "time" in has_value.dims else has_value).values
-    seasonal = valid & (np.nan_to_num(mean["quality"].values).astype(np.uint8) & Quality.SEASONAL != 0)
-    return seasonal if 0 < seasonal.sum() < valid.sum() else None
+    return choose_dotted(np.nan_to_num(mean["quality"].values).astype(np.uint8) & Quality.SEASONAL != 0, valid)
 
 
 def label_seasonal(mean: xr.Dataset) -> str:
     """Return the legend's words for the cells of `find_seasonal`."""
-    return "part of the period only" if mean.attrs.get(ESTIMATOR) == MEAN_OF_WINDOWS else "seasonal mean"
-
-
-def _paint_for_page(remarks: Remarks, valid: NDArray[np.bool_]) -> NDArray[np.uint8]:
-    return paint_marks(remarks, valid, max(1, PAGE_CELLS // max(valid.shape)))
+    return "part of the period only" if mean.attrs.get(ESTIMATOR) == MEAN_OF_WINDOWS else SEASONAL_MEAN
 
 
 def _lay_over(ax: Axes, geobox: GeoBox, picture: NDArray[np.uint8]) -> None:

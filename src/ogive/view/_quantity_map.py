@@ -70,7 +70,7 @@ def draw_quantity(
     inside = None if around["clip"] is None else clip_mask(around["clip"], dataset)
     if inside is not None:
         # Cut first, so that one glacier of a large map keeps all its cells.
-        rows, columns = Setting(grid.geobox_of(dataset), inside).window
+        rows, columns = Setting(grid.geobox_of(dataset), inside=inside).window
         dataset = dataset.assign(inside=(("y", "x"), inside)).isel(y=rows, x=columns)
     dataset = select_date(dataset, quantity.variable, when)
     is_bare = marks is not None and marks.alone
@@ -129,7 +129,7 @@ def _find_data(cells: Cells) -> dict[str, slice] | None:
     is_surveyed = binary_propagation(np.isfinite(cells.values), mask=is_surveyed)
     if not is_surveyed.any():
         return None
-    window = Setting(cells.geobox, is_surveyed).window
+    window = Setting(cells.geobox, inside=is_surveyed).window
     if is_surveyed[window].size > _MAX_ZOOMED_SHARE * is_surveyed.size:
         return None
     return {

@@ -1,7 +1,7 @@
 """What a user puts around the values of a map: the ice to clip to, outlines, and the image below."""
 
 import math
-from dataclasses import dataclass, replace
+from dataclasses import KW_ONLY, dataclass
 from numbers import Real
 from typing import Any
 
@@ -37,6 +37,7 @@ class Setting:
     """The surroundings of a map on the grid `geobox`."""
 
     geobox: GeoBox
+    _: KW_ONLY
     inside: NDArray[np.bool_] | None = None
     """Cells that are shown; None: all."""
     outlines: Any = None
@@ -140,24 +141,32 @@ def read_setting(
     inside = None if clip is None else clip_mask(clip, dataset)
     if isinstance(background, np.ndarray) and background.shape == geobox.shape.yx:
         background = xr.DataArray(background, grid.georeference(geobox), ("y", "x"))
-    frame = Setting(geobox, inside).frame
+    frame = Setting(geobox, inside=inside).frame
     pixel = provenance.pixel_size(dataset)
     if background is None:
         image = None if opened is None else read_scene(opened)
     else:
         image = None if background is False else read_background(background, frame, pixel=pixel)
-    opacity = None if opacity is None else float(opacity)
     shapes = as_shapes(outlines, dataset)
     is_other = not_asked.read_cells(dataset)
     share = float(is_other.mean(where=True if inside is None else inside))
     is_hidden = inside is None and 0 < share < 1 and not of_flags
-    if is_hidden:
-        inside = ~is_other
-    ice = _find_ice(dataset, shapes, geobox)
-    for_print = is_for_print(path, width_mm, ax)
-    rock = dataset[STILL_GROUND].values == 1 if STILL_GROUND in dataset else None
-    setting = Setting(geobox, inside, shapes, image, opacity, for_print, ice, share, is_hidden, ax, cmap, colorbar)
-    return replace(setting, rock=rock, shows_scene=background is None and image is not None)
+    return Setting(
+        geobox,
+        inside=~is_other if is_hidden else inside,
+        outlines=shapes,
+        background=image,
+        opacity=None if opacity is None else float(opacity),
+        for_print=is_for_print(path, width_mm, ax),
+        ice=_find_ice(dataset, shapes, geobox),
+        not_asked_share=share,
+        hides_not_asked=is_hidden,
+        ax=ax,
+        cmap=cmap,
+        colorbar=colorbar,
+        rock=dataset[STILL_GROUND].values == 1 if STILL_GROUND in dataset else None,
+        shows_scene=background is None and image is not None,
+    )
 
 
 def _find_ice(dataset: xr.Dataset, outlines: Any, geobox: GeoBox) -> NDArray[np.bool_] | None:

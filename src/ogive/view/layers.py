@@ -29,7 +29,7 @@ from . import maps, style
 from ._areas import change_limit, change_maps, change_title
 from ._climatology import CLIMATOLOGY, select_climatology
 from ._doubt import DOT, encode_picture
-from ._mosaic import SEASONAL, find_remarks, find_seasonal, fit_to_page
+from ._mosaic import SEASONAL_MEAN, find_remarks, find_seasonal, fit_to_page
 from ._quantities import QUANTITIES, SHOWN, find_quantity
 from ._quantity_map import draw_quantity
 from ._setting import read_setting
@@ -75,7 +75,7 @@ class Layer:
     errors : array (y, x), optional
         The errors of a speed, 1 sigma: they decide on arrows and on dots.
     seasonal : bool array (y, x), optional
-        The cells of a mean map that only one season saw; they are hatched.
+        The cells of a mean map that only one season saw; they are dotted.
     ice : bool array (y, x), optional
         The cells that the legend counts. Default: all.
     """
@@ -97,6 +97,13 @@ class Layer:
     def faded(self) -> NDArray[np.bool_] | None:
         """The cells in doubt, which are dotted; for a speed, they depend on the limits of the colours."""
         return find_uncertain(self.values, self.errors, self.norm) if self.veiled is None else self.veiled
+
+    @property
+    def dotted(self) -> NDArray[np.bool_] | None:
+        """The cells that get dots: those in doubt, and the seasonal ones."""
+        if self.faded is None or self.seasonal is None:
+            return self.seasonal if self.faded is None else self.faded
+        return self.faded | self.seasonal
 
     @property
     def valid(self) -> NDArray[np.bool_]:
@@ -124,8 +131,8 @@ class Layer:
 
         A flag layer has `reasons` instead.
         """
-        seasonal = [] if self.seasonal is None else [(SEASONAL, "hatched: seasonal mean", self._count(self.seasonal))]
-        return [(style.INVALID, *self.count_missing()), *seasonal, *self.noise()]
+        seasonal = [] if self.seasonal is None else [(DOT, SEASONAL_MEAN, self._count(self.seasonal))]
+        return [(style.INVALID, *self.count_missing()), *self.noise(), *seasonal]
 
     def count_missing(self) -> tuple[str, float]:
         """Return the legend's words for all cells without a value, and their share."""
@@ -152,7 +159,7 @@ class Layer:
 
     def png(self) -> bytes:
         """Return the picture as a PNG: one pixel for each cell, or a square of them if some cells are dotted."""
-        return encode_picture(self.rgb(), self.faded, self.seasonal)
+        return encode_picture(self.rgb(), self.dotted)
 
 
 def layer(

@@ -166,8 +166,7 @@ def speed_map(
     not `maybe_stuck`. All other cells are dotted. In a large map, neighbouring cells share a dot, which grows with
     their number. Data without errors get no dots, and arrows wherever the motion exceeds the scatter of the map.
 
-    If all cells are of one season, the report says so instead of dotting them. The explorer and the mosaics of regions
-    hatch seasonal cells.
+    If all cells are of one season, the report says so instead of dotting them; for a mosaic, the legend does.
 
     Examples
     --------

@@ -45,7 +45,7 @@ def stakes_scatter(
     ax: Any = None,
     units: str = "m/yr",
 ) -> Figure:
-    """Plot modelled against measured speed with 95 % error bars, and whether the errors are honest.
+    """Plot the speed from images against that of stakes with 95 % error bars, and whether the errors are honest.
 
     The second panel, drawn where errors are known, compares the differences in units of their sigma with the normal
     distribution: a wider histogram means errors too small, a narrower one errors too large, a shifted one a bias.
@@ -149,7 +149,7 @@ def _draw_scatter(ax: Axes, shown: pd.DataFrame, z: NDArray[np.float64], unit: S
     ax.set_xlim(low, high)
     ax.set_ylim(low, high)
     ax.set_aspect("equal")
-    style.graph_axes(ax, f"Measured speed ({unit.name})", f"Modelled speed ({unit.name})")
+    style.graph_axes(ax, f"Speed at the stakes ({unit.name})", f"Speed from images ({unit.name})")
     ax.set_axisbelow(True)
     ax.legend(loc="lower right", fontsize=8, framealpha=0.9, edgecolor="0.8")
 
@@ -195,7 +195,7 @@ def stakes_series(
         The series that the table was made with.
     table : pd.DataFrame
         The result of `ogive.validate.stakes`. Each measurement is a bar over its interval with a 95 % box, if its error
-        is known; the modelled speed of the same interval is the coloured bar, with its 95 % box.
+        is known; the speed from images in the same interval is the coloured bar, with its 95 % box.
     names : sequence of str, optional
         Which stakes, in this order; default all that lie on the grid.
     width_mm, path, ax, units
@@ -226,7 +226,7 @@ def stakes_series(
         cell = cell.assign({key: cell[key] * unit.factor for key in ("vx", "vy", "v_error") if key in cell})
         _draw_series(ax, cell)
         ends = [
-            *_draw_bars(ax, stake, "modelled", style.LINES[1], 3.2, "modelled over the same interval, 95 % box"),
+            *_draw_bars(ax, stake, "modelled", style.LINES[1], 3.2, "from images, over the same interval, 95 % box"),
             *_draw_bars(ax, stake, "measured", _STAKE, 1.3, "measured, 95 % box"),
         ]
         _frame(ax, cell, ends)

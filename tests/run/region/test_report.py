@@ -58,7 +58,7 @@ def test_report_and_explorer_dot_still_ice_that_may_be_stuck(tmp_path, monkeypat
     figure = draw_speed(read_map(store, 2021, glaciers.geometry), "", "")
     np.testing.assert_array_equal(read_dotted(figure), stuck)
     cells = og.open_store(tmp_path / MOSAIC).compute()
-    layer = make_layer(cells, "speed", 0, LogNorm(1, 10), pixels=4, hatched=True)
+    layer = make_layer(cells, "speed", 0, LogNorm(1, 10), pixels=4)
     np.testing.assert_array_equal(layer.faded, stuck)
 
 

@@ -25,7 +25,7 @@ log = logging.getLogger("ogive")
 LAYER = "not_asked"
 CELLS = "cells that were not asked for"
 FIX = advise("set {all_cells} in a new run")
-LABEL = "not asked for (see all_cells)"
+LABEL = "not matched, being outside the chosen glacier"
 """The short form, for legends and tags."""
 MAX_SHARE = 0.5
 """A place with a larger share of such cells has no value: its others are the rim of a neighbour, or rock."""

@@ -149,7 +149,7 @@ class GridMap:
         if self.backdrop is None:
             return data_url(layer.png())
         colours = np.dstack([layer.rgb(), 255 * layer.valid]).astype(np.uint8)
-        return data_url(encode_picture(colours, layer.faded, layer.seasonal))
+        return data_url(encode_picture(colours, layer.dotted))
 
     def _explain(self, layer: Layer) -> str:
         words, share = layer.count_missing()
@@ -157,9 +157,8 @@ class GridMap:
             gaps = "uncoloured: no value; dotted: not significant"
         else:
             gaps = f"uncoloured: {words} ({100 * share:.1f} %)"
-            if layer.seasonal is not None:
-                gaps += "; hatched: seasonal mean"
-        gaps += "".join(f"; dotted: {text}" for _, text, _ in layer.noise())
+            if doubts := [text for colour, text, _ in layer.gaps() if colour == DOT]:
+                gaps += f"; dotted: {', or '.join(doubts)}"
         return legend(layer, "" if self.backdrop is None else gaps)
 
     def show(self, layer: Layer, title: str, *, arrows: bool = True, keep_view: bool = False) -> None:

@@ -1,4 +1,4 @@
-"""A window of a mosaic on the map: slate without ice, light grey in gaps, hatched or dotted where in doubt."""
+"""A window of a mosaic on the map: slate without ice, light grey in gaps, dotted where in doubt."""
 
 import html
 import io
@@ -14,8 +14,17 @@ from PIL import Image
 from ...core import grid
 from ...core._affine import apply_affine
 from ...view import style
-from ...view._doubt import paint_dots
-from ...view._mosaic import GROUND, INCOMPLETE, SEASONAL, Remarks, find_remarks, label_remarks, paint_marks, to_bytes
+from ...view._doubt import DOT, paint_dots
+from ...view._mosaic import (
+    GROUND,
+    INCOMPLETE,
+    Remarks,
+    choose_dotted,
+    find_remarks,
+    label_remarks,
+    paint_incomplete,
+    to_bytes,
+)
 from ...view._significance import widen_stuck_errors
 from ...view.layers import LAYERS, Layer
 from .._widgets.areas import data_url
@@ -23,7 +32,6 @@ from .._widgets.grid_map import LARGEST, GridMap, legend, north, swatch
 
 NEEDED = {"speed": ("vx", "vy", "v_error"), "error": ("v_error",), "count": ("count",)}
 """The variables that are read for each layer, beside `flag` and `quality`."""
-_HATCH = f"repeating-linear-gradient(135deg, {SEASONAL} 0 1px, white 1px 5px)"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -32,7 +40,6 @@ class MarkedLayer(Layer):
 
     remarks: Remarks
     pixels: int
-    hatched: bool
 
     def text_at(self, x: float, y: float) -> str:
         """Return the value at a place with its remarks; "" outside the window."""
@@ -51,9 +58,8 @@ class MarkedLayer(Layer):
     def png(self) -> bytes:
         """Return the picture with its marks."""
         colours = np.where(self.remarks.mapped[..., None], self.rgb(), to_bytes(GROUND)[:3])
-        picture = Image.fromarray(paint_dots(colours, self.faded, self.pixels)).convert("RGBA")
-        remarks = self.remarks._replace(seasonal=self.remarks.seasonal & self.hatched)
-        picture.alpha_composite(Image.fromarray(paint_marks(remarks, self.valid, self.pixels)))
+        picture = Image.fromarray(paint_dots(colours, self.dotted, self.pixels)).convert("RGBA")
+        picture.alpha_composite(Image.fromarray(paint_incomplete(self.remarks, self.valid, self.pixels)))
         out = io.BytesIO()
         picture.convert("RGB").save(out, "PNG", compress_level=1)
         return out.getvalue()
@@ -65,7 +71,7 @@ def values_of(cells: xr.Dataset, name: str) -> Any:
     return np.where(values > 0, values, np.nan) if name == "count" else values
 
 
-def make_layer(cells: xr.Dataset, name: str, when: int, norm: Any, *, pixels: int, hatched: bool) -> MarkedLayer:
+def make_layer(cells: xr.Dataset, name: str, when: int, norm: Any, *, pixels: int) -> MarkedLayer:
     """Make the layer of one year of a window."""
     _, colours, label = LAYERS[name]
     label = "Pairs of acquisitions" if name == "count" else label
@@ -86,9 +92,9 @@ def make_layer(cells: xr.Dataset, name: str, when: int, norm: Any, *, pixels: in
         norm,
         vectors,
         errors=errors,
+        seasonal=choose_dotted(remarks.seasonal, np.isfinite(values)),
         remarks=remarks,
         pixels=pixels,
-        hatched=hatched,
     )
 
 
@@ -116,7 +122,8 @@ class PyramidMap(GridMap):
             self.sharpen(part)
         shown = top if part is None else part
         self.title.value = f"<b>{html.escape(title)}</b> &emsp; {north(shown.geobox)}"
-        entries = [*zip((style.INVALID, _HATCH, INCOMPLETE), label_remarks(shown.remarks, shown.valid), strict=True)]
+        faces = (style.INVALID, "none" if shown.seasonal is None else DOT, INCOMPLETE)
+        entries = [*zip(faces, label_remarks(shown.remarks, shown.valid), strict=True)]
         entries += [(face, text) for face, text, _ in shown.noise()]
         keys = [f'<span style="white-space:nowrap">{swatch(face)} {html.escape(text)}</span>' for face, text in entries]
         self.legend.value = legend(shown, " &emsp; ".join(keys))

@@ -45,7 +45,7 @@ _TOP_PIXELS = 4
 _GLACIER_SHARE = 0.85
 """The share of the map's width or height that a glacier fills after zooming to it."""
 _MIN_VIEW_CELLS = 20
-_BOOKMARKED = ("year", "layer", "scale", "low", "high", "arrows", "hatch")
+_BOOKMARKED = ("year", "layer", "scale", "low", "high", "arrows")
 
 _GAPS = {
     flags.OUTSIDE: "no scene covers it",
@@ -104,7 +104,7 @@ class Mosaic:
         self.map = PyramidMap(self.click, self.redraw)
         self._make_widgets()
         top = self._read(self._top, "speed")
-        layer = make_layer(top, "speed", self._when, self._norm(top, "speed"), pixels=_TOP_PIXELS, hatched=True)
+        layer = make_layer(top, "speed", self._when, self._norm(top, "speed"), pixels=_TOP_PIXELS)
         self.map.start(layer, self._cell_size)
         self.map.show_window(layer, None, self._title(top), arrows=False)
         self._restore()
@@ -131,10 +131,7 @@ class Mosaic:
             )
             for word, wide in (("from", "106px"), ("to", "90px"))
         )
-        self.arrows, self.hatch = (
-            ipywidgets.Checkbox(True, description=text, indent=False, layout={"width": wide})
-            for text, wide in (("arrows", "80px"), ("hatch seasonal", "160px"))
-        )
+        self.arrows = ipywidgets.Checkbox(True, description="arrows", indent=False, layout={"width": "80px"})
         self.glacier = ipywidgets.Text(
             description="Glacier",
             placeholder="type an id and press enter",
@@ -147,7 +144,7 @@ class Mosaic:
             "ogive-mosaic-rows"
         )
         self.picture = Picture("mosaic-picture", "260px", "Speed of the clicked cell by year")
-        left = [line(self.year, self.layer, self.arrows), line(self.scale, self.low, self.high, self.hatch)]
+        left = [line(self.year, self.layer, self.arrows), line(self.scale, self.low, self.high)]
         right = [line(self.glacier, self.whole), self.words, self.picture.widget, self.rows]
         self.widget = ipywidgets.VBox([self.notice.widget, columns([*left, self.map.widget], right, (620, 340))])
         self.widget.add_class("ogive-look")
@@ -240,11 +237,10 @@ class Mosaic:
         if turn != self._turn:
             return
         norm = self._norm(cells, name)
-        hatched = self.hatch.value
         # Marks are drawn in pixels of the screen.
         pixels = max(1, round(self._cell_size * 2**window.level / pixel_size))
-        part = make_layer(cells, name, when, norm, pixels=pixels, hatched=hatched) if is_seen else None
-        whole = make_layer(top, name, when, norm, pixels=_TOP_PIXELS, hatched=hatched)
+        part = make_layer(cells, name, when, norm, pixels=pixels) if is_seen else None
+        whole = make_layer(top, name, when, norm, pixels=_TOP_PIXELS)
         # Coarse cells mix glaciers that flow in different directions.
         self.map.show_window(whole, part, self._title(cells), arrows=self.arrows.value and window.level <= 1)
         self.window, self.scale.disabled = window, name != "speed"
