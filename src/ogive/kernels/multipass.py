@@ -63,10 +63,10 @@ class Multipass(KernelBase):
         run on the CPU. "cupy" has never run on a GPU.
     shortcuts : bool
         Let chips share their sums, count masked pixels as 0, and search only near the wanted cells. Without these
-        shortcuts, matching is slower and no more accurate; runs that were begun before version 0.2 go on in that way.
+        shortcuts, matching is slower and no more accurate.
     half_chips : bool
         Search half of the smallest chip where the flow shears strongly, as on the trunk of a fast outlet. That needs
-        the `shortcuts`, and a chip of 32 px or more. Runs that were begun without them go on in that way.
+        the `shortcuts`, and a chip of 32 px or more.
 
     Raises
     ------

@@ -49,7 +49,7 @@ FLAGS = {
     NO_FLOW: ("no_clear_flow", "the speed is within its error, so the sign means nothing"),
     ERROR_ASSUMED: ("thickness_error_assumed", "the error of the thickness is assumed"),
     RATE_EXTRAPOLATED: ("rate_extrapolated", "dh/dt is applied where or when it was not measured"),
-    UNCORRECTED: ("uncorrected", "the pairs are not corrected on stable ground, so the error is too small"),
+    UNCORRECTED: ("uncorrected", "no stable ground corrected the pairs, so their offsets are only estimated"),
     NOT_ASKED: ("not_asked_for", f"the gate crosses {not_asked.CELLS} ({not_asked.FIX})"),
     NOT_COMPUTED: ("not_computed", "not computed"),
 }
