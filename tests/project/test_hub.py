@@ -26,7 +26,7 @@ from support import hub as hubs
 from support.chaos.machine import mounts
 from support.gateway import running_in
 from support.hub_user import HubUser
-from support.mirror import mirror
+from support.mirror import EVEREST, mirror, read_everest
 from support.notebooks import check_scaling_out, check_whole_range, said
 
 WAIT = 240.0
@@ -43,7 +43,7 @@ def proxy() -> Path:
 @pytest.fixture(scope="module")
 def hub(proxy: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[hubs.Hub]:
     """One hub for all tests of this file; with its end, all that it started has ended by itself."""
-    with mirror(tmp_path_factory.mktemp("mirror")), hubs.local_hub(timeout=WAIT) as hub:
+    with mirror(tmp_path_factory.mktemp("mirror"), read_everest()), hubs.local_hub(timeout=WAIT) as hub:
         yield hub
         folder = hub.folder
         assert running_in(folder)
@@ -160,6 +160,7 @@ def test_a_day_in_the_browser(hub: hubs.Hub, user: HubUser) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.real(EVEREST)
 def test_from_outlines_to_the_map_of_a_range(hub: hubs.Hub, user: HubUser) -> None:
     """On a Gateway cluster, which ends with the cell that started it."""
     before = set(running_in(hub.folder))

@@ -28,7 +28,7 @@ from PIL import Image
 
 import ogive as og
 from support import ROOT
-from support.mirror import ALPS_6, make_inventory, mirror
+from support.mirror import ALPS_6, EVEREST, make_inventory, mirror, read_everest
 from support.notebooks import check_scaling_out, check_whole_range, drop_progress
 from support.rhone import NEEDS_DATA, run_study
 from support.sample import shared_sample
@@ -68,7 +68,7 @@ def test_kept_with_pictures_and_nothing_of_the_machine(name: str) -> None:
         shown["text/html"], count = re.subn(r"data:image/png;base64,[^\"]+", "", shown["text/html"])
         pictures += [shown] * count
     assert kept == [] if name == REAL else pictures
-    assert not re.search(r"/(tmp|home|dev|Users)/|Traceback|Still at work|jupyter.widget", json.dumps(kept))
+    assert not re.search(r"/(tmp|home|dev|Users)/|Traceback|Still at work|jupyter.widget|u001b", json.dumps(kept))
     assert PATHS[name].stat().st_size < 500_000
 
 
@@ -205,9 +205,18 @@ def save(name: str, executed: Any) -> None:
         kept = drop_progress(run.outputs)
         shown = (output for output in kept if output.get("name") == "stdout" or any(output.get("data", {}).values()))
         cell.outputs = [output for output in shown if not any("widget" in kind for kind in output.get("data", {}))]
+        drop_bars(cell)
         for data in (output["data"] for output in cell.outputs if "image/png" in output.get("data", {})):
             data["image/png"] = reduce_colours(data["image/png"])
     nbformat.write(notebook, PATHS[name])
+
+
+def drop_bars(cell: Any) -> None:
+    """Remove the bars of downloads, which a web view shows as control codes."""
+    for output in cell.outputs:
+        if "text" in output:
+            output["text"] = "".join(line for line in output["text"].splitlines(True) if "\x1b[" not in line)
+    cell.outputs = [output for output in cell.outputs if output.get("text", "no stream").strip()]
 
 
 def reduce_colours(png: str) -> str:
@@ -222,7 +231,7 @@ def reduce_colours(png: str) -> str:
 def downloads(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, str]]:
     """The environment in which downloads come from a local mirror; its Aletsch Glacier has the sample's outline."""
     alps = make_inventory({"RGI60-11.01450": None}, gpd.read_file(shared_sample().outlines).to_crs(4326).geometry)
-    with mirror(tmp_path_factory.mktemp("mirror"), {ALPS_6: alps}):
+    with mirror(tmp_path_factory.mktemp("mirror"), {ALPS_6: alps} | read_everest()):
         yield dict(os.environ)
 
 
@@ -343,6 +352,7 @@ def test_scaling_out_needs_no_gateway(executed: Callable[[str], Any]) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.real(EVEREST)
 def test_the_whole_range_needs_no_gateway(executed: Callable[[str], Any]) -> None:
     """On a hub it runs in `test_hub.py`."""
     check_whole_range(executed("whole_range"), "local")

@@ -27,6 +27,14 @@ _COLUMBIA = DATA / "timeseries/itslive_v2_point_columbia_61.1804_-146.9751.csv"
 TUTORIAL = {file.name: file for file in sorted(DATA.glob("imagery/yahtse_landsat8_2016/LC8*"))}
 TUTORIAL |= {"columbia.csv": _COLUMBIA} if _COLUMBIA.exists() else {}
 """The files of the tutorial by their names on a mirror; none without the folder OGIVE_DATA."""
+EVEREST = "outlines/rgi60_15_everest"
+"""The folder of OGIVE_DATA with the real outlines that stand in for their region of the RGI."""
+
+
+def read_everest() -> dict[str, gpd.GeoDataFrame]:
+    """Return the inventory of the notebook on a range, by its name on a mirror; none without its data."""
+    file = DATA / EVEREST / "15_rgi60_glacier_outlines.gpkg"
+    return {"15_rgi60_SouthAsiaEast.zip": gpd.read_file(file)} if file.exists() else {}
 
 
 @contextmanager

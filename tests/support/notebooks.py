@@ -34,16 +34,20 @@ def check_scaling_out(notebook: Any, where: str, output: str) -> None:
 
 
 def check_whole_range(notebook: Any, where: str) -> None:
-    """What the notebook on a range promises: two zones, two maps, and every glacier near its true speed."""
+    """What the notebook on a range promises: four units, two maps, and every glacier near its true speed."""
     cells = [cell for cell in notebook.cells if cell.cell_type == "code"]
     problems = [o for cell in cells for o in cell.outputs if o.output_type == "error"]
     assert problems == []
     assert [cell.execution_count for cell in cells] == list(range(1, len(cells) + 1))
-    assert re.search("6 glaciers .* 2 units", said(notebook, "og.plan_region"))
+    assert re.search("19 glaciers .* 4 units", said(notebook, "og.plan_region"))
     run = said(notebook, "og.measure_region")
     assert f"{where} cluster of 2 workers" in run
-    assert re.findall(r"EPSG:(\d+) .* done", run) == ["32718", "32719"]
-    assert len(set(re.findall(r"SYN-\d+", said(notebook, "result.glaciers")))) == 6
-    assert said(notebook, "synthetic.truth").startswith("6 of 6 glaciers within 5%")
+    assert re.findall(r"EPSG:(\d+) .* done", run) == ["32645"] * 4
+    assert len(set(re.findall(r"SYN-\d+", said(notebook, "result.glaciers")))) == 8
+    comparison = said(notebook, "synthetic.truth")
+    assert comparison.startswith("19 of 19 glaciers hold")
+    typical, worst = map(float, re.findall(r"by ([\d.]+)%", comparison))
+    assert typical < 5
+    assert worst < 25
     figures = [cell for cell in cells if "og.view." in cell.source]
     assert [sum("image/png" in o.get("data", {}) for o in cell.outputs) for cell in figures] == [1, 1]

@@ -138,7 +138,7 @@ def make_range(
     spec : RangeSpec, optional
         What it contains; default: `RangeSpec()`, which takes about a minute of CPU.
     inventory : geopandas.GeoDataFrame, optional
-        Outlines of the RGI 7, with `termlon` and `termlat`. Those under the tiles replace the glaciers of `spec`.
+        Outlines of the RGI 6 or 7, with their attributes. Those under the tiles replace the glaciers of `spec`.
 
     Returns
     -------

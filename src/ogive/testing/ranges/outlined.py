@@ -107,7 +107,7 @@ def _solve_poisson(conductance: Floats, free: NDArray[np.bool_]) -> Floats:
 
 
 def fill_outlines(spec: RangeSpec, inventory: gpd.GeoDataFrame) -> list[OutlinedFlow]:
-    """Make a glacier of each outline of the RGI 7 that lies wholly under the tiles.
+    """Make a glacier of each outline of the RGI that lies wholly under the tiles.
 
     Raises
     ------
@@ -116,8 +116,18 @@ def fill_outlines(spec: RangeSpec, inventory: gpd.GeoDataFrame) -> list[Outlined
     """
     ground = shapely.union_all([outline_grid(grid, spec.local_crs) for grid in lay_tiles(spec).values()])
     shapes = shapely.force_2d(inventory.to_crs(spec.local_crs).geometry.to_numpy())
-    x, y = get_transformer(4326, spec.local_crs).transform(*inventory[["termlon", "termlat"]].to_numpy().T)
     rates = np.random.default_rng([spec.seed, 0]).uniform(*_SPEED_PER_WIDTH, len(shapes))
     if not (covered := np.flatnonzero(shapely.contains(ground, shapes))).size:
         raise ParameterError("inventory", rule="must have an outline under the tiles", fix="choose another centre")
-    return [OutlinedFlow(shapes[k], (x[k], y[k]), rates[k]) for k in covered]
+    return [OutlinedFlow(shapes[k], _find_terminus(spec, shapes[k], inventory.iloc[k]), rates[k]) for k in covered]
+
+
+def _find_terminus(spec: RangeSpec, outline: Any, attributes: Any) -> tuple[float, float]:
+    """Return the terminus that the RGI 7 states; in the RGI 6, the farthest point in the direction of the aspect."""
+    if "termlon" in attributes:
+        x, y = get_transformer(4326, spec.local_crs).transform(attributes["termlon"], attributes["termlat"])
+    else:
+        aspect = np.radians(attributes["Aspect"])
+        points = shapely.get_coordinates(outline)
+        x, y = points[np.argmax(points @ [np.sin(aspect), np.cos(aspect)])]
+    return x, y
