@@ -1,6 +1,6 @@
 """The explorer as its users meet it: in a browser, as a command and in JupyterLab, by mouse and by keyboard.
 
-OGIVE_PICTURES=FOLDER saves a screenshot of every step in both window sizes; the documentation shows the large ones.
+OGIVE_PICTURES=FOLDER saves a screenshot of every step in both window sizes.
 """
 
 import os
@@ -9,7 +9,6 @@ import shutil
 import signal
 import time
 from collections.abc import Callable
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -45,8 +44,8 @@ SPEC = WorldSpec(
     wedge=False,
 )
 LARGE, SMALL = {"width": 1440, "height": 900}, {"width": 1024, "height": 700}
-SETTINGS = {"chip": "24", "step": "4" if os.environ.get("OGIVE_PICTURES") else "8"}
-"""Of the matching, as typed; the rest is left as it is. Only the screenshots need fine cells."""
+SETTINGS = {"chip": "24", "step": "8"}
+"""Of the matching, as typed; the rest is left as it is."""
 pytestmark = pytest.mark.slow
 
 
@@ -307,10 +306,6 @@ def fills_its_pane(seen: Watched, picture: str) -> None:
 
 @pytest.mark.long
 def test_a_finished_run_on_a_laptop(world: World, tmp_path: Path) -> None:
-    """Where screenshots are saved, the run has two summers."""
-    if os.environ.get("OGIVE_PICTURES"):
-        longer = {"n_sentinel2": 30, "start": "2021-05-01", "end": "2022-10-30", "snow": False}
-        world = make_world(tmp_path / "archive", replace(SPEC, size_km=(3.6, 5.0), speed=160.0, **longer), seed=3)
     options = {"source": world.items_file, "outlines": str(world.outlines), "progress": False}
     og.measure("RGI60-00.00001", output=tmp_path / "result", **options)
     with (
@@ -321,9 +316,6 @@ def test_a_finished_run_on_a_laptop(world: World, tmp_path: Path) -> None:
         fills_its_pane(seen, ".ogive-look-picture")
         says(seen, ".ogive-look-words", r"here \((7\.99|8\.0\d)\d\d° E, 46\.\d{4}° N\)")
         assert seen.cut_off() == []
-        if folder := os.environ.get("OGIVE_PICTURES"):
-            page.wait_for_timeout(1000)
-            page.screenshot(path=Path(folder) / "explore-look.png")
         page.get_by_role("tab", name="4 Parameters").click()
         drawn(seen, ".ogive-trial-map .leaflet-image-layer")
         page.get_by_role("tab", name="2 Scenes").click()
