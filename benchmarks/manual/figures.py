@@ -46,6 +46,7 @@ _PAIRS = (_YAHTSE, _BERLIN, _MORENO, "imagery/ice_stream_d", "outlines/st_elias_
 _ALPS = tuple(f"imagery/swiss_s2_{name}" for name in ("oberaletsch", "fiescher_be", "obers_ischmeer"))
 _STAKES = ("imagery/swiss_s2_rhone", "truth/glamos_stakes")
 _OUTLETS = ("outlets/jakobshavn_2009", "outlets/jakobshavn_2011", "timeseries")
+_KINDS = (*_STAKES, *_OUTLETS, *SETS.values())
 _TEXTURES = (_BERLIN, _MORENO, "imagery/everest_landsat7_20001030")
 PARTS = {
     "speed": Part(parts.measure_speed, ("speed", "readme-speed", "stamp"), _PAIRS, needs_autorift=True),
@@ -57,7 +58,7 @@ PARTS = {
     "years": Part(parts.measure_years, ("years",), (*_STAKES, *_ALPS)),
     "outlets": Part(parts.measure_outlets, ("outlets",), _OUTLETS, needs_autorift=True),
     "winter": Part(parts.measure_winter, ("winter",), tuple(SETS.values())),
-    "kinds": Part(measure_kinds, ("readme-kinds",), (*_STAKES, *_OUTLETS, *SETS.values()), needs_autorift=True),
+    "kinds": Part(measure_kinds, ("readme-kinds", "expect"), _KINDS, needs_autorift=True),
     "gnss": Part(parts.measure_gnss, ("gnss",), ("truth/kaskawulsh_gnss",)),
     "sharpness": Part(parts.measure_sharpness, ("sharpness", "found"), (TIBET,)),
     "ticoi": Part(parts.measure_ticoi, ("ticoi",), ("timeseries", ALASKA)),

@@ -1,4 +1,4 @@
-"""The table of the README: a row for each kind of ice, with the images and years that stand behind it."""
+"""The table of the README, and its short form for the manual: a row for each kind of ice."""
 
 from pathlib import Path
 
@@ -30,7 +30,9 @@ def measure_kinds(folder: Path) -> Texts:
     rows = pd.DataFrame(
         {"Site": site, "Compared with": reference} | _summarise_runs(runs) for (site, reference), runs in kinds.items()
     )
-    return {"readme-kinds": format_table(rows, {name: f"{{{name.partition(' [')[0]}}}" for name in rows}, n_labels=2)}
+    columns = {name: f"{{{name.partition(' [')[0]}}}" for name in rows}
+    short = {name: columns[name] for name in ("Site", "Ice speed [m/yr]", "RMSE [m/yr]", "Inside [%]")}
+    return {"readme-kinds": format_table(rows, columns, n_labels=2), "expect": format_table(rows, short)}
 
 
 def _score_at_stakes(glacier: str, run: Path, year: int | None = None) -> dict[str, float | Path]:

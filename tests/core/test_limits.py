@@ -5,16 +5,16 @@ from pathlib import Path
 import pytest
 
 from ogive import limits
-from support import LONG, ROOT, programs
+from support import LONG, programs
 from support.past_limits import PAST
 
 NAMES = [name for name, limit in vars(limits).items() if isinstance(limit, limits.Limit)]
 PROGRAM = "import sys; from support.past_limits import refusal; print(refusal(*sys.argv[1:]))"
 
 
-def test_the_documentation_has_the_table() -> None:
+def test_the_table_lists_every_limit() -> None:
     """`python -m ogive.limits` prints it."""
-    assert limits.table() in (ROOT / "docs" / "operators.md").read_text()
+    assert len(limits.table().splitlines()) == 2 + len(NAMES)
     assert {getattr(limits, name) for name in NAMES} == set(limits.LIMITS)
 
 

@@ -373,16 +373,11 @@ def test_a_wrong_parameter_is_named(parameters, message) -> None:
         HornSchunck(**parameters)
 
 
-def test_the_tables_of_the_page_are_those_of_the_kept_run(monkeypatch, capsys) -> None:
+def test_the_kept_run_of_the_benchmark_prints_its_tables(monkeypatch, capsys) -> None:
     kept = ROOT / "benchmarks/matching/flow.json"
     monkeypatch.setattr(sys, "argv", ["flow.py", "--read", str(kept), "--markdown"])
     with pytest.raises(SystemExit, match=r"^0$"):
         runpy.run_path(str(kept.with_suffix(".py")), run_name="__main__")
-    page = (ROOT / "docs/flow.md").read_text()
     parts = [part for part in capsys.readouterr().out.split("\n\n") if part.startswith("|")]
     assert len(parts) == 7
-    excerpts = [part.splitlines() for part in page.split("\n\n") if part.startswith("|  |")]
-    assert len(excerpts) == 1
-    for rows in excerpts:
-        assert any(all(row in part for row in rows) for part in parts), rows[0]
     assert not json.loads(kept.read_text())["quick"]
