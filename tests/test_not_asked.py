@@ -139,7 +139,8 @@ def test_cells_that_were_not_asked_for_are_no_gaps(inputs, tmp_path, caplog, nam
             words = read_words(CALLS[name](inputs, tmp_path))
         except og.OgiveError as error:
             words = str(error)
-        assert "all_cells" in f"{words} {caplog.text} {read_files(tmp_path)}"
+        said = f"{words} {caplog.text} {read_files(tmp_path)}"
+        assert "all_cells" in said or not_asked.LABEL in said  # a legend names the cause, but no setting
         return
     maps = content(CALLS[name](inputs, tmp_path))
     if name in LEAVE_EMPTY:

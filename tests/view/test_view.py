@@ -618,8 +618,8 @@ def test_stakes_series_draws_both_speeds_over_their_intervals() -> None:
     assert [ax.get_title(loc="left") for ax in figure.axes] == ["A", "B"]
     ax = figure.axes[0]
     bars = {str(c.get_label()): np.array(c.get_segments()) for c in ax.collections if isinstance(c, LineCollection)}
-    for kind in ("modelled", "measured"):
-        (segments,) = [s for label, s in bars.items() if label.startswith(kind)]
+    for kind, words in (("modelled", "from images"), ("measured", "measured")):
+        (segments,) = [s for label, s in bars.items() if label.startswith(words)]
         assert np.allclose(segments[:, :, 0], style.day_number(table[["t1", "t2"]][:3].to_numpy("datetime64[ns]")))
         assert np.allclose(segments[:, :, 1], table[[kind, kind]][:3])
     boxes = [p.get_extents() for c in ax.collections if isinstance(c, PatchCollection) for p in c.get_paths()]
