@@ -39,7 +39,7 @@ def count_scenes(pairs):
 
 @pytest.mark.slow
 def test_a_dense_archive_is_matched_orbit_by_orbit(tmp_path):
-    matches, pairs = list_pairs(make_config(tmp_path, days=150))
+    matches, pairs = list_pairs(make_config(tmp_path, days=200))
     in_time = pairs[np.argsort(matches["mid_date"].values)]
     assert count_scenes(pairs) < 0.8 * count_scenes(in_time)
     assert matches["pair_id"].values.tolist() == list(range(len(pairs)))
@@ -47,14 +47,14 @@ def test_a_dense_archive_is_matched_orbit_by_orbit(tmp_path):
 
 @pytest.mark.slow
 def test_pairs_stay_in_order_of_time_if_another_order_saves_little(tmp_path):
-    matches, _ = list_pairs(make_config(tmp_path, days=60))
+    matches, _ = list_pairs(make_config(tmp_path, days=110))
     assert matches.indexes["mid_date"].is_monotonic_increasing
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("earlier_key", [compute_mid_dates, lambda pairs: pairs["i1"].to_numpy()])
 def test_a_begun_run_keeps_the_order_of_an_earlier_version(tmp_path, monkeypatch, earlier_key):
-    config = make_config(tmp_path, days=150)
+    config = make_config(tmp_path, days=200)
     _, new_order = list_pairs(config)
     with monkeypatch.context() as patch:
         patch.setattr(stored_pairs, "order_for_blocks", lambda _, pairs: np.argsort(earlier_key(pairs), kind="stable"))

@@ -131,7 +131,7 @@ def test_outlines_in_memory_are_saved_for_updates_but_not_by_a_refused_run(valle
 @pytest.mark.long
 def test_a_run_that_an_earlier_version_began_assumes_no_outlines(valley):
     area = valley.folder / "ice.gpkg"
-    with mock.patch("ogive.run._prepare._resolve_outlines", lambda config, *_, **__: (config, None)):
+    with mock.patch("ogive.run._prepare._choose_outlines", lambda config, *_, **__: (config, None)):
         before = contents(measure(valley, area).velocity)
     result = measure(valley, area)
     assert contents(result.velocity) == before

@@ -10,8 +10,10 @@ from ._overpasses import number_overpasses
 from ._partners import Positions
 from .blocks import BATCH
 
-_MIN_SAVING = 0.2
-"""The order of time is given up only if that saves this share of the preparations."""
+_MIN_SAVED_SHARE = 0.2
+_MIN_SAVED_SCENES = 50
+"""The order of time lets xarray slice the matches, so it is given up only to save this many preparations, and that
+share of them."""
 
 
 def order_for_blocks(scenes: pd.DataFrame, pairs: pd.DataFrame) -> Positions:
@@ -31,8 +33,8 @@ def order_for_blocks(scenes: pd.DataFrame, pairs: pd.DataFrame) -> Positions:
     by_orbit = in_time[np.lexsort([start[first], network[first]])]
 
     needed_in_time = _count_preparations(pair_scenes[in_time])
-    needed_by_orbit = _count_preparations(pair_scenes[by_orbit])
-    return by_orbit if needed_by_orbit < (1 - _MIN_SAVING) * needed_in_time else in_time
+    saved = needed_in_time - _count_preparations(pair_scenes[by_orbit])
+    return by_orbit if saved >= max(_MIN_SAVED_SHARE * needed_in_time, _MIN_SAVED_SCENES) else in_time
 
 
 def _count_preparations(pair_scenes: Positions) -> int:
