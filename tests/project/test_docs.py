@@ -20,6 +20,7 @@ import typer
 
 import ogive as og
 from ogive import cli, flags
+from ogive.run import RunResult
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import make_world
 from support import ROOT
@@ -76,6 +77,12 @@ def names(demo_folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
     return {"__name__": "page", "og": og, "glacier": glacier, "cube": cube, "pairs": pairs}
 
 
+@pytest.fixture(scope="module")
+def readme_run() -> RunResult:
+    """Made before `names` replaces the report, because other tests share this run and read its report."""
+    return run_readme()
+
+
 def test_there_is_python_to_run() -> None:
     assert sum(len(blocks(page, "python", "python run")) for page in PAGES) >= 4
     assert blocks(ROOT / "README.md", "python", "python run")
@@ -91,15 +98,14 @@ def test_there_is_python_to_run() -> None:
     ],
     ids=identifier,
 )
-def test_python_runs_as_written(page: Path, names: dict[str, Any]) -> None:
+def test_python_runs_as_written(page: Path, readme_run: RunResult, names: dict[str, Any]) -> None:
     for line, text in blocks(page, "python", "python run"):
         if "og.sample()" in text:
             shutil.copytree(shared_sample().folder, "ogive-sample", dirs_exist_ok=True)  # not rendered once more
         # Empty lines in front, so that a traceback names the line of the page.
         exec(compile("\n" * (line - 1) + text, str(page), "exec"), names)
     if page.name == "tracking.md":  # its single steps repeat the README's run
-        result = run_readme()
-        for own, stored in ((names["mean"], result.open_map()), (names["series"], result.open_series())):
+        for own, stored in ((names["mean"], readme_run.open_map()), (names["series"], readme_run.open_series())):
             assert own["vx"].notnull().any()
             np.testing.assert_array_equal(own["vx"], stored["vx"])
 

@@ -94,7 +94,7 @@ def test_nothing_is_fetched_from_elsewhere(site: Path, pages: dict[str, Page]) -
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("method", ["tracking", "flow", "inversion"])
+@pytest.mark.parametrize("method", ["tracking", "mean-map", "inversion"])
 def test_equations_are_mathml(pages: dict[str, Page], method: str) -> None:
     text = (DOCS / f"{method}.md").read_text()
     displayed = text.count("$$") // 2

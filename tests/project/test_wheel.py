@@ -166,7 +166,11 @@ def test_a_hub_keeps_its_packages_but_for_one(hub: str) -> None:
 def test_the_line_of_the_manual_resolves_beside_the_packages_of_a_hub(hub: str, tmp_path: Path) -> None:
     section = (ROOT / "docs" / "install.md").read_text().partition("## On a hub")[2]
     (extra,) = re.findall(r'^pip install "\.\[(\w+)\]"$', section, re.M)
-    kept = [f"{name}=={version}" for name, version in read_image(hub).items() if name != HUBS[hub][1]]
+    image = read_image(hub)
+    del image[HUBS[hub][1]]
+    if hub == "Pangeo":
+        del image["rioxarray"]  # on PyPI, 0.21.0 refuses the image's own xarray, so pip replaces one of the two
+    kept = [f"{name}=={version}" for name, version in image.items()]
     (tmp_path / "kept.txt").write_text("\n".join(kept))
     options = ["--extra", extra, "--constraint", "kept.txt", "--python-version", "3.12", "--python", sys.executable]
     resolved = call(find_uv(), "pip", "compile", ROOT / "pyproject.toml", *options, cwd=tmp_path).split()
