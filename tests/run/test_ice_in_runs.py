@@ -184,7 +184,8 @@ def match_by_hand(folder, *, has_ice, shortcuts=True):
     (output := folder / "result").mkdir()
     cube = og.open_cube(og.search(None, source=folder / "images"))
     ice = run.keep_ice(og.masks.ice(folder / "ice.gpkg", cube).values, output) if has_ice else None
-    kernel = og.Multipass(max_shift=32, step=run.choose_step(ice) if has_ice else 8, shortcuts=shortcuts)
+    methods = {"shortcuts": shortcuts, "half_chips": shortcuts}  # no release had half chips without shortcuts
+    kernel = og.Multipass(max_shift=32, step=run.choose_step(ice) if has_ice else 8, **methods)
     og.write(og.track(cube, og.make_pairs(cube, days=(5, 25)), kernel, ice=ice), output / run.MATCHES, progress=False)
 
 

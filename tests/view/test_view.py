@@ -652,15 +652,15 @@ def test_stakes_figures_are_saved(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_a_notebook_shows_a_figure_once_without_a_magic_line() -> None:
+    import matplotlib.pyplot as plt
     from IPython.core.formatters import DisplayFormatter
 
+    plt.close("all")  # those of earlier tests
     figure = view.speed_map(single(np.array(100.0), np.array(0.0)))
     shown, _ = DisplayFormatter().format(figure)
     assert shown.keys() == {"image/png", "text/plain"}
     picture = matplotlib.image.imread(BytesIO(shown["image/png"]))
     assert colour_count(picture) > 50
-    import matplotlib.pyplot as plt
-
     assert plt.get_fignums() == []  # what pyplot has, the magic line shows again
 
 
