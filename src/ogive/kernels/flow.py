@@ -11,7 +11,7 @@ vectors are flagged and, unless asked for, not given.
 
 A start within a pixel comes from orientation correlation on the output grid, and a few dozen steps of relaxation do
 the rest. Each carries knowledge one pixel further, so the reach is finite: `halo()` covers it, and any tiling gives the
-same bits. The paper's way, a pyramid from no motion, needs many more steps for the same answer (docs/flow.md).
+same bits. The paper's way, a pyramid from no motion, needs many more steps for the same answer.
 """
 
 import math
