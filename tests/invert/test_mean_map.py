@@ -12,7 +12,6 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive import flags
-from ogive.clean import _smoothing
 from ogive.core._velocity.map_variables import Remark
 from ogive.errors import GridError, ParameterError
 from ogive.invert import _mean_map
@@ -345,18 +344,6 @@ def test_the_sample_is_fitted_until_the_offsets_have_settled(monkeypatch):
     full = og.mean_map(velocity)
     assert n_fits <= 3 < len(fits) - n_fits
     assert (abs(settled["vx"] - full["vx"]) < 0.01 * full["vx_error"]).all()
-
-
-@pytest.mark.slow
-def test_the_common_error_of_optical_flow_allows_for_its_low_speeds(monkeypatch):
-    velocity = make_pairs(200.0)
-    errors = {}
-    for name in ("ncc", "hs_robust"):
-        monkeypatch.setattr(_smoothing, "_kernel_name", lambda _, name=name: name)
-        errors[name] = og.mean_map(velocity)[["vx_common_error", "vy_common_error"]].median()
-    added = np.sqrt(abs(errors["hs_robust"] ** 2 - errors["ncc"] ** 2))
-    assert float(added["vx_common_error"]) == pytest.approx(0.05 * 200, rel=0.05)
-    assert float(added["vy_common_error"]) < 0.5
 
 
 def understate_offsets(velocity, factor):

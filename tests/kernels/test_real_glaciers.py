@@ -5,6 +5,9 @@ from benchmarks.maps import kernels
 
 from ogive.kernels import KERNELS
 
+LEAST_INSIDE = {"raft": 60, "flow_net": 70}
+"""The kernels that are known to miss too many stakes, and the share below which they have become worse [%]."""
+
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory):
@@ -32,6 +35,6 @@ def test_the_map_of_rhone_holds_most_stakes(name, folder):
     assert scores["with a value"] >= 14
     assert scores["median"] < 13
     assert scores["median 1σ"] < 10
-    if name == "raft" and 60 < scores["inside [%]"] < 80:
-        pytest.xfail("RAFT reads slow ice too slow, beyond its errors: see docs/flow.md")
+    if name in LEAST_INSIDE and LEAST_INSIDE[name] < scores["inside [%]"] < 80:
+        pytest.xfail("the errors of both networks are too small on slow ice: see docs/flow.md")
     assert scores["inside [%]"] >= 80

@@ -52,9 +52,6 @@ DENSE_KERNELS = ("hs_robust", "hs_reference", "flow_net", "raft")
 DENSE_WINDOW_PX = 40
 """The width over which they average the flow: they start from a median of 5 x 5 cells of 8 px. The resolution that they
 state is typically 30 px on crevassed ice, and 43 px on a valley glacier."""
-DENSE_SHORTFALL = 0.05
-"""The share of the speed that they miss, because shading and relief stand still: in the synthetic annual pairs of
-`benchmarks/matching/flow.py`, they read up to this much too slow."""
 
 _DIRECTIONS = ((0, 1), (1, 0), (1, 1), (1, -1))
 _WINDOW = tuple((down, right) for down in (-1, 0, 1) for right in (-1, 0, 1))
@@ -116,11 +113,6 @@ def measure_window(velocity: xr.Dataset, cell: float) -> float:
     scales = scales_of(velocity)
     width = DENSE_WINDOW_PX * scales.pixel if name in DENSE_KERNELS else scales.min_chip * scales.cell
     return round(width / cell, 1)
-
-
-def get_shortfall(velocity: xr.Dataset) -> float:
-    """Return 1 sigma of the share of the speed that the kernel of some pairs misses everywhere."""
-    return DENSE_SHORTFALL if _kernel_name(velocity) in DENSE_KERNELS else 0.0
 
 
 def estimate_smoothing(field: Real, variance: Real, chip: Real, *, spacing: int, pixel: float) -> Smoothing:

@@ -15,7 +15,7 @@ from ..clean._error_parts import add_error_parts
 from ..clean._geometry import list_jumps, read_geometries
 from ..clean._pixel_sizes import split_by_pixel
 from ..clean._scales import scales_of
-from ..clean._smoothing import get_shortfall, measure_window
+from ..clean._smoothing import measure_window
 from ..clean._sunlight import is_sunlit
 from ..core import provenance
 from ..core._advice import advise
@@ -296,7 +296,6 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
         period_errors=period_errors,
         has_paths=_can_correct_paths(velocity),
         window=measure_window(velocity, scales.cell),
-        shortfall=get_shortfall(velocity),
     )
     if in_columns:
         layers = _collect_layers(add_error_parts(columns, warn=False))

@@ -107,8 +107,6 @@ class Ground(NamedTuple):
     """True if each vector stands at the start of its path, and still lacks the correction for that."""
     window: float = 0.0
     """The width over which the kernel averages the flow [cells]; 0 if that is unknown, or adapts to the flow."""
-    shortfall: float = 0.0
-    """1 sigma of the share of the speed that the kernel misses in all cells."""
 
     @property
     def reach(self) -> int:
@@ -325,8 +323,7 @@ def _collect_velocities(pooled: Pooled, hidden: Hidden, has_value: Mask, ground:
     """Return the velocities of the map and all their errors."""
     stuck_variance = _compute_stuck_variance(pooled, hidden)
     variances = _compute_variances(pooled, ground)
-    shortfall = ground.shortfall * np.stack([pooled.flow.real, pooled.flow.imag])
-    variances = variances._replace(common=variances.common + stuck_variance + shortfall**2)
+    variances = variances._replace(common=variances.common + stuck_variance)
     maps = {"vx": pooled.flow.real, "vy": pooled.flow.imag}
     for axis, name in enumerate(("vx", "vy")):
         maps[f"{name}_error"] = np.sqrt(variances.total[axis])

@@ -19,7 +19,7 @@ from scipy import ndimage
 from ... import flags
 from ...clean._correlation import assume_correlation
 from ...clean._scales import scales_of
-from ...clean._smoothing import get_shortfall, measure_window
+from ...clean._smoothing import measure_window
 from ...core import grid as grids
 from ...core import ground
 from ...core._affine import apply_affine
@@ -336,8 +336,7 @@ def _describe_ground(output: str, units: Sequence[UnitState], grid: GeoBox, is_i
     sharing = 1 - correlation.share
     cell = _measure_cell(grid)
     window = max(measure_window(of_unit, cell) for of_unit in pairs)
-    shortfall = max(map(get_shortfall, pairs))
-    return Ground(is_ice, cell, pixel, correlation, sharing, has_paths=True, window=window, shortfall=shortfall)
+    return Ground(is_ice, cell, pixel, correlation, sharing, has_paths=True, window=window)
 
 
 def _measure_cell(grid: GeoBox) -> float:
