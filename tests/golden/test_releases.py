@@ -30,10 +30,10 @@ from support.runs import answer_only, blank_pictures, correct_as_in_version_0_3
 RELEASES = {path.name.split(".")[0].removeprefix("results-"): path for path in sorted(GOLDEN.glob("results-*.zip*"))}
 """c441b2e7 also stands for 448ace55: they have the same names and interface, and differ in one error of clusters.
 8094aa52 is 0.4.0, and also stands for 00fac4bc, which has the same source. 18360163 is 0.5.0, and likewise stands
-for a2726e3d."""
+for a2726e3d. b481622a is 0.6.0."""
 PLAIN = {path.name.split(".")[0]: path for path in sorted(GOLDEN.glob("plain-*.zip.xz"))}
 """Runs of plain images without outlines, which store `alignment.json` and the rock that they have found."""
-BETWEEN = ("e7a85f43", "2770afcc", "c441b2e7")
+BETWEEN = ("e7a85f43", "2770afcc", "c441b2e7", "8094aa52")
 """The releases between the oldest and the two newest."""
 CONTINUED = [release for release in RELEASES if release not in BETWEEN] + list(long(*BETWEEN))
 """The releases whose work is continued. `make slow` tries the oldest and the two newest."""
@@ -45,8 +45,10 @@ WITHOUT_LEVEL = ("2770afcc", "c441b2e7")
 """Those of them whose series did not take its level from the mean map."""
 WITHOUT_MONTHS = (*WITHOUT_LEVEL, "8094aa52")
 """Those of them whose runs had the default windows of `invert`, instead of calendar months."""
+WITHOUT_HALF_CHIPS = ("3243ade", "plain-448ace55", "plain-8094aa52", "plain-18360163", *BETWEEN, "18360163")
+"""The releases whose `Multipass` had only one size of chips."""
 JOBS = [
-    pytest.param(*job, marks=() if job == ("18360163", "run") else pytest.mark.slow)
+    pytest.param(*job, marks=() if job == ("b481622a", "run") else pytest.mark.slow)
     for job in (*product(CONTINUED, ["run", "region"]), *product(PLAIN, ["run"]))
 ]
 """`make test` resumes and updates the run of the newest release."""
@@ -286,7 +288,8 @@ def test_an_unfinished_job_is_finished_as_it_was_begun(results, job: str) -> Non
     assert all(row in ledger(begun) for row in rows)
     for found, expected in zip(list_matches(output), list_matches(job), strict=True):
         assert_same_matches(open_whole(found), open_whole(expected))
-        assert not provenance.read(og.open_store(found))["kernel"].get("half_chips")
+        kernel = provenance.read(og.open_store(found))["kernel"]
+        assert bool(kernel.get("half_chips")) == (results not in WITHOUT_HALF_CHIPS)
     assert_glacier_flows(output)
     assert Path(output, "report.html").is_file()
 
