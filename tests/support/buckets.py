@@ -3,7 +3,6 @@
 import contextlib
 import logging
 import os
-import sys
 import threading
 import urllib.request
 from collections.abc import Callable, Iterator
@@ -66,8 +65,6 @@ def use_endpoint(endpoint: str) -> Iterator[str]:
         "AWS_DEFAULT_REGION": "us-east-1",
         "AWS_EC2_METADATA_DISABLED": "true",
     }
-    if s3fs := sys.modules.get("s3fs"):
-        s3fs.S3FileSystem.clear_instance_cache()  # a cached instance keeps the endpoint of an earlier server
     with mock.patch.dict(os.environ, settings):
         made = urllib.request.Request(f"{endpoint}/glaciers", method="PUT")
         with urllib.request.urlopen(made, timeout=30):
