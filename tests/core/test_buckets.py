@@ -17,7 +17,7 @@ from ogive.errors import StoreError
 from ogive.testing.fakes.stores import COMPUTED, contents, lazy_velocity
 from support import long
 from support.azure import ACCOUNT, azure_container
-from support.buckets import bucket_server
+from support.buckets import bucket_front, bucket_server
 from support.error_fields import raises_with
 from support.google import _GoogleHandler, google_bucket
 from support.programs import Program
@@ -57,6 +57,12 @@ def _quick(monkeypatch):
 
 def write(path, ds=None, **how):
     return og.write(lazy_velocity() if ds is None else ds, path, progress=False, **how)
+
+
+def upload(folder, url) -> None:
+    source = storage_of(folder)
+    for key in source.objects():
+        storage_of(url).put(key, source.get(key))
 
 
 def test_a_bucket_holds_the_same_bytes_as_a_folder(bucket, tmp_path) -> None:
@@ -185,11 +191,22 @@ def test_what_others_wrote_is_read_or_named(bucket, tmp_path) -> None:
         og.open_velocity(f"{bucket}/nowhere/v.zarr")
     xr.Dataset({"snow": ("x", [1.0])}).to_zarr(tmp_path / "w.zarr", consolidated=False)
     url = f"{bucket}/foreign/w.zarr"
-    for path in (tmp_path / "w.zarr").rglob("*"):
-        if path.is_file():
-            storage_of(url).put(path.relative_to(tmp_path / "w.zarr").as_posix(), path.read_bytes())
+    upload(tmp_path / "w.zarr", url)
     with pytest.raises(StoreError, match="snow"):
         og.open_velocity(url)
+
+
+@pytest.mark.slow
+def test_what_others_wrote_is_read_from_the_server_of_the_results(s3, tmp_path, monkeypatch) -> None:
+    """Scenes are on another server, which `AWS_ENDPOINT_URL` names. Zarr's own client would ask that one."""
+    url = f"{s3}/other/w.zarr"
+    xr.Dataset({"snow": ("x", [1.0])}).to_zarr(tmp_path / "w.zarr", consolidated=False)
+    upload(tmp_path / "w.zarr", url)
+    monkeypatch.setenv("OGIVE_STORE_ENDPOINT_URL", os.environ["AWS_ENDPOINT_URL"])
+    with bucket_front() as scenes:
+        scenes.refuse = lambda _: (403, b"")
+        with pytest.raises(StoreError, match="snow"):
+            og.open_velocity(url)
 
 
 RUN = """

@@ -1,6 +1,5 @@
 """Files of others as they are; their numbers as velocities: meter/year, counted upwards on the map, NaN where none."""
 
-import importlib.util
 import re
 import warnings
 from collections.abc import Mapping, Sequence
@@ -31,8 +30,6 @@ UNDERSTOOD = (
     "; NISAR GOFF (HDF5)"
 )
 _NETCDF = (".nc", ".nc4", ".h5")
-_CLIENTS = {"s3": "s3fs", "gs": "gcsfs", "az": "adlfs", "abfs": "adlfs", "abfss": "adlfs"}
-"""Packages with which zarr itself reads addresses."""
 
 
 class Given(NamedTuple):
@@ -150,7 +147,7 @@ def open_raw(name: str, store: Any = None) -> xr.Dataset:
             with warnings.catch_warnings():  # without consolidated metadata it only takes longer
                 warnings.simplefilter("ignore", RuntimeWarning)
                 if store is None:
-                    store = Bucket(name).zarr() if is_url(name) and not _is_known(name) else name
+                    store = Bucket(name).zarr() if is_url(name) else name
                 assert_codecs(zarr.open_group(store, mode="r"), name)
                 with zarr.config.set({"async.concurrency": 64}):  # coordinates may have a hundred chunks
                     raw = xr.open_zarr(store, decode_cf=False, chunks=None)
@@ -165,12 +162,6 @@ def open_raw(name: str, store: Any = None) -> xr.Dataset:
             assert_installed(name, "h5netcdf", "h5py", extra="netcdf", error=StoreError)
         fix = f"choose another path; understood are {UNDERSTOOD}"
         raise StoreError(name, rule=f"is not an ogive store, and cannot be read: {error}", fix=fix) from error
-
-
-def _is_known(url: str) -> bool:
-    """Test whether the package that zarr's own client needs for an address is there: a plain installation has none."""
-    package = _CLIENTS.get(url.partition("://")[0])
-    return package is not None and importlib.util.find_spec(package) is not None
 
 
 def open_geotiff(path: str) -> xr.Dataset:
