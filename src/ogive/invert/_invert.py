@@ -54,8 +54,8 @@ from .ticoi import TICOI
 
 METHODS: dict[str, Method] = {"adaptive": ADAPTIVE, "annual": ANNUAL, "ticoi": TICOI}
 """The estimators by name."""
-_WORK_BYTES = 75
-"""Temporary memory for each vector of the part of a block that is being fitted."""
+_WORK_BYTES = 110
+"""Temporary memory for each vector of the part that is being fitted: up to 104, if no two pairs share an image."""
 _VECTORS = ("vx", "vy", "ex", "ey")
 _GUIDE = ("kappa", "season")
 _SMOOTHING = ("vx_smoothing_error", "vy_smoothing_error", "vx_smoothing_estimate", "vy_smoothing_estimate")
