@@ -18,6 +18,7 @@ from scipy import ndimage
 import ogive as og
 from ogive import run
 from ogive.cli._stores import status
+from ogive.core._storage.objects import Folder
 from ogive.errors import ParameterError, StoreError
 from ogive.scenes.local import write_items
 from support.error_fields import raises_with
@@ -164,3 +165,21 @@ def test_a_series_that_an_update_did_not_reach_stays_and_is_called_older(result,
     assert "is older" not in caplog.text
     with raises_with(StoreError, fix="open it again"):
         series.compute()
+
+
+def test_a_map_is_called_older_than_pairs_whose_swap_was_stopped(result, caplog) -> None:
+    n_pairs = og.open_velocity("out/velocity.zarr").sizes["mid_date"]
+    rename = Folder.rename
+
+    def stop_before_the_last_step(folder: Folder, destination: Folder) -> None:
+        if destination.path.name == "velocity.zarr":
+            raise KeyboardInterrupt
+        rename(folder, destination)
+
+    add_images([4])
+    with mock.patch.object(Folder, "rename", stop_before_the_last_step), pytest.raises(KeyboardInterrupt):
+        og.update("out", progress=False)
+    assert not Path("out/velocity.zarr").exists()
+    assert og.open_velocity("out/velocity.zarr").sizes["mid_date"] > n_pairs
+    result.open_map()
+    assert "map.zarr: is older than the pairs" in caplog.text

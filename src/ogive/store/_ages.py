@@ -12,7 +12,8 @@ import xarray as xr
 from ..core import provenance
 from ..core._inputs.untrusted import parse_error_classes
 from ..core._storage import storage_of
-from ..core._storage._ledger import attributes_of
+from ..core._storage._ledger import attributes_of, is_store
+from ..core._storage.drafts import locate_draft
 from ..core._storage.paths import as_path
 from ..errors import StoreError, command
 
@@ -28,8 +29,10 @@ def find_age_error(path: str | Path, attrs: Mapping[Any, Any]) -> StoreError | N
     with suppress(*parse_error_classes(StoreError, OSError)):  # there are no pairs to compare with
         store = as_path(path)
         if store.name in _RESULTS and store.with_name("run.json").is_file():
-            pairs = attributes_of(storage_of(store.with_name("velocity.zarr")))
-            if _is_older(provenance.of(attrs), provenance.of(pairs)):
+            pairs = storage_of(store.with_name("velocity.zarr"))
+            if not is_store(pairs):  # during a swap, readers open the draft
+                pairs = locate_draft(pairs)
+            if _is_older(provenance.of(attrs), provenance.of(attributes_of(pairs))):
                 fix = f"let the run or update finish; if it was stopped, {command('ogive', 'update', store.parent)}"
                 return StoreError(str(store), rule="is older than the pairs in velocity.zarr beside it", fix=fix)
     return None
