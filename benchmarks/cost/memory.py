@@ -3,9 +3,6 @@
 Each runs through `ogive.write` in a process of its own, after a job on a corner of the same cube has loaded what is
 compiled, and tells by how much its memory grew. The estimate must bound the growth of every job, and be no more than
 twice of it in nine of ten: else the exit status is 1.
-
-Zarr's thread briefly takes 8 MB for a store. Where NumPy gets huge pages, these may stay and count as growth, so that
-a job of under 20 MB now and then exceeds its estimate. `NUMPY_MADVISE_HUGEPAGE=0` shows whether that is the cause.
 """
 
 import argparse

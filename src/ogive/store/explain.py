@@ -41,8 +41,9 @@ AHEAD = 0.44
 """Largest memory of the prefetching threads [GB]: rows of tiles, compressed and decoded, and GDAL's caches."""
 HOLES = 0.3
 """Memory lost to fragmentation once the pixel cache replaces pixels, as a share of it: up to 0.23 after a full tile."""
-TASK = 0.01
-"""Memory of a block in addition to its arrays [GB]: its graph and the buffers of the codecs."""
+TASK = 0.016
+"""Memory of a block in addition to its arrays [GB]: its graph, the buffers of the codecs, and the 8 MB that Zarr's
+thread may keep after writing the names of the images."""
 UNUSED = 1.2
 """Ratio of the memory taken from the system to that in use: an allocator leaves gaps, and keeps freed memory."""
 THREADS_SHARE = 0.8
