@@ -20,10 +20,10 @@ from hypothesis import HealthCheck, settings
 from odc.geo.geobox import GeoBox
 
 import ogive as og
-from ogive.testing.fakes.readers import FakeReader
 from support import DATA, ROOT, once, programs, real_data
 from support.errors import MissingError
 from support.items import GRID, make_item
+from support.synthetic.readers import FakeReader
 
 # The same examples in every run: a failure that comes and goes is no failure one can mend.
 settings.register_profile(

@@ -21,6 +21,8 @@ from scipy import ndimage
 import ogive as og
 import structure_calls
 from ogive import elevation, run, view
+from ogive.core.grid import coarsen
+from ogive.cube._masks import image_pixel
 from ogive.invert import screen
 from ogive.track.ladder import cross_orbit_pairs, ladder_pairs
 from ogive.track.radar import without_melt
@@ -142,7 +144,7 @@ def _run_steps():
         image=image,
         dem=image.copy(data=np.add.outer(np.arange(SHAPE[0]) ** 1.3, np.arange(SHAPE[1]) ** 1.1)),
         prior=og.regrid(velocity, velocity),
-        coarse=og.grid.coarsen(og.grid.geobox_of(raw), 2),
+        coarse=coarsen(og.grid.geobox_of(raw), 2),
         tile=og.try_tile(cube, pairs, KERNEL, x=X, y=Y, cells=8),
         **make_heights(series),
     )
@@ -201,7 +203,7 @@ CALLS = {
     "ice": lambda d, _: og.masks.ice(ICE, d.raw),
     "stable": lambda d, _: og.masks.stable(d.raw, ice=ICE, dem=d.dem, buffer=100),
     "slope": lambda d, _: og.masks.slope(d.dem, d.raw),
-    "image_pixel": lambda d, _: og.masks.image_pixel(d.raw),
+    "image_pixel": lambda d, _: image_pixel(d.raw),
     "correction": lambda d, _: og.provenance.correction(d.velocity),
     "stable_ground": lambda d, _: og.correct.stable_ground(d.raw, d.stable),
     "find_stable_ground": lambda d, _: og.correct.find_stable_ground(d.raw),

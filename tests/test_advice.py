@@ -11,8 +11,8 @@ import shapely
 import xarray as xr
 
 import ogive as og
+from ogive._advice import Form, advise, advise_in
 from ogive.cli._advice import make_vocabulary
-from ogive.core._advice import Form, advise, advise_in
 from ogive.core._inputs.arguments import accepts_text
 from ogive.core._runtime.retries import BUSY_FIX
 from ogive.core._storage import storage_of
@@ -32,7 +32,7 @@ OF_OTHER_LIBRARIES = re.compile(
 )
 SECTIONS = {
     "scenes/": {"search", "cube"},
-    "cube/masks.py": {"stable", "search"},
+    "masks.py": {"stable", "search"},
     "cube/places.py": {"stable", "search"},
     "cube/": {"search", "cube"},
     "kernels/": {"kernel"},

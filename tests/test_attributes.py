@@ -10,7 +10,8 @@ import xarray as xr
 from odc.geo.geobox import GeoBox
 
 import ogive as og
-from ogive import correct, filters, flags, grid
+from ogive import correct, filters, flags
+from ogive.core import grid
 from ogive.core._attrs import ATTRIBUTES, PAIR_ATTRIBUTES
 from ogive.invert import METHODS, screen
 from ogive.products.flowline import along

@@ -23,17 +23,16 @@ from PIL import Image
 from rich.console import Console
 from typer.testing import CliRunner, Result
 
-from ogive import __version__, cli, store
+from ogive import __version__, cli, masks, store
 from ogive.core._runtime.extras import install_command
 from ogive.core._storage._ledger import seal
-from ogive.cube import masks
 from ogive.run.config import RunConfig
 from ogive.run.runfile import template
-from ogive.testing.fakes.stores import contents
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import World, make_world
 from ogive.testing.velocity_cubes import velocity_cube
 from support import long
+from support.synthetic.stores import contents
 
 SCRIPT = Path(sys.executable).with_name("ogive")
 SPEC = WorldSpec(

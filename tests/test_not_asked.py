@@ -16,6 +16,7 @@ from matplotlib.text import Text
 
 import ogive as og
 from ogive import elevation, flags, view
+from ogive.core import provenance
 from ogive.core._velocity import not_asked
 from public_calls import CALLS, GATE, LEFT, LINE, SPEED, SUMMER, TOP, X, Y, content, make_inputs
 from support import LONG
@@ -77,7 +78,7 @@ def is_other(data):
 
 def leave_out(velocity):
     """The pairs as a run of one glacier has them."""
-    out = velocity.assign_attrs(provenance=json.dumps(og.provenance.read(velocity) | {"where": "0"}))
+    out = velocity.assign_attrs(provenance=json.dumps(provenance.read(velocity) | {"where": "0"}))
     for name, layer in velocity.items():
         if "x" in layer.dims:
             empty = flags.NOT_ASKED if name == "flag" else np.nan if layer.dtype.kind == "f" else 0

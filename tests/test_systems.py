@@ -25,8 +25,8 @@ from ogive.core._storage.objects import Folder
 from ogive.errors import ItemError, StoreError, WriteError, command
 from ogive.scenes._remote.documents import make_hrefs_absolute
 from ogive.scenes.local import write_items
-from ogive.testing.fakes.stores import COMPUTED, lazy_velocity
 from support.same_arrays import find_differences, read_arrays
+from support.synthetic.stores import COMPUTED, lazy_velocity
 
 SOURCE = Path(og.__file__).parent
 NAME = "Łódź 冰川 & ice"
@@ -155,7 +155,7 @@ def test_a_second_writer_is_refused_until_the_first_is_killed(tmp_path):
 STOPS_AT_THE_THIRD_BLOCK = """
 import contextlib, itertools, sys, threading, ogive
 from ogive.store import _tasks
-from ogive.testing.fakes.stores import lazy_velocity
+from support.synthetic.stores import lazy_velocity
 block_lock, calls, one_at_a_time = _tasks.block_lock, itertools.count(1), threading.Lock()
 @contextlib.contextmanager
 def lock_and_stop(ledger):
@@ -252,7 +252,7 @@ for module, names in ((os, "pwrite pread fdatasync getuid"), (sys, "abiflags")):
 sys.stdout = io.TextIOWrapper(sys.stdout.buffer, "cp1252")
 from ogive import cli, write
 from ogive.core._jit.median import median
-from ogive.testing.fakes.stores import lazy_velocity
+from support.synthetic.stores import lazy_velocity
 assert median(numpy.ones(3), 3) == 1
 write(lazy_velocity(), "v.zarr", progress=False)
 sys.argv[1:] = ["init", "\\u0141\\xf3d\\u017a.yaml"]

@@ -10,7 +10,7 @@ import xarray as xr
 from numpy.typing import NDArray
 from scipy import ndimage
 
-from ogive import grid
+from ogive.core import grid
 
 FIRST_DATE, INTERVAL_DAYS, PIXEL_M = date(2016, 7, 18), 16, 15.0
 """As in the real pair."""

@@ -26,7 +26,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 import ogive as og
-from ogive import grid as grids
+from ogive.core import grid as grids
 from ogive.kernels import KERNELS
 from ogive.kernels.enhance import FILTERS
 

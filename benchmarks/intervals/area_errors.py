@@ -27,8 +27,9 @@ from rasterio.features import rasterize
 from rasterio.transform import from_origin
 
 import ogive as og
-from ogive import grid, run
+from ogive import run
 from ogive.areas._footprint import footprint
+from ogive.core import grid, provenance
 from ogive.core._velocity.vector_errors import total_error
 from ogive.testing.correlated import Bend
 from ogive.testing.plan import WorldSpec
@@ -237,7 +238,7 @@ def ground(cache: Path, names: tuple[str, ...] = ("Yahtse", "Berlin", "Kaiserber
     for name in names:
         matches, stable, noise = site(name, cache)
         geobox, (rows, columns) = grid.geobox_of(matches), np.indices(stable.shape)
-        pixels = matches["date_dt"].values / grid.YEAR_DAYS / og.provenance.pixel_size(matches)
+        pixels = matches["date_dt"].values / grid.YEAR_DAYS / provenance.pixel_size(matches)
         west, north = columns < np.median(columns[stable]), rows < np.median(rows[stable])
         for seen in (west, ~west, north, ~north):
             mask = matches["vx"].isel(mid_date=0, drop=True).copy(data=stable & seen)

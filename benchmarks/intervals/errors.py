@@ -20,6 +20,7 @@ import ogive as og
 from benchmarks.intervals.area_errors import DATA, site
 from benchmarks.matching.real_pairs_scenes import write_sites
 from ogive import validate
+from ogive.core import provenance
 from ogive.run.report import to_markdown
 
 INSIDE = "within 1.96σ [%]"
@@ -80,7 +81,7 @@ def withheld_ground(folder: Path, names: tuple[str, ...] = ("Yahtse", "Berlin", 
         mask = on_grid(stable, matches)
         filtered = og.filters.local_median(og.correct.stable_ground(matches, mask), noise=noise)
         check = validate.ground_hold_out(matches, mask, filtered=filtered, cells=20_000)
-        rows[name] = summarize(check, og.provenance.pixel_size(matches))
+        rows[name] = summarize(check, provenance.pixel_size(matches))
     return _table("stable ground", rows)
 
 

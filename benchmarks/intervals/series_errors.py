@@ -9,9 +9,9 @@ from dataclasses import dataclass, replace
 import numpy as np
 import xarray as xr
 
-from ogive.testing.fronts import Front
 from ogive.testing.velocity_cubes import Float
 from support.series import invert_by_cell
+from support.synthetic.fronts import Front
 
 RETREAT = Front(water=(500, np.inf))
 WATER = {

@@ -22,7 +22,8 @@ from odc.geo.geobox import GeoBox
 import ogive as og
 from benchmarks.intervals.area_errors import DATA, Scores
 from benchmarks.thickness.ice_flux import make_maps, read_helheim
-from ogive import elevation, grid
+from ogive import elevation
+from ogive.core import grid
 
 EXACT = {"depth_factor": 1.0, "depth_factor_error": 0.0}
 MAPS = {

@@ -9,6 +9,7 @@ from benchmarks.default_runs import run_glacier
 from benchmarks.manual.figures_pages import format_table
 from benchmarks.manual.figures_parts import Texts, score_outlets, score_winter
 from benchmarks.maps import outlets, stakes, winter, years
+from ogive.core.grid import YEAR_DAYS
 
 
 def measure_kinds(folder: Path) -> Texts:
@@ -62,7 +63,7 @@ def _count_years(run: Path) -> float:
     """Return the length of the period of a run's map."""
     attributes = og.open_store(run / "map.zarr").attrs
     period = pd.Timestamp(attributes["time_coverage_end"]) - pd.Timestamp(attributes["time_coverage_start"])
-    return period.days / og.grid.YEAR_DAYS
+    return period.days / YEAR_DAYS
 
 
 def _format_range(values: pd.Series, form: str) -> str:

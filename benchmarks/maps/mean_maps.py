@@ -36,6 +36,7 @@ from benchmarks.default_runs import make_parser, run_glacier, run_once, runs_fol
 from benchmarks.intervals.errors import perito_moreno
 from benchmarks.maps.mean_maps_orbits import compare_orbits
 from benchmarks.matching.real_pairs_methods import WORKER
+from ogive.core.grid import YEAR_DAYS
 from ogive.run.report import to_markdown
 from support import DATA
 
@@ -87,7 +88,7 @@ def match_with_autorift(python: str, data: Path, velocity: xr.Dataset) -> xr.Dat
     with rasterio.open(jobs[0]["files"][0]) as image:
         place = image.transform
     days = velocity["date_dt"].values
-    vx, vy = np.stack(fields, axis=1) * place.a * og.grid.YEAR_DAYS / days[:, None, None]
+    vx, vy = np.stack(fields, axis=1) * place.a * YEAR_DAYS / days[:, None, None]
     rows, columns = (4 + 8 * np.arange(n) for n in vx.shape[1:])
     coordinates = {"y": place.f + place.e * rows, "x": place.c + place.a * columns, "baseline": ("pair", days)}
     return xr.Dataset({"vx": (("pair", "y", "x"), vx), "vy": (("pair", "y", "x"), vy)}, coordinates)

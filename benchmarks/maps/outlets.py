@@ -29,6 +29,7 @@ import xarray as xr
 import ogive as og
 from benchmarks.default_runs import make_parser, run_once, runs_folder
 from benchmarks.matching.real_pairs_methods import WORKER
+from ogive.core.grid import YEAR_DAYS
 from ogive.run.report import to_markdown
 from support import DATA
 
@@ -37,7 +38,7 @@ ITS_LIVE = "timeseries/itslive_v2_point_jakobshavn_69.1117_-49.4604.csv"
 _REPEAT_DAYS = 11
 _PIXEL_M = 60
 _CELL_PX = 8
-_PIXEL_SPEED = _PIXEL_M * og.grid.YEAR_DAYS / _REPEAT_DAYS
+_PIXEL_SPEED = _PIXEL_M * YEAR_DAYS / _REPEAT_DAYS
 """The speed of ice that moves by one pixel in one repeat."""
 _GLACIER_ZONE = 3
 _CLOSE_SHARE = 0.3

@@ -30,6 +30,7 @@ import xarray as xr
 import ogive as og
 from benchmarks.default_runs import make_parser, run_glacier, runs_folder
 from benchmarks.maps.mean_maps import take_median, track_with_autorift
+from ogive.core.grid import YEAR_DAYS
 from ogive.run.report import to_markdown
 from support import DATA
 
@@ -68,7 +69,7 @@ def read_sites(glacier: str, crs: pyproj.CRS, year: int | None = None) -> pd.Dat
         paths = paths.assign(**{name: paths[name] * share for name in ("dx", "dy", "days")})[share > 0]
     by_site = paths.groupby("site")
     totals = by_site[["dx", "dy", "days"]].sum()
-    years = totals["days"] / og.grid.YEAR_DAYS
+    years = totals["days"] / YEAR_DAYS
     places = by_site[["x", "y", "height"]].mean()
     return places.assign(stake_vx=totals["dx"] / years, stake_vy=totals["dy"] / years)
 

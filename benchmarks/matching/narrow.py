@@ -46,6 +46,7 @@ from benchmarks.matching.narrow_valleys import (
     Valley,
     make_valley,
 )
+from ogive.cube._masks import as_mask
 from ogive.track._ice import choose_step
 
 PLACE = {"crs": 32632, "transform": rasterio.Affine(PIXEL_M, 0, 500_000, 0, -PIXEL_M, 5_100_000)}
@@ -75,9 +76,9 @@ def measure(valley: Valley, cube: xr.Dataset, method: str) -> dict[str, xr.Datas
     kernel = og.Multipass(step=choose_step(ice) if method == "with an outline" else 8, max_shift=32)
     raw = og.track(cube, og.make_pairs(cube, days=(5, 430)), kernel, ice=ice).compute(scheduler="synchronous")
     stable = ~valley.is_ice(*valley.to_valley(*locate_cells(raw)), wider=32)
-    velocity = og.filters.local_median(og.correct.stable_ground(raw, og.masks.as_mask(stable, raw)))
+    velocity = og.filters.local_median(og.correct.stable_ground(raw, as_mask(stable, raw)))
     cells = tuple(k.astype(int).clip(max=SIZE - 1) for k in locate_cells(raw))
-    mean = og.mean_map(velocity, ice=og.masks.as_mask(ice[cells], raw) if method == "with an outline" else None)
+    mean = og.mean_map(velocity, ice=as_mask(ice[cells], raw) if method == "with an outline" else None)
     return {"series": og.invert(velocity, mean=mean).compute(scheduler="synchronous"), "map": mean.expand_dims("time")}
 
 

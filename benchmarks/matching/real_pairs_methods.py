@@ -18,7 +18,8 @@ from numpy.typing import NDArray
 
 import ogive as og
 from benchmarks.matching.real_pairs_scenes import CELL, Pair
-from ogive import grid, run
+from ogive import run
+from ogive.core import grid
 
 WORKER = Path(__file__).with_name("real_pairs_autorift.py")
 ANY_BASELINE = (1, 10_000)

@@ -21,6 +21,7 @@ import ogive as og
 from benchmarks.default_runs import make_parser, run_glacier, run_once, runs_folder
 from benchmarks.maps.mean_maps import match_with_autorift
 from benchmarks.maps.outlets import is_always_glacier
+from ogive.core.grid import YEAR_DAYS
 from ogive.kernels import NCC, OrientationCorrelation
 from ogive.run.report import to_markdown
 from support import DATA
@@ -74,7 +75,7 @@ def count_vectors(data: Path, run: Path) -> list[dict]:
     vectors = match_all(cube, data, run)
     pairs = vectors["default"]
     pixel = float(cube["x"][1] - cube["x"][0])
-    px_per_speed = pairs["date_dt"].values[:, None, None] / og.grid.YEAR_DAYS / pixel
+    px_per_speed = pairs["date_dt"].values[:, None, None] / YEAR_DAYS / pixel
     expected = px_per_speed * (mean["vx"].values + 1j * mean["vy"].values)
     verdicts = {}
     for tool, found in vectors.items():

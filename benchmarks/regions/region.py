@@ -22,7 +22,8 @@ from benchmarks.report import Limit, Row, Table
 from ogive.clean._parallax.offsets import remove_parallax
 from ogive.products.regional.layout import Quality
 from ogive.run.region import RegionResult
-from ogive.testing.ranges import RangeSpec, SyntheticRange, make_range, scores
+from ogive.testing.ranges import RangeSpec, SyntheticRange, make_range
+from support.synthetic import range_scores as scores
 
 report.FORMATS.update(
     dict.fromkeys(("cells", "steps", "glaciers", "right", "rows", "rows right", "pairs", "CPU s", "planned s"), ",.0f")

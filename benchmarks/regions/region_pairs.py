@@ -25,9 +25,10 @@ from ogive.products.regional.layout import Quality
 from ogive.run._defaults import thinning
 from ogive.run._defaults.choices import Choices
 from ogive.run._defaults.survey import Survey
-from ogive.testing.ranges import RangeSpec, make_range, scores
+from ogive.testing.ranges import RangeSpec, make_range
 from ogive.track.ladder import ladder_pairs
 from support import DATA
+from support.synthetic import range_scores as scores
 
 SEED, YEAR = 11, 2024
 """The thinning was developed on seed 0, and on the real pairs of 2021 to 2023."""

@@ -29,7 +29,7 @@ from benchmarks import report
 from benchmarks.regions.region_scale import in_process
 from benchmarks.report import Limit, Row, Table
 from ogive import plan_region
-from ogive.testing.ranges import lattice
+from support.synthetic import lattice
 
 report.FORMATS.update(
     dict.fromkeys(("glaciers", "zones", "scenes", "items sent", "CPU s"), ",.0f")

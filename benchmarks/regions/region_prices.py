@@ -14,7 +14,7 @@ import ogive as og
 from benchmarks import report
 from benchmarks.report import Row, Table
 from ogive.run.region.price import RATES
-from ogive.testing.ranges import lattice
+from support.synthetic import lattice
 
 TILE, CRS, CORNER = "43SFV", "EPSG:32643", (600_000, 4_000_000)
 """A tile in the Karakoram, and the north-western corner of its square."""

@@ -30,8 +30,8 @@ from ogive.run.region._matching import identify_matches
 from ogive.run.region._pairs import choose_pairs
 from ogive.run.region._units import Unit
 from ogive.scenes.local import write_items
-from ogive.testing.ranges import lattice
 from support import DATA
+from support.synthetic import lattice
 
 report.FORMATS.update(
     dict.fromkeys(("units", "outlines", "pairs", "blocks", "of tiles", "mosaic blocks"), ",.0f")

@@ -17,7 +17,8 @@ from benchmarks import report
 from benchmarks.regions.region_scale import MONT_BLANC
 from benchmarks.report import Limit, Row, Table
 from ogive.products.regional.layout import Quality
-from ogive.testing.ranges import RangeSpec, make_range, scores
+from ogive.testing.ranges import RangeSpec, make_range
+from support.synthetic import range_scores as scores
 
 report.FORMATS.update(
     dict.fromkeys(("cells", "glaciers"), ",.0f") | dict.fromkeys(("bias", "rmse", "width", "turn"), ".2f")

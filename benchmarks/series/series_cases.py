@@ -20,9 +20,9 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
+from ogive.export import to_itslive
 from ogive.invert import Observations
 from ogive.invert._pairs import read_pair_fields
-from ogive.products.export import to_itslive
 from ogive.testing.velocity_cubes import VelocityTruth, velocity_cube
 
 Series = Mapping[str, NDArray[Any]]

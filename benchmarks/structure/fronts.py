@@ -3,9 +3,9 @@
     python -m benchmarks.structure.fronts [--folds FOLDER] [--labels FOLDER] [--seeds 20] [--draw FOLDER]
 
 The real parts read the folder OGIVE_DATA. The shipped model has learned the drawn fronts there; for a fair score, give
-the folder in which `python -m ogive.learn.fronts --folds` has written a model without each glacier.
+the folder in which `python -m benchmarks.structure.front_model.train --folds` has written a model without each glacier.
 
-    python -m ogive.learn.fronts $OGIVE_DATA/greenland_fronts/dev models/front-net-1.npz --folds
+    python -m benchmarks.structure.front_model.train $OGIVE_DATA/greenland_fronts/dev models/front-net-1.npz --folds
     python -m benchmarks.structure.fronts --folds models --draw pictures
 
 Training needs PyTorch, and 20 minutes of one core. Nearly all drawn fronts lie behind melange or sea ice. Each scene
@@ -30,8 +30,8 @@ from matplotlib.figure import Figure
 import ogive as og
 from ogive import structure
 from ogive.structure._fronts import network
-from ogive.testing.calving import CONDITIONS, Fjord
 from support import DATA
+from support.synthetic.calving import CONDITIONS, Fjord
 
 LINES = {
     "Yahtse": ("yahtse_landsat8_2016", [(950, 790), (890, 890), (840, 1010)]),

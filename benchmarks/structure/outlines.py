@@ -17,9 +17,9 @@ from shapely import affinity
 
 import ogive as og
 from ogive import structure
-from ogive.testing.bands import make_valley
 from ogive.testing.ranges import RangeSpec, make_range
 from support import DATA
+from support.synthetic.bands import make_valley
 
 KASKAWULSH = "glacier_V1_Kaskawulsh_s_inwardBuffer600m.shp"
 COLUMBIA_ERROR = 5 / 3

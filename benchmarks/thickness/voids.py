@@ -24,7 +24,8 @@ from scipy import ndimage
 from benchmarks.intervals.area_errors import DATA, Scores
 from benchmarks.intervals.withheld import make_grid
 from benchmarks.thickness.ice_flux import make_maps, read_helheim
-from ogive import elevation, grid
+from ogive import elevation
+from ogive.core import grid
 
 NO_DEM = "edge of all DEMs"
 """This void has no elevations either."""

@@ -1,6 +1,6 @@
 """JupyterHub on this machine alone, with Dask Gateway as its service: `make hub`.
 
-Reads `hub.json` in the folder where it runs, which `ogive.testing.hub` writes: addresses and secrets, new for every
+Reads `hub.json` in the folder where it runs, which `support.hub` writes: addresses and secrets, new for every
 start. Everybody who has the password is the user who started it: for tests and demonstrations only.
 """
 

@@ -209,7 +209,7 @@ class OgiveError(Exception):
         self.args = (str(self._format_message()),)
 
     def _format_message(self) -> str:
-        # Unlike an f-string, `+` keeps the marks of `core/_advice.py`.
+        # Unlike an f-string, `+` keeps the marks of `_advice.py`.
         return self.problem + _FIX_SEPARATOR + get_message(self.fix) if self.fix else self.problem
 
     @property

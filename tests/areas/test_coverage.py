@@ -7,7 +7,7 @@ import pytest
 from benchmarks.intervals import area_errors
 
 import ogive as og
-from ogive import grid
+from ogive.core import grid
 from ogive.testing.correlated import Bend
 from ogive.testing.glacier import Glacier
 from ogive.testing.itslive import itslive_cube

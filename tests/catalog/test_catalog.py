@@ -22,11 +22,11 @@ from ogive import catalog
 from ogive.core.grid import geobox_of
 from ogive.errors import ItemError, ParameterError, SearchError, StoreError
 from ogive.scenes._sources import _read_json
-from ogive.testing.fakes.stores import lazy_velocity
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import make_world
 from support import ROOT
 from support.servers import remote_range_server
+from support.synthetic.stores import lazy_velocity
 
 
 def make(

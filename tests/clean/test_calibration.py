@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from ogive.clean._ground.calibration import calibrate
-from ogive.clean.correct import stable_ground
+from ogive.correct import stable_ground
 from ogive.testing.image_errors import make_valley
 
 Y, X = np.indices((80, 80)).reshape(2, -1).astype(float)

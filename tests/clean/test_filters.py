@@ -11,7 +11,8 @@ from hypothesis import strategies as st
 
 from ogive import flags
 from ogive.clean._filtering import Step, rejections
-from ogive.clean.filters import (
+from ogive.errors import ParameterError
+from ogive.filters import (
     agreement,
     correlation,
     fill,
@@ -21,7 +22,6 @@ from ogive.clean.filters import (
     speed_limit,
     vector_median,
 )
-from ogive.errors import ParameterError
 from ogive.kernels import NCC
 from ogive.kernels import _neighbours as neighbours
 from support.matching import cached_pair

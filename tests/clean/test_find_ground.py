@@ -6,7 +6,7 @@ import xarray as xr
 
 import ogive as og
 from ogive.clean._ground import parts
-from ogive.clean.correct import find_stable_ground, stable_ground
+from ogive.correct import find_stable_ground, stable_ground
 from ogive.errors import MaskError, ParameterError
 from support import ROOT
 from support.coasts import BAY, COLUMN, GLACIER, ROW, SHAPE, VALLEY, matches, scatter, shifts, stuck_matches

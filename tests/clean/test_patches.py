@@ -10,8 +10,8 @@ from odc.geo.geobox import GeoBox
 from scipy import ndimage
 
 import ogive as og
-from ogive import flags, provenance
-from ogive.clean import filters
+from ogive import filters, flags
+from ogive.core import provenance
 from ogive.errors import ParameterError
 from ogive.store._identity.metadata import step_changes
 from support.velocities import coordinates

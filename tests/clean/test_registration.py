@@ -8,9 +8,9 @@ import xarray as xr
 
 import ogive as og
 from ogive.clean._registration import RegistrationSource
-from ogive.clean.correct import add_registration_error, stable_ground
 from ogive.core._velocity.speed import with_speed_error
 from ogive.core._velocity.vector_errors import registration_error, total_error
+from ogive.correct import add_registration_error, stable_ground
 from ogive.errors import ParameterError
 from ogive.testing.image_errors import make_valley
 from support import long

@@ -11,9 +11,9 @@ from odc.geo.geobox import GeoBox
 from scipy import ndimage
 
 import ogive as og
-from ogive import grid
 from ogive.clean._correlation import Correlation, read_correlation
 from ogive.clean._smoothing import add_smoothing_error, estimate_smoothing
+from ogive.core import grid
 from ogive.invert import _mean_map
 from support.series import invert_by_cell
 

@@ -7,8 +7,8 @@ import shapely
 import xarray as xr
 
 import ogive as og
-from ogive import provenance
-from ogive.clean.correct import stable_ground
+from ogive.core import provenance
+from ogive.correct import stable_ground
 from ogive.errors import ParameterError
 from ogive.store._identity.metadata import step_changes
 from support.coasts import BAY, COLUMN, GLACIER, ROW, SHAPE, VALLEY, mask_of, matches, scatter, shifts

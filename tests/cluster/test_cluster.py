@@ -31,8 +31,8 @@ from ogive.cluster import _backlog, _connect, _dispatch, _gateway, _message_log
 from ogive.cluster._affinity import Rows
 from ogive.cluster._execute import execute
 from ogive.errors import ClusterError, ParameterError, StoreError
-from ogive.testing.fakes.stores import contents
 from support.error_fields import raises_with
+from support.synthetic.stores import contents
 
 SMALL = GeoBox((120, 136), Affine(10, 0, 600000, 0, -10, 5100000), "EPSG:32632")
 QUIET = {"silence_logs": 50}

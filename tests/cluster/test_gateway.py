@@ -24,8 +24,8 @@ from odc.geo.geobox import GeoBox
 import ogive as og
 from ogive import cluster
 from ogive.errors import ClusterError, StoreError
-from ogive.testing.fakes.stores import contents
 from support.gateway import GatewayServer, gateway_server
+from support.synthetic.stores import contents
 
 # `make slow` computes on a Gateway in its walk through the hub.
 pytestmark = pytest.mark.long

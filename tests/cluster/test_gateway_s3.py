@@ -12,8 +12,8 @@ from moto.server import ThreadedMotoServer
 
 import ogive as og
 from ogive import cluster
-from ogive.testing.fakes.stores import lazy_velocity
 from support.gateway import gateway_server
+from support.synthetic.stores import lazy_velocity
 
 WAIT = 240.0
 """Longest wait for anything [s]."""

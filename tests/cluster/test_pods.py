@@ -20,10 +20,10 @@ from ogive.core._runtime import unreadable
 from ogive.errors import ClusterError, StoreError
 from ogive.run import summary
 from ogive.run.config import FILTERED
-from ogive.testing.fakes.stores import contents
 from support.chaos import archive
 from support.pods import HOME, pods, worker
 from support.runs import plain_report
+from support.synthetic.stores import contents
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="each process has a folder of its own in Linux only")
 CURE = "Fix: .*folder that all workers share.* bucket"

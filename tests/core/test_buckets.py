@@ -14,13 +14,13 @@ from obstore.store import from_url
 import ogive as og
 from ogive.core._storage import lock, objects, storage_of
 from ogive.errors import StoreError
-from ogive.testing.fakes.stores import COMPUTED, contents, lazy_velocity
 from support import long
 from support.azure import ACCOUNT, azure_container
 from support.buckets import bucket_front, bucket_server
 from support.error_fields import raises_with
 from support.google import _GoogleHandler, google_bucket
 from support.programs import Program
+from support.synthetic.stores import COMPUTED, contents, lazy_velocity
 
 pytestmark = pytest.mark.slow
 
@@ -212,7 +212,7 @@ def test_what_others_wrote_is_read_from_the_server_of_the_results(s3, tmp_path, 
 RUN = """
 import sys, time
 from ogive.core._storage import lock as _lock
-from ogive.testing.fakes.stores import lazy_velocity
+from support.synthetic.stores import lazy_velocity
 import ogive as og
 _lock.HEARTBEAT_INTERVAL_S = 0.2
 ds = lazy_velocity()

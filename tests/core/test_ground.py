@@ -6,7 +6,7 @@ import shapely
 from affine import Affine
 from odc.geo.geobox import GeoBox
 
-from ogive import ground
+from ogive.core import ground
 from ogive.errors import GridError
 from support.places import PLACES, box_at, distance
 

@@ -22,9 +22,9 @@ from ogive.core._storage.lock import only_writer
 from ogive.core._storage.objects import Folder
 from ogive.errors import StoreError
 from ogive.store import _snapshots
-from ogive.testing.fakes.stores import COMPUTED, contents, lazy_velocity
 from support.buckets import bucket_server
 from support.programs import Program
+from support.synthetic.stores import COMPUTED, contents, lazy_velocity
 
 ALL = {"blocks": 8, "done": 8, "failed": 0}
 
@@ -141,7 +141,7 @@ import sys, threading
 import numpy as np
 import ogive as og
 from ogive.store import _snapshots
-from ogive.testing.fakes.stores import lazy_velocity
+from support.synthetic.stores import lazy_velocity
 
 sys.turns = threading.Semaphore(int(sys.argv[2]))  # a global of ours would travel with the function
 

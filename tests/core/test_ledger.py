@@ -14,9 +14,9 @@ import zarr
 
 import ogive as og
 from ogive.errors import StoreError
-from ogive.testing.fakes.stores import COMPUTED, contents, lazy_velocity
 from support import LONG, ROOT
 from support.error_fields import raises_with
+from support.synthetic.stores import COMPUTED, contents, lazy_velocity
 
 
 @pytest.fixture(autouse=True)

@@ -15,7 +15,7 @@ from ogive.core._storage import lock as _lock
 from ogive.core._storage.lock import BLOCKS, block_lock
 from ogive.core._storage.objects import Folder
 from ogive.errors import StoreError
-from ogive.testing.fakes.stores import lazy_velocity
+from support.synthetic.stores import lazy_velocity
 
 
 @pytest.fixture

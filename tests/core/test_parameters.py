@@ -8,9 +8,9 @@ import pytest
 
 import ogive as og
 from ogive import filters, run
-from ogive.core.parameters import Parameter, parameters
 from ogive.errors import SearchError
 from ogive.kernels import KERNELS
+from ogive.parameters import Parameter, parameters
 from ogive.run import runfile
 from ogive.run.summary import FILTERS
 from support.runs import counted_run, run_file

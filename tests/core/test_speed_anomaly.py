@@ -10,8 +10,8 @@ import xarray as xr
 from odc.geo.geobox import GeoBox
 from scipy.ndimage import gaussian_filter
 
-from ogive import grid, view
-from ogive.core import _chunks
+from ogive import view
+from ogive.core import _chunks, grid
 from ogive.core._velocity import median_map
 from ogive.core._velocity.median_map import map_at
 from ogive.testing.glacier import Glacier

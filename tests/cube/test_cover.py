@@ -14,10 +14,10 @@ import ogive as og
 from ogive.cube import quality
 from ogive.cube.cover import SHARES, each_cover, ice_within, thumbnails
 from ogive.errors import ParameterError, ReadError, SearchError
-from ogive.testing.fakes.readers import FakeReader
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import World, make_world
 from support.items import GRID, make_item
+from support.synthetic.readers import FakeReader
 
 SPEC = WorldSpec(size_km=(2.4, 3.0), n_sentinel2=4, n_landsat=1, start="2022-05-20", end="2022-09-20", cloud=0.3)
 

@@ -18,13 +18,13 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive import cube as cubes
-from ogive import grid as grids
 from ogive import options
+from ogive.core import grid as grids
 from ogive.cube import quality
 from ogive.cube._io.assets import compare_grids
 from ogive.errors import GridError, ItemError, ParameterError, ReadError, SearchError
-from ogive.testing.fakes.readers import FakeReader
 from support.servers import range_server
+from support.synthetic.readers import FakeReader
 
 GRID = GeoBox((300, 320), Affine(10, 0, 600000, 0, -10, 5100000), "EPSG:32632")
 # Pixel centres on multiples of 15 m, quality layer of 30 m: as Landsat has them.

@@ -19,6 +19,7 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 import ogive as og
+from ogive.cube import usable_share
 from ogive.cube._io import files
 from ogive.cube._io.assets import Asset
 from ogive.cube._io.loaders import OdcReader
@@ -92,7 +93,7 @@ def count_tiles(server: Server, item: pystac.Item) -> Counter:
 @pytest.mark.slow
 def test_previews_open_each_file_once_and_wait_together(scenes) -> None:
     with serve(scenes, latency=0.2) as (remote, server):
-        shares = og.cube.usable_share(remote, og.open_cube(remote))
+        shares = usable_share(remote, og.open_cube(remote))
     assert shares.tolist() == [1 - rows / 1024 for rows in CLOUDY_ROWS]
     headers = Counter(one.path for one in server.requests if one.headers.get("Range", "").startswith("bytes=0-"))
     assert len(headers) == 2 * len(scenes)

@@ -13,10 +13,10 @@ from ogive.cube._io.read import EXPIRED_FIX, read
 from ogive.cube._unreadable import assert_archive_reachable
 from ogive.errors import ReadError, StoreError
 from ogive.scenes._remote.signing import TokenSigner
-from ogive.testing.fakes.stores import contents
 from support import long
 from support.chaos import archive
 from support.servers import Faults, range_server, remote_range_server, sign
+from support.synthetic.stores import contents
 
 
 @pytest.fixture

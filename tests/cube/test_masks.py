@@ -11,7 +11,8 @@ import xarray as xr
 from affine import Affine
 from odc.geo.geobox import GeoBox
 
-from ogive import grid, limits, masks
+from ogive import limits, masks
+from ogive.core import grid
 from ogive.cube import _clip
 from ogive.cube.places import read_frame
 from ogive.errors import GridError, MaskError, ParameterError

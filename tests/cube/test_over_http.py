@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 
 import ogive as og
-from ogive.testing.fakes.stores import lazy_velocity
 from support.servers import remote_range_server
+from support.synthetic.stores import lazy_velocity
 
 CUBE = "itslive_v2_single_glacier_se_tibet.zarr"
 

@@ -10,10 +10,10 @@ import ogive as og
 from ogive.core._storage import storage_of
 from ogive.errors import ReadError, StoreError
 from ogive.scenes._remote import signing
-from ogive.testing.fakes.stores import lazy_velocity
 from support import azure
 from support.chaos import archive
 from support.servers import range_server
+from support.synthetic.stores import lazy_velocity
 
 
 @pytest.fixture(autouse=True)

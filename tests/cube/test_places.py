@@ -12,6 +12,7 @@ from shapely import LineString, MultiLineString, Point, box
 
 import ogive as og
 from ogive import run
+from ogive.cube._masks import rasterize
 from ogive.cube.places import name_points, read_line, read_places, read_point
 from ogive.elevation.gates import read_gates
 from ogive.errors import MaskError, OgiveError, ParameterError
@@ -234,7 +235,7 @@ def test_rock_islands_of_glims_are_holes(suffix, tmp_path, monkeypatch):
     if suffix:
         rows.to_file(source := tmp_path / f"glims.{suffix}")
     assert og.masks.ice(source, GRID).sum() == 96
-    assert not og.masks.rasterize(source, GRID[-1:, :1]).any()
+    assert not rasterize(source, GRID[-1:, :1]).any()
     assert read_places(source, GRID).area.tolist() == [960_000]
     monkeypatch.setattr("ogive.products.regional.outlines._BATCH_OUTLINES", 1)
     assert Outlines(source).table["area_km2"].tolist() == pytest.approx([0.96], rel=0.002)

@@ -16,7 +16,7 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 import ogive as og
-from ogive.core import options
+from ogive import options
 from ogive.core.grid import geobox_of
 from ogive.errors import GridError, ItemError, ParameterError, ReadError, SearchError, StoreError
 from support.servers import range_server

@@ -13,7 +13,7 @@ from scipy import ndimage
 import ogive as og
 from ogive.cube import quality
 from ogive.errors import ParameterError, StoreError
-from ogive.testing.fakes.stores import contents
+from support.synthetic.stores import contents
 
 OUTPUTS = {"relief": ("float32", {"units": "1"}), "unusable": "uint8"}
 PIXELS = np.random.default_rng(0).integers(1, 4000, (3, 21, 26)).astype("uint16")

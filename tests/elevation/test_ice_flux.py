@@ -14,6 +14,7 @@ from odc.geo.geobox import GeoBox
 import ogive as og
 from ogive import elevation
 from ogive.core import grid
+from ogive.core.ground import stretch_at
 from ogive.elevation._flux.continuity import _fill_gaps
 from ogive.elevation._flux.smoothing import Smoother
 from ogive.errors import GridError, MaskError, ParameterError
@@ -438,7 +439,7 @@ def test_gates_are_laid_from_margin_to_margin():
 def test_helheim_carries_27_gigatonnes():
     flux = ice_flux.measure_helheim_gates(depth_factor=1.0)
     # The reference takes a cell as 150 m wide; on the ground it is 1.2 % narrower.
-    scale = og.core.ground.stretch_at("EPSG:3413", 299425, -2572000)[0]
+    scale = stretch_at("EPSG:3413", 299425, -2572000)[0]
     np.testing.assert_allclose(flux["discharge"] / scale, [27.35, 25.14, 28.86, 30.40], rtol=2e-3)
     np.testing.assert_allclose(flux["discharge_thickness_error"] / scale, [2.92, 2.14, 1.61, 1.62], rtol=0.02)
     assert not flux["flag"].any()

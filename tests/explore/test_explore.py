@@ -13,6 +13,7 @@ from shapely.geometry import box, mapping
 
 import ogive as og
 from ogive import run, store, view
+from ogive.core.grid import SCHEMA_VERSION
 from ogive.errors import CancelledError, ClusterError, OgiveError, ParameterError
 from ogive.explore._estimate import describe_cost
 from ogive.explore._session import Session
@@ -26,13 +27,13 @@ from ogive.explore.running import Running
 from ogive.explore.scenes import Scenes
 from ogive.explore.where import Where
 from ogive.kernels import KERNELS
-from ogive.testing.fakes.stores import contents
 from ogive.testing.plan import WorldSpec
 from ogive.testing.radar import write_rtc
 from ogive.testing.scenes import World, make_world
 from support.buckets import bucket_server
 from support.images import valley, write_images
 from support.runs import counted_run, run_file, unreadable
+from support.synthetic.stores import contents
 
 SPEC = WorldSpec(
     size_km=(2.4, 3.0),
@@ -582,7 +583,7 @@ def test_a_function_of_the_user_is_run_and_named(tmp_path: Path) -> None:
 
 def test_watching_a_write(tmp_path: Path) -> None:
     data = xr.Dataset({"v": (("y", "x"), np.arange(12.0).reshape(4, 3))}).chunk(y=1)
-    data.attrs = {"schema_version": og.grid.SCHEMA_VERSION, "kind": "test", "provenance": "{}"}
+    data.attrs = {"schema_version": SCHEMA_VERSION, "kind": "test", "provenance": "{}"}
     seen: list[Any] = []
 
     def watch(row: dict[str, Any] | None) -> None:

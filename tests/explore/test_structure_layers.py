@@ -12,9 +12,9 @@ from ogive import structure
 from ogive.explore._session import Session
 from ogive.explore.look import Look
 from ogive.explore.takeaway import TakeAway
-from ogive.testing.bands import make_valley
 from support.fjord_run import DATES, FJORD, shared_fjord_run
 from support.mass import shared_results
+from support.synthetic.bands import make_valley
 
 pytestmark = pytest.mark.slow
 X, Y = FJORD.centreline.geometry[0].interpolate(600).coords[0] + np.array([0, 40])  # the middle of a cell

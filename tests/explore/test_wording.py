@@ -11,7 +11,7 @@ import pytest
 from PIL import Image
 
 import ogive as og
-from ogive.core._advice import advise
+from ogive._advice import advise
 from ogive.errors import SearchError
 from ogive.explore._folder import find_scenes
 from ogive.explore._widgets.wording import CONTROLS, translate

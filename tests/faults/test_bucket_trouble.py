@@ -17,12 +17,12 @@ import ogive as og
 from ogive.core._runtime import retries
 from ogive.core._storage import credentials, lock, storage_of
 from ogive.errors import StoreError
-from ogive.testing.fakes.stores import lazy_velocity
 from support import long
 from support.buckets import bucket_front, bucket_server
 from support.error_fields import raises_with
 from support.held import TIMEOUT_S
 from support.programs import Program
+from support.synthetic.stores import lazy_velocity
 
 pytestmark = pytest.mark.slow
 
@@ -200,7 +200,7 @@ def test_a_worker_that_is_killed_between_the_objects_of_a_block_is_replaced(fron
 DRIVER = """
 import os, sys, time
 import ogive as og
-from ogive.testing.fakes.stores import lazy_velocity
+from support.synthetic.stores import lazy_velocity
 def stop(row):
     if row is not None:
         os.kill(os.getpid(), int(sys.argv[2]))

@@ -10,8 +10,8 @@ from ogive.core._storage._ledger import TEMPLATE, Ledger, Plan
 from ogive.errors import StoreError
 from ogive.store._tasks import BlockGrid, run_block
 from ogive.store._template import mark_unfinished
-from ogive.testing.fakes.stores import COMPUTED, contents, lazy_velocity
 from support.error_fields import raises_with
+from support.synthetic.stores import COMPUTED, contents, lazy_velocity
 
 pytestmark = pytest.mark.slow
 

@@ -16,7 +16,8 @@ from odc.geo.geobox import GeoBox
 from zarr.storage import LocalStore
 
 import ogive as og
-from ogive import export, flags, grid
+from ogive import export, flags
+from ogive.core import grid
 from ogive.errors import GridError, StoreError
 from ogive.formats import _grids, _point_tables
 from ogive.testing.velocity_cubes import velocity_cube

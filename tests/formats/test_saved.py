@@ -10,7 +10,8 @@ import pytest
 import xarray as xr
 
 import ogive as og
-from ogive import export, flags, grid, provenance
+from ogive import export, flags
+from ogive.core import grid, provenance
 from ogive.core._attrs import PAIR_ATTRIBUTES
 from ogive.errors import GridError, ParameterError, StoreError
 from ogive.formats import open_foreign

@@ -14,7 +14,7 @@ from odc.geo.geobox import GeoBox
 from rasterio.crs import CRS
 
 import ogive as og
-from ogive import grid
+from ogive.core import grid
 from ogive.errors import GridError, ParameterError, StoreError
 
 PLACE = Affine(60, 0, 600_000, 0, -60, 6_740_000)

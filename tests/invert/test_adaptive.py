@@ -9,9 +9,9 @@ import xarray as xr
 
 from ogive.invert import AdaptiveOptions, Observations
 from ogive.invert.adaptive import adaptive
-from ogive.testing.fronts import Front
 from ogive.testing.velocity_cubes import CUBES, velocity_cube
 from support.series import invert_by_cell
+from support.synthetic.fronts import Front
 
 WIDEST = 2.5
 """The cubes have neither shading nor short events, and the errors allow for both. `test_model.py` has a world that has

@@ -8,6 +8,7 @@ import pytest
 import xarray as xr
 
 import ogive as og
+from ogive.core import provenance
 from ogive.core._velocity.vector_errors import total_error
 from ogive.errors import ParameterError
 from support.changing import BOX, WEST, list_days, make_changing
@@ -56,7 +57,7 @@ def test_a_second_call_changes_nothing(again):
     _, mean, corrected = make()
     twice = again(corrected, mean)
     xr.testing.assert_allclose(twice, corrected, rtol=0.01, atol=0.02)
-    assert [step["step"] for step in og.provenance.read(twice)["steps"]].count("apply_mean_map") == 1
+    assert [step["step"] for step in provenance.read(twice)["steps"]].count("apply_mean_map") == 1
 
 
 @pytest.mark.parametrize(

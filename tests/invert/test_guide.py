@@ -6,7 +6,8 @@ import xarray as xr
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from ogive import grid, open_velocity, write
+from ogive import open_velocity, write
+from ogive.core import grid
 from ogive.errors import ParameterError
 from ogive.invert import METHODS
 from ogive.invert._guide import MAX_KAPPA_RATIO, OFFSETS, PHASE_SLOPE_RAD, WEIGHTS, combine_seasons, smoothness, timing

@@ -3,8 +3,8 @@
 import numpy as np
 import pytest
 
-from ogive.testing.fronts import Front
 from support.series import invert_by_cell
+from support.synthetic.fronts import Front
 
 YEARS = [("annual", "YS"), ("adaptive", "YS")]
 

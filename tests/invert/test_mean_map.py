@@ -13,6 +13,7 @@ from odc.geo.geobox import GeoBox
 import ogive as og
 from ogive import flags
 from ogive.core._velocity.map_variables import Remark
+from ogive.cube._masks import as_mask
 from ogive.errors import GridError, ParameterError
 from ogive.invert import _mean_map
 from ogive.invert._mean_fit import shared
@@ -119,7 +120,7 @@ def test_one_noisy_short_pair_does_not_overrule_still_long_ones():
 @pytest.mark.slow
 def test_zero_that_no_short_pair_checks_is_marked_on_ice_only():
     velocity = make_pairs(100.0, stuck=True, days=(300, 430))
-    mean = og.mean_map(velocity, ice=og.masks.as_mask(EAST, velocity))
+    mean = og.mean_map(velocity, ice=as_mask(EAST, velocity))
     assert np.array_equal(mean["quality"] & Remark.MAYBE_STUCK > 0, EAST)
     assert "standing relief" in og.why(mean, float(mean["x"][-1]), float(mean["y"][0]))
     assert not (og.mean_map(make_pairs(0.0, noise=0.2))["quality"] & Remark.MAYBE_STUCK).any()
@@ -163,7 +164,7 @@ def test_noisy_cells_draw_on_their_neighbours_and_precise_ones_do_not():
 def test_nothing_is_shared_across_the_outline_or_a_shear_margin():
     speed = np.where(EAST, 40.0, 0.0)
     velocity = make_pairs(speed, noise=np.where(EAST, 6.0, 1.0), days=(1, 70))
-    edge = og.mean_map(velocity, ice=og.masks.as_mask(EAST, velocity))["vx"][:, SHAPE[1] // 2]
+    edge = og.mean_map(velocity, ice=as_mask(EAST, velocity))["vx"][:, SHAPE[1] // 2]
     assert float(edge.mean()) == pytest.approx(40, abs=6)
     assert float(og.mean_map(velocity)["vx"][:, SHAPE[1] // 2].mean()) < 25
     assert rmse(og.mean_map(make_pairs(5 * speed, noise=2.0, days=(1, 70))), 5 * speed) < 5

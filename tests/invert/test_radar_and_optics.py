@@ -8,10 +8,10 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive.invert import Screening
-from ogive.testing.fronts import Front
 from support import long
 from support.polar_year import in_summer, polar_year
 from support.series import invert_by_cell
+from support.synthetic.fronts import Front
 
 pytestmark = pytest.mark.slow
 SENTINEL1 = (0.95, 1.8)

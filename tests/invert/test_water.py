@@ -11,8 +11,8 @@ import ogive as og
 from ogive import flags
 from ogive.invert import Screening, screen, screening
 from ogive.invert._water import _median_around
-from ogive.testing.fronts import START, Front
 from ogive.validate._why import coverage
+from support.synthetic.fronts import START, Front
 
 RETREAT, ALWAYS = Front(water=(500, np.inf)), Front(water=(-np.inf, np.inf))
 WATER = {

@@ -3,11 +3,11 @@
 import numpy as np
 import pytest
 import torch
+from benchmarks.structure.front_model import samples
+from benchmarks.structure.front_model import train as fronts
 
-from ogive.learn import fronts
-from ogive.learn._fronts import samples
 from ogive.structure._fronts import network
-from ogive.testing.calving import Fjord
+from support.synthetic.calving import Fjord
 
 
 @pytest.fixture(scope="module")

@@ -24,7 +24,8 @@ from odc.geo.geobox import GeoBox
 from zarr.buffer import cpu
 
 import ogive as og
-from ogive import export, flags, grid
+from ogive import export, flags
+from ogive.core import grid
 from ogive.core._attrs import ATTRIBUTES
 from ogive.errors import ParameterError, StoreError
 from ogive.formats import _itslive

@@ -14,7 +14,8 @@ import xarray as xr
 from affine import Affine
 from odc.geo.geobox import GeoBox
 
-from ogive import export, grid, masks
+from ogive import export, masks
+from ogive.core import grid
 from ogive.core._velocity import median_map
 from ogive.errors import MaskError
 from ogive.products import _layers

@@ -10,7 +10,8 @@ from odc.geo.geobox import GeoBox
 from scipy import ndimage
 
 import ogive as og
-from ogive import flags, grid
+from ogive import flags
+from ogive.core import grid
 from ogive.errors import ParameterError
 from ogive.testing.velocity_cubes import velocity_cube
 

@@ -14,7 +14,8 @@ from hypothesis import strategies as st
 from odc.geo.geobox import GeoBox
 
 import ogive as og
-from ogive import flags, grid, ground
+from ogive import flags
+from ogive.core import grid, ground
 from ogive.errors import ParameterError
 from ogive.products.fuse import Weights, fuse, jacobian
 from ogive.testing.image_errors import make_valley

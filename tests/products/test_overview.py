@@ -10,11 +10,12 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 import ogive as og
-from ogive import flags, grid, store
+from ogive import flags, store
+from ogive.core import grid
 from ogive.errors import ParameterError, StoreError
 from ogive.products.overview import beside, coarse, open_overview, overview, quick
-from ogive.testing.fakes import stores
 from ogive.testing.velocity_cubes import velocity_cube
+from support.synthetic import stores
 
 BOX = GeoBox((7, 10), Affine(50, 0, 500_000, 0, -50, 5_000_000), "EPSG:32632")
 

@@ -12,7 +12,8 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 import ogive as og
-from ogive import flags, grid
+from ogive import flags
+from ogive.core import grid
 from ogive.errors import GridError, ParameterError
 from support.velocities import coordinates
 

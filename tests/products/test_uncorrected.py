@@ -7,7 +7,7 @@ import rasterio
 import xarray as xr
 
 import ogive as og
-from ogive import provenance
+from ogive.core import provenance
 from ogive.core.provenance import correction
 from ogive.view import layers
 from support import LONG

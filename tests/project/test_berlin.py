@@ -14,7 +14,8 @@ import xarray as xr
 from numpy.typing import NDArray
 
 import ogive as og
-from ogive import catalog, filters, flags, grid, validate
+from ogive import catalog, filters, flags, validate
+from ogive.core import grid
 from ogive.kernels import Custom
 from ogive.scenes.local import local_items
 

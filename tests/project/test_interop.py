@@ -11,7 +11,8 @@ import rasterio
 import xarray as xr
 
 import ogive as og
-from ogive import export, flags, grid
+from ogive import export, flags
+from ogive.core import grid
 from ogive.store._schema import add_derived
 from ogive.testing.velocity_cubes import velocity_cube
 

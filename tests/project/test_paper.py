@@ -14,7 +14,8 @@ from odc.geo.geobox import GeoBox
 from scipy import ndimage
 
 import ogive as og
-from ogive import filters, grid, masks
+from ogive import filters, masks
+from ogive.core import grid
 from ogive.errors import GridError, MaskError, PairError, ParameterError
 from ogive.kernels import HornSchunck, enhance
 from ogive.track.pairs import CROSS_YEAR

@@ -64,7 +64,7 @@ def run(tree: Path, program: str) -> str:
 WORLD = """
 import re
 import numpy as np, ogive as og
-from ogive.testing.fakes.readers import FakeReader
+from support.synthetic.readers import FakeReader
 from support.items import make_item
 
 def pixels(scene, y, x):

@@ -25,11 +25,11 @@ import ogive as og
 from ogive import catalog, cli, options, run
 from ogive.errors import ItemError, OgiveError, ParameterError, ReadError, SearchError, StoreError
 from ogive.scenes.local import write_items
-from ogive.testing.fakes.readers import FakeReader
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import World, make_world
 from support import ROOT, long
 from support.servers import range_server, remote_range_server
+from support.synthetic.readers import FakeReader
 
 SOURCE = Path(og.__file__).parent
 SPEC = WorldSpec(

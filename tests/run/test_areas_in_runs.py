@@ -29,10 +29,10 @@ from ogive.run._steps.sunlight import describe_sunlight
 from ogive.run.script import script
 from ogive.scenes import local
 from ogive.testing.drifting import drifting
-from ogive.testing.fakes.stores import contents
 from ogive.testing.velocity_cubes import velocity_cube
 from support.images import valley, write_images
 from support.runs import blank_pictures, plain_report
+from support.synthetic.stores import contents
 
 pytestmark = pytest.mark.slow
 

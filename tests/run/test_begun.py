@@ -12,7 +12,7 @@ from affine import Affine
 
 import ogive as og
 from ogive import run
-from ogive.cube import _bands
+from ogive.cube import _bands, _open
 from ogive.errors import OgiveError, ParameterError
 from ogive.run._steps.alignment import ALIGNMENT
 from support.own_scenes import save, sentinel, texture
@@ -111,7 +111,7 @@ def test_an_edit_of_the_saved_settings_is_refused_by_the_store(job, cube):
 def test_matches_that_name_no_band_are_guarded_by_the_saved_settings(tmp_path, monkeypatch):
     acquire(tmp_path, 0, 1)
     with monkeypatch.context() as patch:
-        patch.setattr(og.cube._open, "band_attributes", lambda *_, **__: {})
+        patch.setattr(_open, "band_attributes", lambda *_, **__: {})
         start(settings(tmp_path))
     assert _bands.PREFIX not in og.open_velocity(tmp_path / "result" / run.MATCHES).attrs["provenance"]
     acquire(tmp_path, 2)

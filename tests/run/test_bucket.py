@@ -13,8 +13,7 @@ import xarray as xr
 from typer.testing import CliRunner
 
 import ogive as og
-from ogive import cli, run
-from ogive.core import options
+from ogive import cli, options, run
 from ogive.core._storage import storage_of
 from ogive.core._storage.copies import find_readable, upload_copies
 from ogive.core._storage.paths import BucketPath, as_path

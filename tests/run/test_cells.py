@@ -18,9 +18,9 @@ from ogive.run import summary
 from ogive.run._defaults.choices import Choices, infer_methods
 from ogive.run._defaults.thinning import thin_run_pairs
 from ogive.run._steps.cells import ROCK_CELLS, choose_cells
-from ogive.testing.ranges import lattice
 from ogive.track.ladder import ladder_pairs
 from support.runs import plain_report, skip_error_check
+from support.synthetic import lattice
 from support.valley import LEFT, TOP, Valley
 
 OWN, NEIGHBOUR = LEFT + 1200, LEFT + 5000

@@ -23,11 +23,11 @@ from ogive.errors import PairError, ParameterError, StoreError
 from ogive.run import runfile, summary
 from ogive.run._defaults import choices, survey
 from ogive.run.script import script
-from ogive.testing.fakes.stores import contents
 from ogive.track.ladder import ANNUAL, DAILY, ladder_pairs
 from support import long, programs
 from support.images import ICE, speed_of, valley, write_images
 from support.runs import plain_report
+from support.synthetic.stores import contents
 
 TWO_SUMMERS = [0, 10, 20, 60, 360, 370, 380]
 DAYS = [0, 10, 30]

@@ -10,7 +10,8 @@ import xarray as xr
 from affine import Affine
 from odc.geo.geobox import GeoBox
 
-from ogive import flags, grid
+from ogive import flags
+from ogive.core import grid
 from ogive.core._velocity.map_variables import COARSE_STUCK, Remark
 from ogive.core.provenance import Correction
 from ogive.run import _guide as guide

@@ -17,10 +17,10 @@ from ogive.run import summary
 from ogive.run._steps.checks import RunCheck
 from ogive.run.config import CHOICES, ICE
 from ogive.run.script import script
-from ogive.testing.fakes.stores import contents
 from ogive.validate._why import coverage
 from support.own_scenes import GRID, save, sentinel, texture
 from support.runs import plain_report
+from support.synthetic.stores import contents
 
 pytestmark = pytest.mark.slow
 

@@ -13,8 +13,8 @@ from ogive import run
 from ogive.core import provenance
 from ogive.errors import OgiveError
 from ogive.run.update import update
-from ogive.testing.fakes.stores import contents
 from support.runs import answer_only
+from support.synthetic.stores import contents
 from support.valley import LEFT, TOP, Valley
 
 pytestmark = pytest.mark.slow

@@ -17,8 +17,8 @@ from ogive.run import summary
 from ogive.run._paper import Methods, methods, phrases
 from ogive.run._paper.document import load_references, parse_bibtex
 from ogive.run._steps.alignment import Alignment, Shift, save_alignment
-from ogive.testing.fakes.stores import lazy_velocity
 from ogive.track import describe_kernel
+from support.synthetic.stores import lazy_velocity
 
 ROOT = Path(__file__).parents[2]
 

@@ -14,7 +14,6 @@ from ogive import run
 from ogive.run import summary
 from ogive.run.config import RunConfig
 from ogive.run.script import View, script
-from ogive.testing.fakes.stores import contents
 from ogive.testing.plan import WorldSpec
 from ogive.testing.radar import make_radar_world
 from ogive.testing.scenes import make_world
@@ -22,6 +21,7 @@ from support import long, programs
 from support.own_scenes import save, sentinel, texture
 from support.runs import plain_report
 from support.scripts import read_settings
+from support.synthetic.stores import contents
 
 SPEC = WorldSpec(
     size_km=(1.4, 1.6),

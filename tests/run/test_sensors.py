@@ -9,8 +9,8 @@ import ogive as og
 from ogive.core import provenance
 from ogive.run.update import update
 from ogive.scenes.local import write_items
-from ogive.testing.fakes.stores import contents
 from support.runs import answer_only
+from support.synthetic.stores import contents
 from support.valley import Valley
 
 pytestmark = pytest.mark.slow

@@ -9,7 +9,7 @@ import pytest
 import ogive as og
 from ogive import run
 from ogive.core._attrs import ORBITS
-from ogive.core.options import using
+from ogive.options import using
 from ogive.scenes import _time_of_day
 from ogive.scenes.local import write_items
 from ogive.track.pairs import EVERY_TILE

@@ -26,13 +26,13 @@ from ogive.run._analyses.structure import analysis, report
 from ogive.run._schema.structure import StructureSection
 from ogive.run._steps.checks import RunCheck
 from ogive.run.script import script
-from ogive.testing.bands import GLACIER, make_valley
-from ogive.testing.calving import Fjord
-from ogive.testing.fakes.stores import contents
 from ogive.testing.fractures import Rift
 from support import long
 from support.advice import assert_can_be_followed
 from support.runs import plain_report
+from support.synthetic.bands import GLACIER, make_valley
+from support.synthetic.calving import Fjord
+from support.synthetic.stores import contents
 
 pytestmark = pytest.mark.slow
 

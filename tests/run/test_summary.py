@@ -13,7 +13,7 @@ from matplotlib.image import imread
 from odc.geo.geobox import GeoBox
 
 import ogive as og
-from ogive import grid
+from ogive.core import grid
 from ogive.errors import ParameterError
 from ogive.run import summary
 from ogive.run._html import background, figures
@@ -171,6 +171,6 @@ def test_a_profile_has_the_speed_and_the_error_of_the_map(tmp_path) -> None:
 
 def test_the_outline_of_a_mask_image_follows_its_cells(monkeypatch) -> None:
     ice = (GRID["y"] > 5_099_000) & (GRID["x"] < 602_000)
-    monkeypatch.setattr("ogive.cube.masks.ice", lambda *_, **__: ice)
+    monkeypatch.setattr("ogive.masks.ice", lambda *_, **__: ice)
     outlines = summary.ice_outlines(RunConfig(stable={"ice": "mask.JPG"}), GRID)
     assert outlines.total_bounds.tolist() == [600_000, 5_099_000, 602_000, 5_100_000]

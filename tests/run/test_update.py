@@ -18,9 +18,9 @@ import ogive as og
 from ogive import run, store
 from ogive.cli import app
 from ogive.errors import OgiveError, ParameterError, StoreError
-from ogive.testing.fakes.stores import contents
 from support import long
 from support.runs import INVERTED, READER, counted_run, run_file, skip_error_check, unreadable
+from support.synthetic.stores import contents
 
 pytestmark = pytest.mark.slow
 

@@ -22,13 +22,13 @@ from ogive.run.region._scenes import find_scenes
 from ogive.scenes import sensors
 from ogive.scenes._remote import kept
 from ogive.scenes._remote.endpoints import endpoints
-from ogive.testing.ranges.lattice import tile_items
 from support import ROOT
 from support.earth_search import LANDSAT, NEW, OLD, earth_search, make_feature
 from support.mirror import ALPS_6, empty_home, make_inventory, mirror
 from support.runs import blank_pictures
 from support.sample import shared_sample
 from support.servers import Faults, remote_range_server
+from support.synthetic.lattice import tile_items
 
 AREA = [6.9, 45.9, 6.92, 45.92]
 GLACIERS = gpd.GeoDataFrame(geometry=[box(*AREA), box(7.0, 46.001, 7.01, 46.01)], crs=4326)

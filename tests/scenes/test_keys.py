@@ -8,9 +8,9 @@ import pytest
 import ogive as og
 from ogive import cluster, options
 from ogive.errors import StoreError
-from ogive.testing.fakes.stores import contents
 from support.chaos import archive
 from support.keyed import REFUSAL, keyed_server
+from support.synthetic.stores import contents
 
 VALID = {"AWS_ACCESS_KEY_ID": "VALID", "AWS_SECRET_ACCESS_KEY": "planted"}
 

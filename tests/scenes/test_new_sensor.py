@@ -10,7 +10,7 @@ import xarray as xr
 
 import ogive as og
 from ogive.clean._sunlight import is_sunlit
-from ogive.core import _sensor_files
+from ogive.core import _sensor_files, provenance
 from ogive.core._velocity.vector_errors import is_radar, sensor_error
 from ogive.cube._bands import PREFIX
 from ogive.invert._pairs import read_pair_fields
@@ -101,7 +101,7 @@ def test_its_satellites_are_screened_as_one_group(add_sensor):
 @pytest.mark.slow
 def test_the_report_names_it_in_the_correction_for_sunlight(add_sensor):
     pair = make_pair().assign(vx_sun_shift=0.0, vy_sun_shift=0.0)
-    pair = og.provenance.record(pair, "correct.sunlight", sensors={"M1": {"reason": "too few pairs"}})
+    pair = provenance.record(pair, "correct.sunlight", sensors={"M1": {"reason": "too few pairs"}})
     assert describe_sunlight(pair) == "Not corrected for the images: too few pairs."
     add_sensor()
     assert describe_sunlight(pair) == "Not corrected for MySat: too few pairs."

@@ -15,14 +15,15 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 import ogive as og
-from ogive import grid, store
+from ogive import store
+from ogive.core import grid
 from ogive.core._storage import lock, storage_of
 from ogive.core._storage._ledger import Ledger
 from ogive.errors import ParameterError, StoreError
 from ogive.store._append_state import pending_plan
-from ogive.testing.fakes.stores import COMPUTED, contents, velocity_of_pairs
 from support import programs
 from support.buckets import bucket_server
+from support.synthetic.stores import COMPUTED, contents, velocity_of_pairs
 
 OLD, ALL = 6, 13
 """Pairs of the store before and after; batches hold 4."""
@@ -363,7 +364,7 @@ import numpy as np
 import xarray as xr
 import ogive as og
 from ogive.core._storage import objects as _storage
-from ogive.testing.fakes.stores import contents, velocity_of_pairs
+from support.synthetic.stores import contents, velocity_of_pairs
 
 old, folder, OLD, ALL = {old!r}, {folder!r}, {first}, {last}
 # Threads do not survive a fork.

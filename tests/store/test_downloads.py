@@ -11,9 +11,9 @@ import ogive as og
 from ogive.core._columns import read_in_columns
 from ogive.core._storage._ledger import LostError
 from ogive.store import _schema
-from ogive.testing.fakes.stores import contents, lazy_velocity
 from support.buckets import bucket_front, bucket_server
 from support.servers import range_server
+from support.synthetic.stores import contents, lazy_velocity
 
 pytestmark = pytest.mark.slow
 

@@ -10,9 +10,9 @@ import ogive as og
 from ogive.core._storage import storage_of
 from ogive.core._storage._ledger import LostError
 from ogive.errors import StoreError
-from ogive.testing.fakes.stores import COMPUTED, contents, velocity_of_pairs
 from support.buckets import bucket_server
 from support.error_fields import raises_with
+from support.synthetic.stores import COMPUTED, contents, velocity_of_pairs
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:.*([Cc]onsolidated|FixedLengthUTF32)")]
 

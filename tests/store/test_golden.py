@@ -9,7 +9,7 @@ import pytest
 import xarray as xr
 
 import ogive as og
-from ogive import grid
+from ogive.core import grid
 from ogive.core._attrs import ATTRIBUTES, PAIR_ATTRIBUTES
 from ogive.core._storage import ledger
 from ogive.errors import StoreError

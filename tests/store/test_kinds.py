@@ -14,7 +14,7 @@ from odc.geo.geobox import GeoBox
 import ogive as og
 from ogive.core import grid, kinds
 from ogive.errors import ParameterError, StoreError
-from ogive.testing.fakes.stores import contents, lazy_velocity
+from support.synthetic.stores import contents, lazy_velocity
 
 BOX = GeoBox((32, 40), Affine(30, 0, 600000, 0, -30, 5100000), "EPSG:32632")
 THINNING = og.register_kind(

@@ -8,10 +8,10 @@ import pytest
 import xarray as xr
 
 import ogive as og
-from ogive import grid
+from ogive.core import grid
 from ogive.store import _resume
-from ogive.testing.fakes.stores import lazy_velocity, velocity_of_pairs
 from support.servers import range_server
+from support.synthetic.stores import lazy_velocity, velocity_of_pairs
 
 pytestmark = pytest.mark.slow
 

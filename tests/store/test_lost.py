@@ -19,10 +19,10 @@ from ogive.core._storage import open_ledger, storage_of
 from ogive.core._storage._ledger import LostError
 from ogive.errors import StoreError
 from ogive.store._lost import find_losses, is_intact
-from ogive.testing.fakes.stores import COMPUTED, contents, lazy_velocity, velocity_of_pairs
 from support import GOLDEN, long
 from support.buckets import bucket_server
 from support.error_fields import raises_with
+from support.synthetic.stores import COMPUTED, contents, lazy_velocity, velocity_of_pairs
 
 FIRST_BATCH = [(0, 0, 0), (0, 0, 1), (0, 1, 0), (0, 1, 1)]
 ALL = [*FIRST_BATCH, *((1, y, x) for _, y, x in FIRST_BATCH)]

@@ -16,9 +16,9 @@ from ogive.core._storage import drafts, storage_of
 from ogive.core._storage.objects import Bucket, Folder
 from ogive.errors import StoreError
 from ogive.store import _opening, _write
-from ogive.testing.fakes.stores import COMPUTED, contents, lazy_velocity, velocity_of_pairs
 from support.buckets import bucket_server
 from support.error_fields import raises_with
+from support.synthetic.stores import COMPUTED, contents, lazy_velocity, velocity_of_pairs
 
 OLD = lazy_velocity((4, 8, 8), (2, 8, 8))
 NEW = OLD.assign(vx=OLD["vx"] * 2)

@@ -25,8 +25,8 @@ from ogive.core._tokenize import values
 from ogive.errors import StoreError
 from ogive.store._identity import graph
 from ogive.store._identity.graph import identify_computation
-from ogive.testing.fakes.stores import COMPUTED, contents, lazy_velocity, velocity_of_pairs
 from ogive.testing.velocity_cubes import velocity_cube
+from support.synthetic.stores import COMPUTED, contents, lazy_velocity, velocity_of_pairs
 
 HERE = Path(__file__).parent
 
@@ -310,8 +310,8 @@ def test_another_process_sees_the_same_computation(moving: Callable[..., Any], t
 
 def every_kind() -> list[str]:
     """Fingerprints of matches, filtered velocities, series, and fields of a function and of numbers of one's own."""
-    from ogive.testing.fakes.readers import FakeReader
     from support.items import make_item
+    from support.synthetic.readers import FakeReader
 
     items = [make_item(k, date) for k, date in enumerate(("2021-07-01", "2021-07-11", "2021-07-21"))]
     cube = og.open_cube(items, "nir", loader=FakeReader(lambda scene, y, x: y))

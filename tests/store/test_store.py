@@ -20,11 +20,12 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 import ogive as og
-from ogive import flags, grid, options, store
+from ogive import flags, options, store
+from ogive.core import grid
 from ogive.errors import StoreError
-from ogive.testing.fakes.readers import FakeReader
-from ogive.testing.fakes.stores import COMPUTED, contents, lazy_velocity
 from support import programs
+from support.synthetic.readers import FakeReader
+from support.synthetic.stores import COMPUTED, contents, lazy_velocity
 
 SMALL = GeoBox((120, 136), Affine(10, 0, 600000, 0, -10, 5100000), "EPSG:32632")
 KERNEL = og.NCC(chip=16, search=2, step=8, refine="quadric")
@@ -293,8 +294,8 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 import ogive as og
 from support.items import make_item
-from ogive.testing.fakes.readers import FakeReader
-from ogive.testing.fakes.stores import COMPUTED, contents, lazy_velocity
+from support.synthetic.readers import FakeReader
+from support.synthetic.stores import COMPUTED, contents, lazy_velocity
 
 def pixels(scene, y, x):
     time.sleep(0.002)  # blocks long enough to be hit in the middle

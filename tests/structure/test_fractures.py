@@ -11,6 +11,7 @@ from benchmarks.structure import fractures as benchmark
 from scipy import ndimage
 
 import ogive as og
+from ogive.core.grid import coarsen
 from ogive.cube import quality
 from ogive.errors import GridError, OgiveError, ParameterError
 from ogive.structure import cracks, fractures
@@ -171,7 +172,7 @@ def test_ice_may_be_outlines_or_a_mask(image):
     maps, mask = fractures(image, ice=outline).compute(), og.masks.ice(outline, image)
     assert (maps["flag"][:, 64:] == cracks.OUTSIDE_ICE).all()
     assert (maps["fracture"][:, :64] > 0.5).any()
-    coarse = og.masks.ice(outline, og.grid.coarsen(og.grid.geobox_of(image), 8))
+    coarse = og.masks.ice(outline, coarsen(og.grid.geobox_of(image), 8))
     for ice in (mask, mask.values, coarse):
         assert_same_maps(fractures(image, ice=ice).compute(), maps)
 

@@ -13,7 +13,7 @@ from rasterio.enums import Resampling
 
 from ogive.structure import find_fronts, front_positions
 from ogive.structure._fronts import edge, network
-from ogive.testing.calving import Fjord
+from support.synthetic.calving import Fjord
 
 ROWS, COLUMNS = np.arange(60)[:, None], np.arange(240)
 

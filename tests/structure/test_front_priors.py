@@ -15,7 +15,7 @@ from ogive.structure._fronts import edge, sequence
 from ogive.structure._fronts.box import Box
 from ogive.structure._fronts.flow import Flow
 from ogive.structure._fronts.tables import to_days
-from ogive.testing.calving import Fjord
+from support.synthetic.calving import Fjord
 
 FJORD = Fjord(seed=3, bay=0)
 LINE = FJORD.centreline

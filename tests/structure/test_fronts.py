@@ -9,14 +9,16 @@ import pandas as pd
 import pytest
 import shapely
 import xarray as xr
+from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive import flags
+from ogive.cube import quality
 from ogive.errors import ParameterError
 from ogive.structure import find_fronts, flag_beyond_front, front_positions
-from ogive.testing.calving import Fjord
 from ogive.validate._why import coverage
 from ogive.view.maps import reason_entries, reasons
+from support.synthetic.calving import Fjord
 
 FJORD = Fjord(seed=7, retreat=1500)
 LINE = FJORD.centreline
@@ -113,7 +115,7 @@ def test_ice_without_texture_has_a_front_too(noise):
 def test_the_cloud_mask_hides_its_part_of_the_front():
     cube = FJORD.cube(DATES[:2])
     mask = np.zeros(cube["image"].shape, np.uint8)
-    mask[0, 60:85, 150:220] = mask[1, :, 150:220] = og.cube.quality.CLOUD
+    mask[0, 60:85, 150:220] = mask[1, :, 150:220] = quality.CLOUD
     series = front_positions(find_fronts(cube.assign(mask=(cube["image"].dims, mask)), LINE), LINE)
     assert 0.6 < series["cover"][0] < 0.76
     assert abs(series["position"][0] - FJORD.position(DATES[0])) < 2 * series["position_error"][0]
@@ -280,7 +282,7 @@ def test_dates_far_from_any_front_lose_only_what_is_surely_water(caplog):
     times = pd.to_datetime(["2015-01-01", "2020-01-01", "2020-01-10", "2020-01-21", "2021-01-01"])
     coords = {
         "time": times,
-        **og.grid.georeference(og.grid.GeoBox.from_bbox((X, Y - 200, X + 3000, Y + 200), 32607, resolution=100)),
+        **og.grid.georeference(GeoBox.from_bbox((X, Y - 200, X + 3000, Y + 200), 32607, resolution=100)),
     }
     ones = (("time", "y", "x"), np.ones((5, 4, 30), np.float32))
     fronts = traces(straight(1000), straight(1500), straight(2000), date=["2020-01-01", "2020-01-21", "2022-01-01"])

@@ -13,6 +13,7 @@ from scipy import ndimage
 
 import ogive as og
 from ogive import flags
+from ogive.core.grid import pair_days
 from ogive.errors import MaskError, ParameterError
 from ogive.structure import check_outlines, classify_motion
 
@@ -165,7 +166,7 @@ def test_ice_that_the_outlines_miss_no_longer_shifts_the_pairs():
     speed = np.zeros(GRID.shape)
     speed[:, :5], speed[:17, 12:] = 100, 20
     pairs, known = make_pairs(speed), table(a=box((0, 40), (0, 5)))
-    is_short = og.grid.pair_days(pairs) < 100
+    is_short = pair_days(pairs) < 100
 
     def correct(**moving):
         corrected = og.correct.stable_ground(pairs, og.masks.stable(pairs, ice=known, **moving))

@@ -14,8 +14,8 @@ import ogive as og
 from ogive.cube import quality
 from ogive.errors import GridError, ParameterError
 from ogive.structure import classify_motion, draw_outlines, map_ice
-from ogive.testing import bands
 from support import long
+from support.synthetic import bands
 
 BANDS = ["red", "nir", "swir16"]
 NO_ICE, CLEAN, DEBRIS, UNKNOWN = 0, 1, 2, 255

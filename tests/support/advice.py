@@ -12,7 +12,7 @@ import typer
 
 import ogive
 from ogive import cli
-from ogive.core._advice import Advice, Mention, Step, advise
+from ogive._advice import Advice, Mention, Step, advise
 from ogive.run._advice import KEYS, list_fields
 
 from . import once
@@ -57,7 +57,7 @@ def read_texts(node: ast.AST) -> Iterator[str]:
 @once.shared
 def list_fixes() -> list[Fix]:
     """List the texts of `advise` and `fix=`, of variables that are called a fix, of the limits, and after "Fix: "."""
-    fixes = [Fix("core/limits.py", limit.fix) for limit in ogive.limits.LIMITS]
+    fixes = [Fix("limits.py", limit.fix) for limit in ogive.limits.LIMITS]
     for module, tree in parse_modules().items():
         for node in ast.walk(tree):
             is_named = isinstance(node, ast.Assign) and re.search(

@@ -8,8 +8,8 @@ import xarray as xr
 from affine import Affine
 from odc.geo.geobox import GeoBox
 
-from ogive import grid
 from ogive.clean._correlation import Correlation
+from ogive.core import grid
 
 LEFT, TOP, CELL, SIDE = 500_000.0, 5_100_000.0, 100.0, 32
 GRID = GeoBox((SIDE, SIDE), Affine(CELL, 0, LEFT, 0, -CELL, TOP), "EPSG:32632")

@@ -18,8 +18,8 @@ from pathlib import Path
 from unittest import mock
 from urllib.parse import urlencode
 
-from support.errors import MissingError
-from support.servers import _stop
+from .errors import MissingError
+from .servers import _stop
 
 AZURITE = (
     Path(__file__).parents[2] / ".hub" / "azurite" / "node_modules" / "azurite" / "dist" / "src" / "blob" / "main.js"

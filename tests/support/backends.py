@@ -4,7 +4,8 @@ from dataclasses import asdict, dataclass
 
 from ogive.kernels import NCC
 from ogive.kernels._gpu.device import Device
-from support.cuda import Cpu
+
+from .cuda import Cpu
 
 
 @dataclass(frozen=True)

@@ -23,9 +23,9 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from support.errors import MissingError
-from support.gateway import stop_all
-from support.servers import free_ports
+from .errors import MissingError
+from .gateway import stop_all
+from .servers import free_ports
 
 if TYPE_CHECKING:
     from playwright.sync_api import ConsoleMessage, Page, Route

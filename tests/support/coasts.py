@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from scipy import ndimage
 
-from support.velocities import coordinates
+from .velocities import coordinates
 
 SHAPE = (60, 80)
 ROW, COLUMN = np.indices(SHAPE)

@@ -25,7 +25,8 @@ from numpy.typing import DTypeLike, NDArray
 from ogive.errors import OgiveError, Quoted
 from ogive.kernels._gpu import source as _gpu_source
 from ogive.kernels._gpu.device import cast_argument
-from support.errors import MissingError
+
+from .errors import MissingError
 
 GUARD = 256
 """Bytes before and after every array that nobody may write."""

@@ -10,7 +10,8 @@ import numpy as np
 from numpy.typing import DTypeLike, NDArray
 
 from ogive.kernels._gpu import ncc, source
-from support.cuda import Cpu
+
+from .cuda import Cpu
 
 
 class CuPy:

@@ -5,9 +5,9 @@ from pathlib import Path
 import shapely
 
 from ogive import run
-from ogive.testing.calving import Fjord
 
 from . import once
+from .synthetic.calving import Fjord
 
 FJORD = Fjord(speed=400.0, retreat=900.0)
 DATES = ("2020-06-01", "2020-06-21", "2020-07-11", "2020-07-31")

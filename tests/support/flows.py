@@ -8,7 +8,7 @@ import xarray as xr
 from affine import Affine
 from odc.geo.geobox import GeoBox
 
-from ogive import grid
+from ogive.core import grid
 
 
 def flow(

@@ -24,7 +24,7 @@ from typing import Any
 
 import psutil
 
-from support.servers import free_ports
+from .servers import free_ports
 
 _CONFIGURATION = """
 import json

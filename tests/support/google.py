@@ -19,7 +19,7 @@ from unittest import mock
 from urllib.parse import parse_qs, unquote, urlsplit
 from xml.sax.saxutils import escape
 
-from support.servers import Server, _Handler, _handler, _running
+from .servers import Server, _Handler, _handler, _running
 
 
 @dataclass

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from support.servers import Faults, Server, _handler, _RangeHandler, _running
+from .servers import Faults, Server, _handler, _RangeHandler, _running
 
 TIMEOUT_S = 30.0
 """A test that waits longer for an event has failed."""

@@ -6,7 +6,7 @@ with local_hub() as hub, HubUser(hub, "mathilde") as user:
 
 As on the hubs of 2i2c, workers share no folder with a notebook, only a scratch bucket, which moto serves from memory.
 
-`python -m ogive.testing.hub` (`make hub`) starts one to look at. Whoever has the password is the user who started it:
+`make hub` starts one to look at. Whoever has the password is the user who started it:
 for tests and demonstrations only.
 """
 
@@ -28,9 +28,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ogive.errors import OgiveError, ParameterError
-from support.errors import MissingError
-from support.gateway import stop_all, wait_healthy
-from support.servers import free_ports
+
+from .errors import MissingError
+from .gateway import stop_all, wait_healthy
+from .servers import free_ports
 
 CHECKOUT = Path(__file__).parents[2]
 """The top of the source tree: `deploy/local` and `notebooks` are not in wheels."""
@@ -242,7 +243,7 @@ def _end_by_signals() -> None:
 
 def main() -> None:
     """Start a hub and keep it until Ctrl-C."""
-    parser = argparse.ArgumentParser(prog="python -m ogive.testing.hub", description=__doc__.splitlines()[0])
+    parser = argparse.ArgumentParser(prog="python -m support.hub", description=__doc__.splitlines()[0])
     parser.add_argument("--folder", type=Path, help="where homes are kept; default: a temporary folder")
     parser.add_argument("--port", type=int, default=0, help="default: a free one")
     options = parser.parse_args()

@@ -12,7 +12,7 @@ import nbformat
 import requests
 from nbformat.v4 import output_from_msg
 
-from support.hub import Hub
+from .hub import Hub
 
 SHOWN = ("stream", "display_data", "execute_result", "error")
 

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from support.servers import Faults, Server, _handler, _RangeHandler, _running
+from .servers import Faults, Server, _handler, _RangeHandler, _running
 
 REFUSAL = "The provided token has expired."
 

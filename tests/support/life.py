@@ -19,8 +19,9 @@ from scipy import ndimage
 import ogive as og
 from ogive.core._storage import objects
 from ogive.run import RunConfig
-from support import once
-from support.runs import answer_only
+
+from . import once
+from .runs import answer_only
 
 WEST, NORTH, SHAPE = 420_000, 5_150_000, (123, 205)
 SPEEDS = {2018: 40, 2019: 40, 2020: 120, 2021: 120}

@@ -7,7 +7,8 @@ import rioxarray
 from numba.core.registry import cpu_target
 
 import ogive
-from ogive.testing.fakes import stores
+
+from .synthetic import stores
 
 for _name in ogive.__all__:
     getattr(ogive, _name)

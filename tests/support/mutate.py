@@ -27,7 +27,8 @@ import yaml
 from affine import Affine
 from odc.geo.geobox import GeoBox
 
-from ogive import catalog, grid, run, store
+from ogive import catalog, run, store
+from ogive.core import grid
 from ogive.core._storage import _ledger
 from ogive.cube import open_cube
 from ogive.errors import OgiveError
@@ -35,11 +36,12 @@ from ogive.run import runfile
 from ogive.scenes import _sources
 from ogive.scenes.search import scene_table, search
 from ogive.scenes.sensors import catalog_folder
-from ogive.testing.fakes.readers import FakeReader
-from ogive.testing.fakes.stores import lazy_velocity
 from ogive.testing.plan import WorldSpec, plan_scenes
 from ogive.testing.render.items import make_item
 from ogive.track.pairs import make_pairs
+
+from .synthetic.readers import FakeReader
+from .synthetic.stores import lazy_velocity
 
 PLANTED = "planted-secret.tif"
 """A file beside the trials' folder, which documents name and nobody may open."""

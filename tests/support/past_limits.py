@@ -22,7 +22,8 @@ from ogive.explore._widgets.areas import AreaMap
 from ogive.explore._widgets.outlines import Outlines
 from ogive.run import load
 from ogive.scenes.aoi import resolve_aoi
-from support.endless import AREA, Api, block, scene, serving
+
+from .endless import AREA, Api, block, scene, serving
 
 
 def _sparse(path: Path, size: int) -> Path:

@@ -6,7 +6,7 @@ from typing import Any
 import numpy as np
 import xarray as xr
 
-from ogive import grid
+from ogive.core import grid
 from ogive.testing.velocity_cubes import VelocityTruth, velocity_cube, velocity_of
 
 

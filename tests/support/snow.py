@@ -6,7 +6,8 @@ from numpy.typing import NDArray
 from scipy import ndimage
 
 import ogive as og
-from support.coasts import ROW, SHAPE, mask_of, matches, scatter
+
+from .coasts import ROW, SHAPE, mask_of, matches, scatter
 
 ICE = abs(ROW - 30) < 8
 ROCK = abs(ROW - 30) > 10

@@ -11,7 +11,7 @@ import xarray as xr
 from affine import Affine
 from odc.geo.geobox import GeoBox
 
-from ogive import grid
+from ogive.core import grid
 from ogive.testing.velocity_cubes import Dates, Float, velocity_of
 
 DAY = np.timedelta64(86400, "s")

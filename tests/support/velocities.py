@@ -8,7 +8,8 @@ from affine import Affine
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
-from ogive import flags, grid
+from ogive import flags
+from ogive.core import grid
 
 
 def coordinates(t1: NDArray[np.datetime64], t2: NDArray[np.datetime64], box: GeoBox) -> dict[str, Any]:

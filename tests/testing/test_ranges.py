@@ -18,9 +18,9 @@ from ogive.scenes.pathrow import query_pathrow
 from ogive.testing.ranges import RangeSpec, make_range
 from ogive.testing.ranges.flow import make_flows
 from ogive.testing.ranges.ground import Ground
-from ogive.testing.ranges.lattice import make_lattice, tile_items
 from ogive.testing.ranges.layout import lay_tracks, outline_grid
 from ogive.testing.ranges.overpasses import plan_overpasses
+from support.synthetic.lattice import make_lattice, tile_items
 
 TINY = RangeSpec(glaciers=1, tiles=(1, 2), tile_size=1980, overlap=600, years=(2021,), overpasses=1, orbits=1)
 TINY = replace(TINY, widths=(600, 600), lengths=(800, 800), sensors=("sentinel-2",), clouds=0)

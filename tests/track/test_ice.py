@@ -8,6 +8,7 @@ from scipy import ndimage
 
 import ogive as og
 from ogive import flags
+from ogive.cube._masks import as_mask
 from ogive.errors import GridError, ParameterError
 from ogive.kernels._strips.texture import Outline, add_texture
 from support import long
@@ -149,7 +150,7 @@ def test_ice_needs_multipass_and_the_grid_of_the_images(valley):
     with pytest.raises(ParameterError, match="Multipass"):
         og.track(cube, pairs, og.NCC(), ice=ice)
     with pytest.raises(GridError):
-        og.track(cube, pairs, KERNEL, ice=og.masks.as_mask(ice, cube)[::8, ::8])
+        og.track(cube, pairs, KERNEL, ice=as_mask(ice, cube)[::8, ::8])
 
 
 @pytest.mark.slow

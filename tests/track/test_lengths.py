@@ -15,7 +15,8 @@ from matplotlib.patches import Rectangle
 from odc.geo.geobox import GeoBox
 
 import ogive as og
-from ogive import grid, ground, masks, validate
+from ogive import masks, validate
+from ogive.core import grid, ground
 from ogive.errors import GridError, ParameterError
 from ogive.run import summary
 from ogive.validate import glaft

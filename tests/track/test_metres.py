@@ -14,7 +14,8 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 import ogive as og
-from ogive import ground, run
+from ogive import run
+from ogive.core import ground
 from ogive.core.grid import geobox_of
 from ogive.errors import GridError, ParameterError, StoreError
 from ogive.kernels import Custom

@@ -15,10 +15,10 @@ from scipy import ndimage
 
 import ogive as og
 from ogive.errors import PairError
-from ogive.testing.fakes.readers import FakeReader
 from ogive.track._overpasses import number_overpasses
 from ogive.track.ladder import ladder_pairs
 from support.items import make_item
+from support.synthetic.readers import FakeReader
 
 DATES = ("2021-07-01T10:20", "2021-07-11T10:20", "2021-07-31T10:20")
 KERNEL = og.NCC(chip=16, search=3, step=8, refine="quadric")

@@ -184,7 +184,7 @@ def test_the_published_pairs_of_a_landsat_scene_are_found_exactly(data) -> None:
     assert len(without) > 46
 
 
-def by_hand(scenes: pd.DataFrame, rules: og.pairs.PairRules) -> list[tuple[str, str]]:
+def by_hand(scenes: pd.DataFrame, rules: og.PairRules) -> list[tuple[str, str]]:
     """Every pair looked at by itself."""
     found = []
     for a, b in itertools.permutations(scenes.itertuples(), 2):
@@ -234,7 +234,7 @@ def test_rules_together_find_what_looking_at_every_pair_finds(chunk, monkeypatch
         suns = {"sun_azimuth": rng.uniform(90, 200, 20), "sun_elevation": rng.uniform(10, 60, 20)}
         names = rng.permutation(20).astype(str)
         scenes = pd.DataFrame({"id": names, "datetime": pd.Timestamp("2019-03-01") + days} | texts | suns)
-        rules = og.pairs.PairRules(**{name: values[rng.integers(len(values))] for name, values in CHOICES.items()})
+        rules = og.PairRules(**{name: values[rng.integers(len(values))] for name, values in CHOICES.items()})
         expected = by_hand(scenes, rules)
         pairs += len(expected)
         if expected:

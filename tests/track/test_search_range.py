@@ -16,11 +16,11 @@ import ogive as og
 from ogive.kernels import NCC, Custom, Multipass
 from ogive.store import search_warning
 from ogive.store._append import append
-from ogive.testing.fakes.readers import FakeReader
 from ogive.track._search_range import check
 from support import buckets
 from support.items import GRID, make_item
 from support.spies import spy
+from support.synthetic.readers import FakeReader
 
 pytestmark = pytest.mark.slow
 

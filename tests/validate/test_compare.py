@@ -4,6 +4,7 @@ import numpy as np
 import pytest
 
 import ogive as og
+from ogive.cube._masks import as_mask
 from ogive.errors import GridError, ParameterError
 from ogive.testing.velocity_cubes import velocity_cube
 
@@ -47,8 +48,8 @@ def test_scores_take_series_and_mosaics(pairs, caplog):
     assert og.validate.compare(mosaic, pairs, where=cells).loc["all", "cells"] == 6
     assert "is a mosaic" in caplog.text
     assert og.validate.map_scores(series, series, cells)["count"] == 18
-    assert og.validate.stable_ground(series, og.masks.as_mask(cells, series))["count"].tolist() == [6, 6, 6]
-    assert og.validate.stable_ground(mosaic, og.masks.as_mask(cells, mosaic))["count"].tolist() == [6]
+    assert og.validate.stable_ground(series, as_mask(cells, series))["count"].tolist() == [6, 6, 6]
+    assert og.validate.stable_ground(mosaic, as_mask(cells, mosaic))["count"].tolist() == [6]
 
 
 def test_masks_may_be_outlines_and_points_degrees(pairs):

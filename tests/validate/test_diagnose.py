@@ -9,12 +9,13 @@ import xarray as xr
 from affine import Affine
 from odc.geo.geobox import GeoBox
 
-from ogive import flags, grid, mean_map
+from ogive import flags, mean_map
+from ogive.core import grid
+from ogive.diagnose import closure, coherence, gaps, residuals, triangles_of, why
 from ogive.errors import GridError, ParameterError
 from ogive.invert import AdaptiveOptions, AnnualOptions, Screening, invert, screen
 from ogive.testing.velocity_cubes import velocity_cube
 from ogive.validate._why import coverage
-from ogive.validate.diagnose import closure, coherence, gaps, residuals, triangles_of, why
 from support import holdout
 from support.series import invert_by_cell
 from support.velocities import coordinates

@@ -10,6 +10,7 @@ import pytest
 import xarray as xr
 
 import ogive as og
+from ogive.diagnose import closure
 from ogive.errors import GridError, MaskError, ParameterError
 from ogive.invert import METHODS
 from ogive.testing.image_errors import make_valley
@@ -18,7 +19,6 @@ from ogive.validate._across_flow import _choose_references, measure_across
 from ogive.validate._sample import PairNetwork, read_network
 from ogive.validate._withheld_ground import _score_halves
 from ogive.validate._withheld_images import _draw_folds, _split_images
-from ogive.validate.diagnose import closure
 from support import long
 
 ON_ICE = (across_flow, images_hold_out, series_halves)

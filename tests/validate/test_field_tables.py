@@ -7,9 +7,9 @@ import pandas as pd
 import pyproj
 import pytest
 
+from ogive import export
 from ogive.errors import ParameterError
 from ogive.invert import invert
-from ogive.products import export
 from ogive.testing.velocity_cubes import velocity_cube
 from ogive.validate import gps, read_stakes, stakes
 

@@ -10,7 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from odc.geo.geobox import GeoBox
 
-from ogive import flags, grid
+from ogive import flags
+from ogive.core import grid
 from ogive.errors import GridError, ParameterError
 from ogive.invert import AdaptiveOptions, invert
 from ogive.testing.velocity_cubes import velocity_cube

@@ -13,7 +13,8 @@ from matplotlib import colormaps
 from odc.geo.geobox import GeoBox
 from PIL import Image
 
-from ogive import flags, grid, view
+from ogive import flags, view
+from ogive.core import grid
 from ogive.core._velocity import not_asked
 from ogive.products.regional.layout import PYRAMID_VARIABLES, Quality
 from ogive.run._html import figures

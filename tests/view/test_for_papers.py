@@ -18,8 +18,8 @@ from PIL import Image
 from scipy.ndimage import gaussian_filter
 
 import ogive as og
-from ogive import export, flags, grid, view
-from ogive.core import ground
+from ogive import export, flags, view
+from ogive.core import grid, ground
 from ogive.products import _gis
 from ogive.scenes.local import _make_local_crs
 from ogive.view import maps

@@ -12,7 +12,8 @@ from matplotlib.colors import to_rgba
 from odc.geo.geobox import GeoBox
 
 import ogive as og
-from ogive import elevation, grid, view
+from ogive import elevation, view
+from ogive.core import grid
 from ogive.core.kinds import kind_of
 from ogive.errors import OgiveError, ParameterError
 from support.dots import read_dotted

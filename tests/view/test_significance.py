@@ -7,7 +7,8 @@ from affine import Affine
 from matplotlib.quiver import Quiver
 from odc.geo.geobox import GeoBox
 
-from ogive import grid, view
+from ogive import view
+from ogive.core import grid
 from ogive.run.region._maps import RangeMap, draw_speed
 from ogive.view import layers
 from ogive.view._significance import UNCERTAIN, read_errors

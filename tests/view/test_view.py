@@ -25,7 +25,8 @@ from matplotlib.quiver import Quiver
 from odc.geo.geobox import GeoBox
 from odc.geo.xr import wrap_xr
 
-from ogive import flags, grid, masks, view
+from ogive import flags, masks, view
+from ogive.core import grid
 from ogive.errors import GridError, MaskError, ParameterError
 from ogive.view import maps, style
 

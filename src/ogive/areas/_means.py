@@ -24,7 +24,7 @@ from ..core._velocity.median_map import time_dimension
 from ..core._velocity.unseen import FAR, find_far_windows, read_image_dates
 from ..core.grid import geobox_of
 from ..cube._inventory import select_surveys
-from ..cube.masks import as_shapes
+from ..cube._masks import as_shapes
 from ..cube.places import OUTSIDE, read_places
 from ..errors import MaskError, ParameterError, enough_memory, join_names
 from ..invert._pairs import to_epoch_days

@@ -8,8 +8,8 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
+from .._advice import advise
 from ..core import provenance
-from ..core._advice import advise
 from ..core._attrs import TIME
 from ..core._velocity.baselines import baselines_of
 from ..core._velocity.median_map import time_dimension

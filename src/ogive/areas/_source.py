@@ -10,12 +10,12 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from .. import flags
+from .._advice import advise
 from ..clean._correlation import Correlation, assume_correlation, read_correlation
 from ..clean._geometry import add_geometry_error
 from ..clean._holes import find_filled
 from ..clean._scales import scales_of
 from ..core import grid, ground, provenance
-from ..core._advice import advise
 from ..core._columns import widen_chunks
 from ..core._velocity import not_asked
 from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated

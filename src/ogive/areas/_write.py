@@ -7,7 +7,7 @@ import geopandas as gpd
 import pandas as pd
 import pyogrio
 
-from ..core._advice import advise
+from .._advice import advise
 from ..core._inputs.arguments import accepts_text
 from ..core._storage.saving import saving
 from ..core._tables.table import escape_formula

@@ -24,7 +24,7 @@ import requests
 from rich.console import Console
 from rich.progress import BarColumn, DownloadColumn, Progress, TextColumn, TimeRemainingColumn
 
-from ..core._advice import advise
+from .._advice import advise
 from ..core._files import expand_home, replacing
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.urls import is_http, strip_secrets

@@ -22,7 +22,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from rasterio.errors import RasterioError
 
-from ..core import options
+from .. import options
 from ..core._inputs.urls import strip_secrets
 from ..core._runtime.words import format_count
 from ..cube import open_cube

@@ -6,8 +6,8 @@ import numpy as np
 import xarray as xr
 
 from .. import flags
+from .._advice import advise
 from ..core import grid
-from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core.provenance import record
 from ..errors import ParameterError
@@ -49,7 +49,7 @@ def fill(
 
     Examples
     --------
-    >>> from ogive.clean.filters import local_median
+    >>> from ogive.filters import local_median
     >>> from ogive.testing.velocity_cubes import velocity_cube
     >>> velocity, _ = velocity_cube("100")
     >>> velocity["interp_mask"] = xr.zeros_like(velocity["flag"], np.uint8)

@@ -5,8 +5,8 @@ from typing import Any
 import numpy as np
 import xarray as xr
 
-from ..core._advice import advise
-from ..cube import masks
+from .._advice import advise
+from ..cube._masks import as_mask
 from ..errors import GridError, MaskError
 
 
@@ -24,4 +24,4 @@ def read_mask(source: Any, velocity: xr.Dataset, name: str) -> xr.DataArray:
         shape = (velocity.sizes["y"], velocity.sizes["x"])
         if source.shape != shape:
             raise GridError(name, rule=f"must have the shape {shape} of the maps", value=source.shape)
-    return masks.as_mask(source, velocity, name)
+    return as_mask(source, velocity, name)

@@ -14,8 +14,8 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
+from .._advice import advise
 from ..core import grid, ground
-from ..core._advice import advise
 from ..core._attrs import make_variable, with_attrs
 from ..core._datasets import standard_input
 from ..core._datasets.needs import provide
@@ -25,7 +25,7 @@ from ..core._velocity.error_parts import PARTS, REGISTRATION, ErrorPart, list_ou
 from ..core._velocity.short_pairs import MATCH, MAX_SHORT_YEARS, MIN_OVERRULING_PAIRS, find_short_pairs
 from ..core._velocity.vector_errors import is_corrected, sensor_error
 from ..core.provenance import record
-from ..cube import masks
+from ..cube._masks import image_pixel
 from ..errors import ParameterError
 from ._correlation import Correlation, fit_correlation
 from ._error_parts import add_error_parts
@@ -197,7 +197,7 @@ def estimate_registration(velocity: xr.Dataset, sample: xr.Dataset | None, rock:
     """
     # In the order of the dates, so that no sum depends on the order of the store.
     order = date_order(velocity)
-    pixel = masks.image_pixel(velocity)
+    pixel = image_pixel(velocity)
     network = _build_network(velocity, order)
     corrected = rock.corrected[order]
     years = network.days / grid.YEAR_DAYS
@@ -353,7 +353,7 @@ def drop_stuck_baselines(sample: xr.Dataset, velocity: xr.Dataset) -> xr.Dataset
     flow = (sample["vx"].values + 1j * sample["vy"].values)[order]
     hours = np.unique(_list_hours(velocity, order))
     intervals = np.diff(hours, prepend=hours[0]) / np.timedelta64(1, "D") / grid.YEAR_DAYS
-    pixel = float(masks.image_pixel(velocity))
+    pixel = float(image_pixel(velocity))
     matches = np.zeros(order.size, MATCH)
     matches["first"] = network.first
     matches["second"] = network.second

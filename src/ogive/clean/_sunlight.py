@@ -16,8 +16,8 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
+from .._advice import advise
 from ..core import grid
-from ..core._advice import advise
 from ..core._attrs import map_attributes, with_attrs
 from ..core._chunks import merge_time_chunks, reduce_in_batches
 from ..core._datasets import standard_input

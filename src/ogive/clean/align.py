@@ -20,15 +20,17 @@ from affine import Affine
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
+from .. import masks
+from .._advice import advise
 from ..core import grid as grids
 from ..core import ground
-from ..core._advice import advise
 from ..core._affine import compose_affine
 from ..core._crs import get_transformer
 from ..core._inputs.arguments import accepts_text
 from ..core._runtime.words import format_count
-from ..cube import masks, open_cube, quality
+from ..cube import open_cube, quality
 from ..cube._bands import Bands
+from ..cube._masks import as_shapes
 from ..errors import GridError, MaskError, ParameterError, join_names
 from ..kernels import NCC
 from ..kernels._contract import Displacements
@@ -231,7 +233,7 @@ def _align_pair(
     except GridError:
         return None
     # A mask image is placed by the pixels of the pictures, which the coarser grids below no longer have.
-    outlines = outlines | {name: masks.as_shapes(outlines.get(name), cube) for name in ("ice", "rock", "water")}
+    outlines = outlines | {name: as_shapes(outlines.get(name), cube) for name in ("ice", "rock", "water")}
     # Try short searches first: they are quick, and most shifts are small. Beyond a third of the side, too little
     # overlaps.
     max_shift = min(ground.on_map(reach, grid), min(grid.shape) * abs(grid.resolution.x) / 3)

@@ -1,8 +1,8 @@
-"""The vocabulary of each command, derived from its options; see `core/_advice.py`."""
+"""The vocabulary of each command, derived from its options; see `_advice.py`."""
 
 from typing import Any
 
-from ..core._advice import Vocabulary, is_python
+from .._advice import Vocabulary, is_python
 from ..errors import command
 
 _ELSEWHERE = {

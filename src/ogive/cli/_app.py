@@ -14,7 +14,7 @@ from typing import Annotated, Any
 import typer
 from typer.core import TyperGroup
 
-from ..core._advice import advise_in, translate
+from .._advice import advise_in, translate
 from ..core._files import expand_home, write_file
 from ..core._runtime.garbage import collect_less
 from ..core._runtime.progress import show_steps

@@ -85,7 +85,7 @@ def change(
     """Compute the change of velocity between two periods with its significance, as a map and for each place."""
     from .. import areas as means
     from .. import view
-    from ..products.export import to_geotiff
+    from ..export import to_geotiff
     from ..run._html.areas import describe_change
     from ..run._steps.areas import CHANGE_BANDS
     from ..scenes._places.features import parse_places

@@ -35,7 +35,7 @@ def export(
     background: Annotated[Path | None, typer.Option(help="Image under the map of a figure.")] = None,
 ) -> None:
     """Write a store as GeoTIFF, GeoPackage, netCDF, point table, ITS_LIVE Zarr or figure, by the suffix."""
-    from ..products import export as out
+    from .. import export as out
 
     suffix = output.suffix.lower()
     if suffix not in _OPTIONS:

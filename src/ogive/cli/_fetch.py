@@ -6,7 +6,7 @@ from typing import Annotated, Any
 import typer
 from typer.core import TyperGroup
 
-from ..core._advice import advise_in
+from .._advice import advise_in
 from ._advice import make_vocabulary
 
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import typer
 
-from ..core._advice import translate
+from .._advice import translate
 from ..core._runtime.progress import show_steps
 from ..core._runtime.words import format_count
 from ._shell import console, show_table

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from ..core._advice import translate
+from .._advice import translate
 from ..core._runtime.words import format_count
 from ._region import find_region, show_region_status
 from ._shell import Json, console, show_table

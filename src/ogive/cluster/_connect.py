@@ -15,7 +15,7 @@ from typing import Any, Protocol
 import dask
 from dask.system import CPU_COUNT
 
-from ..core._advice import advise
+from .._advice import advise
 from ..core._runtime.memory import read_memory_limit
 from ..core._runtime.retries import IS_WAITING
 from ..core._runtime.words import format_count, format_size

@@ -23,7 +23,7 @@ from typing import Any
 from uuid import uuid4
 from weakref import WeakSet
 
-from ..core import options
+from .. import options
 from ..core._runtime.interrupts import abandon_when
 from ..core._runtime.retries import IS_WAITING
 from ..core._runtime.unreadable import IN_LEDGER_ROW

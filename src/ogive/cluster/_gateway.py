@@ -19,7 +19,7 @@ import cloudpickle
 import dask
 from distributed import Client
 
-from ..core._advice import advise
+from .._advice import advise
 from ..core._runtime.extras import assert_installed
 from ..core._runtime.progress import IS_PROGRESS
 from ..errors import ClusterError

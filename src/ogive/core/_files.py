@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import TypeVar, cast
 from uuid import uuid4
 
+from .._advice import advise
 from ..errors import OgiveError, StoreError, WriteError
-from ._advice import advise
 
 T = TypeVar("T")
 

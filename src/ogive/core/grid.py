@@ -18,8 +18,8 @@ from affine import Affine
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
+from .._advice import Advice, advise
 from ..errors import GridError, MaskError
-from ._advice import Advice, advise
 from ._affine import compose_affine
 from ._crs import find_epsg, get_transformer
 
@@ -201,7 +201,9 @@ def geobox_of(obj: object) -> GeoBox:
     wkt = attrs.get("spatial_ref") or attrs.get("crs_wkt")
     if not wkt:
         raise GridError(
-            "dataset", rule="needs a grid mapping variable with crs_wkt", fix=advise("add {ogive.grid.mapping(...)}")
+            "dataset",
+            rule="needs a grid mapping variable with crs_wkt",
+            fix=advise("assign the coordinates of {ogive.grid.georeference(...)}"),
         )
     epsg = attrs.get("spatial_epsg")
     crs = f"EPSG:{int(epsg)}" if epsg else wkt

@@ -22,8 +22,8 @@ import shapely
 from numpy.typing import ArrayLike, NDArray
 from odc.geo.geobox import GeoBox
 
+from .._advice import advise
 from ..errors import GridError
-from ._advice import advise
 from ._affine import apply_affine
 from ._crs import get_transformer
 from .grid import coordinates

@@ -19,18 +19,19 @@ ENTRIES = {
     # By the prefix in the provenance: the step "filters.fill" has the defaults of that module's `fill`.
     "steps": {
         "areas": "ogive.areas:",
-        "correct": "ogive.clean.correct:",
+        "correct": "ogive.correct:",
         "elevation": "ogive.elevation:",
-        "filters": "ogive.clean.filters:",
+        "filters": "ogive.filters:",
         "structure": "ogive.structure:",
     },
     # Tables of choices, as the help of a parameter names them.
     "tables": {
-        "ogive.enhance.FILTERS": "ogive.kernels.enhance:FILTERS",
+        "ogive.kernels.enhance.FILTERS": "ogive.kernels.enhance:FILTERS",
         "ogive.kernels.KERNELS": "ogive.kernels:KERNELS",
     },
     # A page opens sooner if it imports only the step that it shows.
     "explorer": {
+        "explore": "ogive.explore:explore",
         "where": "ogive.explore.where:Where",
         "scenes": "ogive.explore.scenes:Scenes",
         "pairs": "ogive.explore.pairs:Pairs",
@@ -50,6 +51,6 @@ def load(group: str, name: str) -> Any:
     Examples
     --------
     >>> load("steps", "filters").__name__
-    'ogive.clean.filters'
+    'ogive.filters'
     """
     return resolve_name(ENTRIES[group][name])

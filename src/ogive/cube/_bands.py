@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import pystac
 
-from ..core._advice import advise
+from .._advice import advise
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..errors import join_names
 from ..scenes import _assets, sensors

@@ -11,7 +11,7 @@ from odc.geo.geobox import GeoBox
 from odc.geo.overlap import compute_reproject_roi
 from shapely.geometry.base import BaseGeometry
 
-from ..core import limits
+from .. import limits
 from ..errors import SearchError
 from ..scenes._antimeridian import project_to_lonlat
 from ..scenes._places.features import read_features

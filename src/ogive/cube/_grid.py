@@ -12,8 +12,8 @@ import pyproj
 from affine import Affine
 from odc.geo.geobox import GeoBox
 
+from .._advice import advise
 from ..core import ground
-from ..core._advice import advise
 from ..errors import GridError, ParameterError, join_names
 from ..scenes import sensors
 from ._clip import aoi_bounds

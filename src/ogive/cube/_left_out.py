@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from shapely.geometry.base import BaseGeometry
 
-from ..core._advice import advise
+from .._advice import advise
 from ..errors import join_names
 from ..scenes._footprints import reproject_shapes
 from ..scenes.aoi import resolve_aoi

@@ -15,9 +15,9 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from xarray.core import indexing
 
+from .._advice import advise
 from ..core import grid as grids
 from ..core import ground
-from ..core._advice import advise
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._runtime.progress import count_parts

@@ -12,8 +12,8 @@ import xarray as xr
 from odc.geo.geobox import GeoBox
 from xarray.core import indexing
 
+from .._advice import advise
 from ..core import grid as grids
-from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..errors import ItemError, ParameterError, enough_memory
 from ..scenes._remote.signing import Sign

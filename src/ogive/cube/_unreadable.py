@@ -10,7 +10,7 @@ from typing import Any
 
 import xarray as xr
 
-from ..core import options
+from .. import options
 from ..core._inputs.urls import is_url
 from ..core._tokenize.bytecode import object_state
 from ..errors import ReadError

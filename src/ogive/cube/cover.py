@@ -30,9 +30,10 @@ from ..scenes._places.features import read_features
 from ..scenes._places.files import names_file
 from ..scenes._remote.signing import Sign
 from ..scenes.aoi import project_area, resolve_aoi
-from . import masks, quality
+from . import quality
 from ._io.assets import Reader
 from ._io.loaders import with_overviews
+from ._masks import mask_inside
 from ._open import BandChoice, open_cube
 from ._previews import map_previews
 
@@ -119,7 +120,7 @@ def _read_fractions(
     native = sensors.scene_geobox(item, mask_key)
     grid = _coarse_grid(area, native.crs, pixels, 2 * abs(native.resolution.x), tight=False)
     # Cells count by their centres, except where the ice is hardly wider than one.
-    on_ice = masks.outlines(area, grid, all_touched=min(grid.shape) < 8).values
+    on_ice = mask_inside(area, grid, crs=None, all_touched=min(grid.shape) < 8).values
     scene = open_cube([item], grid=grid, loader=with_overviews(loader), sign=sign)
     return shares(scene["mask"].isel(time=0).values[on_ice])
 

@@ -16,8 +16,8 @@ import shapely
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
+from .._advice import advise
 from ..core import ground
-from ..core._advice import advise
 from ..core._crs import get_transformer
 from ..core._inputs.off_map import is_on_grid
 from ..errors import MaskError, ParameterError, join_names

@@ -21,8 +21,8 @@ import xarray as xr
 from numpy.typing import ArrayLike, DTypeLike, NDArray
 
 from .. import flags
+from .._advice import advise
 from ..core import provenance
-from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._tokenize.graphs import code_of
 from ..core._velocity.median_map import time_dimension

@@ -12,8 +12,8 @@ import pandas as pd
 import xarray as xr
 from numpy.typing import NDArray
 
+from .._advice import advise
 from ..core import grid as grids
-from ..core._advice import advise
 from ..core._crs import get_transformer
 from ..core._datasets import standard_input
 from ..core._datasets.values import LENGTH, decode_array, decode_values

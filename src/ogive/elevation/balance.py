@@ -8,10 +8,10 @@ import geopandas as gpd
 import numpy as np
 import xarray as xr
 
+from .._advice import advise
 from ..areas._footprint import measure_shares
 from ..areas._periods import period_text
 from ..core import grid, ground, provenance
-from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._dates import parse_timestamp
 from ..core._velocity import not_asked

@@ -8,9 +8,9 @@ import numpy as np
 import pandas as pd
 import xarray as xr
 
+from .._advice import advise
 from ..core import grid as grids
 from ..core import ground
-from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._statistics import nmad
 from ..errors import ParameterError

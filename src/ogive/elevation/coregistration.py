@@ -17,9 +17,9 @@ import pandas as pd
 import xarray as xr
 from odc.geo.geobox import GeoBox
 
+from .._advice import advise
 from ..core import grid as grids
 from ..core import ground, provenance
-from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._datasets.values import LENGTH, decode
 from ..core._inputs.arguments import accepts_text

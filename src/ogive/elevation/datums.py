@@ -18,7 +18,7 @@ import pyproj
 import xarray as xr
 from numpy.typing import NDArray
 
-from ..core._advice import advise
+from .._advice import advise
 from ..core._files import expand_home
 from ..errors import ParameterError
 

@@ -16,9 +16,9 @@ import xarray as xr
 from odc.geo.geobox import GeoBox
 from xarray.core import indexing
 
+from .._advice import advise
 from ..core import grid as grids
 from ..core import ground, provenance
-from ..core._advice import advise
 from ..core._affine import apply_affine
 from ..core._crs import get_transformer
 from ..core._datasets import standard_input

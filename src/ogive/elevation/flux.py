@@ -16,13 +16,13 @@ import shapely
 import xarray as xr
 from numpy.typing import NDArray
 
+from .._advice import advise
 from ..areas._gather import gather
 from ..areas._means import MIN_COVER, attributes_of, check_cover
 from ..areas._periods import Period, periods_of
 from ..areas._selection import require_bounds, time_coordinates, within
 from ..areas._source import bounds_of, source_of
 from ..core import grid, provenance
-from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._dates import parse_timestamp
 from ..core._inputs.arguments import accepts_text

@@ -8,8 +8,8 @@ import geopandas as gpd
 import numpy as np
 import xarray as xr
 
+from .._advice import advise
 from ..core import grid as grids
-from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._tables.units import same_unit, unit_of
 from ..errors import ParameterError, join_names

@@ -13,9 +13,9 @@ import numpy as np
 import pandas as pd
 import xarray as xr
 
+from .._advice import advise, register_stored
 from ..core import grid as grids
 from ..core import ground, provenance
-from ..core._advice import advise, register_stored
 from ..core._datasets import standard_input
 from ..core._datasets.values import LENGTH, decode
 from ..core._tables.units import unit_of

@@ -11,9 +11,9 @@ import numpy as np
 import xarray as xr
 from odc.geo.geobox import GeoBox
 
+from .._advice import advise
 from ..core import grid as grids
 from ..core import ground, provenance
-from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._dates import parse_span
 from ..core._velocity import not_asked

@@ -6,8 +6,8 @@ from typing import Any
 import ipywidgets
 
 from ..core._runtime.words import format_count
-from ..core.parameters import parameters
 from ..errors import OgiveError
+from ..parameters import parameters
 from ..run._defaults.choices import Choices, chooses_pairs
 from ..run.config import apply_stored_defaults
 from ..scenes.sensors import sensor_of

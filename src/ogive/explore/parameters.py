@@ -7,8 +7,8 @@ from typing import Any
 import ipywidgets
 from shapely.geometry import shape
 
+from .. import filters
 from ..catalog.itslive import itslive_cubes
-from ..clean import filters
 from ..core._runtime.words import format_count
 from ..core.grid import geobox_of
 from ..errors import OgiveError, PairError, ParameterError

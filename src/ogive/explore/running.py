@@ -12,7 +12,7 @@ from typing import Any
 import ipywidgets
 
 from .. import run as runs
-from ..core._advice import Advice
+from .._advice import Advice
 from ..core._files import write_file
 from ..core._inputs.urls import strip_secrets
 from ..core._runtime.words import format_count

@@ -14,13 +14,12 @@ import ipywidgets
 import xarray as xr
 from matplotlib.figure import Figure
 
-from .. import areas
+from .. import areas, export
 from ..core._files import replacing, write_file
 from ..core._inputs.urls import strip_secrets
 from ..core._runtime.words import format_size
 from ..core._storage.paths import as_path
 from ..errors import ParameterError
-from ..products import export
 from ..run._schema.sections import AreasSection, ChangeSection
 from ..run._steps.areas import CHANGE_BANDS
 from ..run.runfile import dump

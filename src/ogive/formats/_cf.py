@@ -8,7 +8,7 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from ..core._advice import advise
+from .._advice import advise
 from ..errors import StoreError
 from ._assembly import microseconds
 from ._file_names import COMPONENTS, component_of

@@ -9,7 +9,7 @@ import numpy as np
 import pyproj
 import xarray as xr
 
-from ..core._advice import advise
+from .._advice import advise
 from ..errors import GridError
 
 _MAPPINGS = ("mapping", "spatial_ref", "grid_mapping", "crs", "Polar_Stereographic")

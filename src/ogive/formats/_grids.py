@@ -19,8 +19,8 @@ from dask.sizeof import sizeof
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
+from .._advice import advise
 from ..core import grid
-from ..core._advice import advise
 from ..core._chunks import max_block_side
 from ..core.ground import GROUND, LENGTHS, MAP
 from ..errors import GridError

@@ -6,7 +6,7 @@ from typing import Any
 
 import xarray as xr
 
-from ..core._advice import advise
+from .._advice import advise
 from ..core._attrs import ESTIMATOR
 from ..core._files import expand_home
 from ..core._inputs.untrusted import wrap_parse_errors

@@ -17,8 +17,8 @@ import xarray as xr
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
+from .._advice import advise
 from ..core import grid
-from ..core._advice import advise
 from ..core.ground import LENGTHS
 from ..errors import GridError, StoreError
 from ._assembly import ERRORS, assemble

@@ -10,10 +10,10 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
+from .._advice import advise
 from ..clean._error_parts import add_error_parts
 from ..clean._scales import scales_of
 from ..core import grid, provenance
-from ..core._advice import advise
 from ..core._columns import read_in_columns
 from ..core._datasets import standard_input
 from ..core._datasets.variables import DATES

@@ -9,9 +9,9 @@ import numpy as np
 import xarray as xr
 
 from .. import flags
+from .._advice import advise
 from ..clean._scales import scales_of
 from ..core import provenance
-from ..core._advice import advise
 from ..core._columns import read_in_columns
 from ..core._datasets.variables import DATES
 from ..core._velocity.baselines import has_vector_flags

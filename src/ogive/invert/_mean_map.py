@@ -11,6 +11,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from .. import flags
+from .._advice import advise
 from ..clean._error_parts import add_error_parts
 from ..clean._geometry import list_jumps, read_geometries
 from ..clean._pixel_sizes import split_by_pixel
@@ -18,7 +19,6 @@ from ..clean._scales import scales_of
 from ..clean._smoothing import measure_window
 from ..clean._sunlight import is_sunlit
 from ..core import provenance
-from ..core._advice import advise
 from ..core._columns import is_in_columns, read_in_columns
 from ..core._datasets import standard_input
 from ..core._datasets.when import When

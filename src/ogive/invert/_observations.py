@@ -9,7 +9,7 @@ from typing import Any, Literal, NamedTuple, Protocol, cast
 import numpy as np
 from numpy.typing import NDArray
 
-from ..core._advice import advise
+from .._advice import advise
 from ..core._inputs.arguments import read_fields
 from ..errors import ParameterError
 

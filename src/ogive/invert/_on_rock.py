@@ -14,7 +14,7 @@ from ..core._runtime.tasks import compute_calls, cut_evenly
 from ..core._velocity import rock_check
 from ..core._velocity.error_parts import ROCK
 from ..core._velocity.rock_check import STABLE_GROUND, STILL_GROUND, Float, Mask, RockCheck
-from ..cube import masks
+from ..cube._masks import image_pixel
 from ._observations import Method, Observations, Screening
 from ._series import Outputs, pixel_variable
 
@@ -36,7 +36,7 @@ def check_and_widen_map(maps: Outputs, pairs: xr.Dataset, is_ice: Mask) -> RockC
     values = np.array([maps[name] for name in _COMPONENTS])
     errors = np.array([maps[f"{name}_error"] for name in _COMPONENTS])
     is_still = rock_check.find_still(values, errors, is_stable & ~is_ice & (maps["flag"] == 0))
-    drift = measure_removed_drift(pairs).to_velocity(masks.image_pixel(pairs))
+    drift = measure_removed_drift(pairs).to_velocity(image_pixel(pairs))
     check = rock_check.check_map(values[:, is_still], errors[:, is_still], drift)
     if check is None:
         return None

@@ -7,11 +7,11 @@ import xarray as xr
 from numpy.typing import NDArray
 from scipy import ndimage
 
+from .._advice import advise
 from ..clean._masks import read_mask
 from ..core import grid
-from ..core._advice import advise
 from ..core._velocity.map_variables import OUTLINE
-from ..cube import masks
+from ..cube._masks import number_polygons
 
 _SAMPLE_VECTORS, _MIN_SAMPLE_CELLS, _MAX_SAMPLE_CELLS = 2**18, 100, 2000
 """The target number of vectors, and the limits on the number of cells, in the sample from which image offsets are
@@ -38,7 +38,7 @@ def number_outlines(ice: Any, velocity: xr.Dataset) -> NDArray[np.intp]:
     if isinstance(ice, xr.DataArray):
         numbers = np.asarray(mask.coords.get(OUTLINE, 0)) * is_ice
     else:
-        numbers = masks.number_polygons(ice, velocity) * is_ice
+        numbers = number_polygons(ice, velocity) * is_ice
     pieces = ndimage.label(is_ice & (numbers == 0), np.ones((3, 3)))[0]
     return number_by_size(np.where(pieces > 0, pieces + numbers.max(), numbers))
 

@@ -8,9 +8,9 @@ import pandas as pd
 import xarray as xr
 from numpy.typing import NDArray
 
+from .._advice import advise
 from ..clean._sunlight import is_sunlit
 from ..core import provenance
-from ..core._advice import advise
 from ..core._dates import parse_timestamps
 from ..core._sensor_files import list_groups
 from ..core._velocity.error_parts import GEOMETRY, SUNLIGHT, Sharing, Variances, find_parts, read_parts

@@ -4,8 +4,8 @@ import numpy as np
 import pandas as pd
 import xarray as xr
 
+from .._advice import advise
 from ..core import grid, provenance
-from ..core._advice import advise
 from ..core._attrs import ESTIMATOR
 from ..core._datasets import standard_input
 from ..core._datasets.when import When, read_spans

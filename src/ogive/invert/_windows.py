@@ -11,7 +11,7 @@ import pandas as pd
 from numpy.typing import NDArray
 from pandas.tseries.offsets import BaseOffset
 
-from ..core._advice import advise
+from .._advice import advise
 from ..core._dates import as_timestamps, midnight, parse_timestamp, parse_timestamps, read_days_of_year
 from ..core._inputs.arguments import accepts_text
 from ..errors import ParameterError

@@ -13,7 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .. import flags
-from ..core._advice import advise
+from .._advice import advise
 from ..core._dates import parse_timestamp
 from ..core._inputs.arguments import read_fields
 from ..core._velocity.speed import speed

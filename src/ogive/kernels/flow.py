@@ -23,7 +23,7 @@ from numpy.typing import NDArray
 from scipy.ndimage import median_filter
 
 from .. import flags
-from ..core._advice import advise
+from .._advice import advise
 from ..core._inputs.arguments import read_fields
 from ..cube.quality import finite
 from ..errors import ParameterError

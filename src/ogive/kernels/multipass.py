@@ -57,7 +57,7 @@ class Multipass(KernelBase):
     max_shift : int
         Upper limit of that search, in each direction [px]. Blocks are read with this many extra pixels on each side.
     enhance : str
-        Pre-filter, a name in `ogive.enhance.FILTERS`.
+        Pre-filter, a name in `ogive.kernels.enhance.FILTERS`.
     backend : {"auto", "numba", "cupy", "reference"}
         Device and code for the search of integer offsets; "auto" takes a GPU that passes a self-test. The other steps
         run on the CPU. "cupy" has never run on a GPU.

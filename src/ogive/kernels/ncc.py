@@ -15,7 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .. import flags
-from ..core._advice import advise
+from .._advice import advise
 from ..core._inputs.arguments import read_fields
 from ..core._jit.simd import ensure_padded
 from ..errors import ParameterError
@@ -65,7 +65,7 @@ class NCC(KernelBase):
     step : int
         Grid step between vectors [px]; the output cell.
     enhance : str
-        Pre-filter, a name in `ogive.enhance.FILTERS`.
+        Pre-filter, a name in `ogive.kernels.enhance.FILTERS`.
     refine : {"translation", "quadric", "fixed", "affine"}
         Sub-pixel step. "translation": least squares on the images (IC-GN), the strain within the chip taken out with
         the neighbours' velocity gradient; twice as accurate as "quadric", which fits the correlation peak and is for a

@@ -61,7 +61,7 @@ class OrientationCorrelation(KernelBase):
     step : int
         Grid step between vectors [px]; the output cell.
     enhance : str
-        Pre-filter before the gradient, a name in `ogive.enhance.FILTERS`.
+        Pre-filter before the gradient, a name in `ogive.kernels.enhance.FILTERS`.
     min_correlation : float
         Lower peaks are flagged LOW_CORRELATION [1].
     max_peak_ratio : float

@@ -7,7 +7,7 @@ from typing import Any
 import torch
 from safetensors import safe_open
 
-from ..core._advice import advise
+from .._advice import advise
 from ..errors import OgiveError
 from ..kernels._networks.layers import FlowNetwork
 from ._optimiser import Steps

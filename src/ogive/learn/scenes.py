@@ -14,11 +14,11 @@ from numpy.typing import NDArray
 
 from ..core._runtime.words import format_count
 from ..cube import quality
+from ..diagnose import triangles_of
 from ..errors import GridError, PairError
 from ..kernels._dense_flow.field import inner
 from ..kernels.flow import HornSchunck, Level
 from ..track.blocks import Windows
-from ..validate.diagnose import triangles_of
 
 LEGS = {2: ((0, 1), (1, 0)), 3: ((0, 1), (1, 2), (0, 2), (1, 0), (2, 1), (2, 0))}
 """The pairs that are matched in a tile, by its number of dates: first forwards, then backwards."""

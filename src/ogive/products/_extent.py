@@ -13,8 +13,8 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 from shapely.geometry.base import BaseGeometry
 
+from .._advice import advise
 from ..core import grid
-from ..core._advice import advise
 from ..core._affine import apply_affine, compose_affine
 from ..core._crs import get_transformer
 from ..errors import GridError, join_names

@@ -13,14 +13,14 @@ import zarr
 from numpy.typing import NDArray
 from rasterio.features import geometry_mask
 
-from .. import flags
+from .. import flags, masks
+from .._advice import advise
 from ..core import grid, kinds, provenance
-from ..core._advice import advise
 from ..core._attrs import ESTIMATOR, MEAN_OF_WINDOWS
 from ..core._datasets.variables import DATES
 from ..core._velocity.median_map import Block, compute_map_blocks, time_dimension
 from ..core._velocity.period import drop_borrowed
-from ..cube import masks
+from ..cube._masks import as_mask, as_shapes
 from ..cube.places import read_polygons
 from ..errors import ParameterError
 from ..formats._own_rasters import PERIOD
@@ -158,7 +158,7 @@ def clip_mask(clip: Any, dataset: xr.Dataset) -> NDArray[np.bool_]:
     if is_bare and clip.dtype == bool:
         return grid.read_cell_mask(clip, dataset, "clip")
     is_raster = isinstance(clip, xr.DataArray)  # of another grid, or of whole numbers
-    mask = masks.outlines(clip, dataset) if is_raster else masks.as_mask(clip, dataset, "clip")
+    mask = masks.outlines(clip, dataset) if is_raster else as_mask(clip, dataset, "clip")
     return grid.read_cell_mask(mask.values, dataset, "clip")
 
 
@@ -167,7 +167,7 @@ def _open_clip_mask(clip: Any, dataset: xr.Dataset) -> xr.DataArray:
     geobox = grid.geobox_of(dataset)
     if max(geobox.shape) > _BLOCK_CELLS and not isinstance(clip, np.ndarray | xr.DataArray):
         margin = 2 * max(map(abs, geobox.resolution.xy))
-        tree = shapely.STRtree(read_polygons(masks.as_shapes(clip, dataset), "clip", geobox, margin=margin))
+        tree = shapely.STRtree(read_polygons(as_shapes(clip, dataset), "clip", geobox, margin=margin))
         inside = zarr.create_array({}, shape=geobox.shape.yx, chunks=(_BLOCK_CELLS,) * 2, dtype=bool)
         for block in _list_blocks(dataset):
             part = geobox[block["y"], block["x"]]

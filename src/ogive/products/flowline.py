@@ -9,8 +9,8 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from .. import flags
+from .._advice import advise
 from ..core import grid, ground
-from ..core._advice import advise
 from ..core._affine import apply_affine
 from ..core._attrs import ATTRIBUTES, with_attrs
 from ..core._bilinear import sample_bilinear

@@ -16,9 +16,9 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from .. import flags
+from .._advice import advise
 from ..clean._error_parts import add_error_parts
 from ..core import grid, ground, provenance
-from ..core._advice import advise
 from ..core._attrs import ATTRIBUTES, OPTIONAL_LABELS, PAIR_ATTRIBUTES
 from ..core._chunks import max_block_side, merge_time_chunks
 from ..core._datasets import When, projection_attribute, standard_input

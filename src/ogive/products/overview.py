@@ -90,8 +90,8 @@ def overview(
     Examples
     --------
     >>> import tempfile
-    >>> from ogive.testing.fakes.stores import lazy_velocity
-    >>> velocity = lazy_velocity((2, 40, 48)).assign(vy=lambda ds: ds["vx"])
+    >>> from ogive.testing.correlated import Bend
+    >>> velocity = Bend(shape=(40, 48)).pairs(seed=0).isel(mid_date=[0, 1]).chunk()
     >>> with tempfile.TemporaryDirectory() as folder:
     ...     coarse = open_store(overview(velocity, f"{folder}/overview.zarr", pixels=24, progress=False)).load()
     >>> dict(coarse.sizes), float(coarse["x"][1] - coarse["x"][0])

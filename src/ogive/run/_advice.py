@@ -1,6 +1,6 @@
 """Rewording of the fixes that errors suggest, so that they name keys of a run file instead of Python arguments.
 
-Each `Vocabulary` maps names for one context, and is derived from the schema of the run file. `core/_advice.py` explains
+Each `Vocabulary` maps names for one context, and is derived from the schema of the run file. `_advice.py` explains
 how a suggested fix ("advice") marks the names to be translated.
 """
 
@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import fields
 from typing import get_args
 
-from ..core._advice import Form, Mention, Vocabulary, is_python
+from .._advice import Form, Mention, Vocabulary, is_python
 from ..kernels import KERNELS
 from ..track.pairs import PairRules
 from .config import RunConfig, Section
@@ -122,7 +122,7 @@ def name_keys(section: str, *arguments: str, **others: str) -> Vocabulary:
 
     Examples
     --------
-    >>> from ogive.core._advice import advise
+    >>> from ogive._advice import advise
     >>> keys = name_keys("elevation", "datum", ice="stable.ice")
     >>> keys.translate(advise("pass {datum='EGM96'}", "pass {grid=}") + "; " + advise("pass {ice=}"))
     'set elevation.datum: "EGM96"; set stable.ice'
@@ -141,7 +141,7 @@ def name_controls(labels: Mapping[str, str]) -> Vocabulary:
 
     Examples
     --------
-    >>> from ogive.core._advice import advise
+    >>> from ogive._advice import advise
     >>> form = name_controls({"kernel.search": "“Search range”"})
     >>> form.translate(advise("match again with {search=24}", "set {cube.cloud_mask: false}", "use {ogive.regrid}"))
     'match again with “Search range” at 24'

@@ -22,8 +22,8 @@ from ..core import grid, ground, provenance
 from ..core._runtime.quiet import suppress_log
 from ..core._runtime.words import format_count, format_percent
 from ..core._velocity.map_variables import Remark
-from ..cube import masks
 from ..cube._bands import PREFIX
+from ..cube._masks import rasterize
 from ..scenes._places.outlines import keep_polygons
 from ..scenes.gazetteer import whereabouts
 from ..track.ladder import describe_baselines
@@ -95,7 +95,7 @@ def measure_speed(mean: xr.Dataset, place: BaseGeometry, *, is_ice: bool) -> Spe
     """
     geobox = grid.geobox_of(mean)
     polygon = gpd.GeoSeries([place], crs=str(geobox.crs))
-    inside = masks.rasterize(polygon, geobox)
+    inside = rasterize(polygon, geobox)
     is_measured = inside & np.isfinite(mean["v"].values) & ~flags.has(mean["flag"].values, flags.INTERPOLATED)
     fastest = measure_fastest(mean, is_measured, is_ice=is_ice)
     if not is_ice:
@@ -168,7 +168,7 @@ def summarize(
         headline = _describe_trunk(trunk)
         speed = speed._replace(v_fastest=trunk.v, v_fastest_error=trunk.v_error)
     polygon = gpd.GeoSeries([place], crs=str(geobox.crs))
-    inside = masks.rasterize(polygon, geobox)
+    inside = rasterize(polygon, geobox)
     location = "" if ground.is_picture_grid(geobox) else locate(polygon)
     name_and_location = ", ".join(filter(None, (name, location)))
     sensors = [key.removeprefix(PREFIX) for key in provenance.read(raw).get("cube", {}) if key.startswith(PREFIX)]
@@ -272,7 +272,7 @@ def mask_place(config: RunConfig, mean: xr.Dataset) -> tuple[NDArray[np.bool_], 
     area = find_area(config, mean)
     glaciers = list_glaciers(config, mean, area)
     polygon = gpd.GeoSeries([_choose_place(area, glaciers)], crs=str(geobox.crs))
-    return masks.rasterize(polygon, geobox), "area" if glaciers is None else "ice"
+    return rasterize(polygon, geobox), "area" if glaciers is None else "ice"
 
 
 def name_contradiction(mean: xr.Dataset) -> str:

@@ -7,7 +7,7 @@ import numpy as np
 import pandas as pd
 import pystac
 
-from ..core._advice import advise
+from .._advice import advise
 from ..core._inputs.urls import is_http, strip_secrets
 from ..scenes import sensors
 from ..scenes._acquisitions import date_of, footprint_of

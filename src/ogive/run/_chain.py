@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import pandas as pd
 import pystac
 
-from ..core._advice import advise_in
+from .._advice import advise_in
 from ..core._runtime.garbage import collect_less
 from ..core._storage.paths import as_path
 from ..scenes._remote.kept import keep_searches

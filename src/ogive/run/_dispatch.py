@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import pystac
 
 from .. import store
-from ..core._advice import advise_in
+from .._advice import advise_in
 from ..core._runtime.progress import show_steps
 from ..core._storage.paths import as_path
 from ..cube import usable_share

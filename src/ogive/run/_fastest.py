@@ -13,7 +13,7 @@ from scipy import ndimage
 
 from ..core import grid, ground
 from ..core._velocity.rock_check import STILL_GROUND
-from ..cube import masks
+from ..cube._masks import image_pixel
 from ..invert._mean_fit.shared import MIN_TRAVEL_PX
 from ..view._significance import find_significant
 
@@ -57,7 +57,7 @@ def measure_fastest(mean: xr.Dataset, is_measured: Mask, *, is_ice: bool) -> Fas
     if not is_ice:
         rows, columns = np.nonzero(cells)
         position = (float(mean["x"].values[columns].mean()), float(mean["y"].values[rows].mean()))
-        if v * _count_years(mean) < MIN_TRAVEL_PX * masks.image_pixel(mean):
+        if v * _count_years(mean) < MIN_TRAVEL_PX * image_pixel(mean):
             return Fastest(position=position, upper_bound=v + SIGMAS * v_error)
     # Selecting the fastest cells finds a speed in any noise. The fastest rock shows how much.
     if STILL_GROUND in mean:
@@ -95,7 +95,7 @@ def _select_patch(mean: xr.Dataset, cells: Mask) -> Mask:
     count = mean["count"].values
     lower_bounds = _compute_lower_bounds(mean)
     cells = cells & np.isfinite(lower_bounds) & (count >= min(_MIN_PAIRS, count.max() / 4))
-    cell_px = ground.pixel_size(grid.geobox_of(mean)) / masks.image_pixel(mean)
+    cell_px = ground.pixel_size(grid.geobox_of(mean)) / image_pixel(mean)
     side = 2 * max(round((_PATCH_PX / cell_px - 1) / 2), 1) + 1
     cover = ndimage.uniform_filter(cells.astype(float), side, mode="constant")
     is_filled = cover > 0.5

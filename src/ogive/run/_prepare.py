@@ -14,8 +14,8 @@ import pystac
 import xarray as xr
 from numpy.typing import NDArray
 
+from .._advice import advise, advise_in
 from ..core import provenance
-from ..core._advice import advise, advise_in
 from ..core._runtime.progress import begin_step
 from ..core._runtime.quiet import suppress_log
 from ..core._runtime.tasks import get_current_client

@@ -9,8 +9,8 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from .. import store
+from .._advice import advise_in
 from ..core import provenance
-from ..core._advice import advise_in
 from ..core._datasets.axes import sort_pairs
 from ..core._inputs.arguments import accepts_text
 from ..core._runtime.progress import begin_step

@@ -10,9 +10,9 @@ import pystac
 import xarray as xr
 
 from .. import store
+from .._advice import advise
 from ..clean._geometry import label_geometries
 from ..core import provenance
-from ..core._advice import advise
 from ..core._inputs.urls import is_url, strip_secrets
 from ..core._runtime.words import format_count
 from ..core._storage import storage_of

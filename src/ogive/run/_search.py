@@ -8,7 +8,7 @@ import pystac
 import xarray as xr
 from odc.geo.geobox import GeoBox
 
-from ..core._advice import advise, advise_in
+from .._advice import advise, advise_in
 from ..core._runtime.progress import begin_step
 from ..core._runtime.quiet import suppress_log
 from ..core._runtime.words import format_count

@@ -14,7 +14,7 @@ from types import MappingProxyType
 
 import pystac
 
-from ..core._advice import advise
+from .._advice import advise
 from ..core._files import expand_home
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._runtime.words import format_count

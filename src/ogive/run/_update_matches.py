@@ -14,8 +14,8 @@ import xarray as xr
 from odc.geo.geobox import GeoBox
 
 from .. import store
+from .._advice import advise
 from ..core import provenance
-from ..core._advice import advise
 from ..core._runtime.progress import begin_step
 from ..core._runtime.quiet import suppress_log
 from ..core._runtime.words import format_count

@@ -14,8 +14,8 @@ import pandas as pd
 import shapely
 from shapely.geometry import mapping
 
+from .._advice import advise, advise_in
 from ..areas import read_places
-from ..core._advice import advise, advise_in
 from ..core._runtime.progress import show_steps
 from ..core._storage.paths import as_path
 from ..errors import ParameterError, join_names

@@ -9,7 +9,7 @@ import pandas as pd
 import xarray as xr
 
 from .. import store
-from ..core._advice import advise
+from .._advice import advise
 from ..core._storage.paths import AnyPath, read_file
 from ..errors import ParameterError
 from ..track._image_faults import FLAT_BORDER, REPEATED_IMAGE, REPEATED_PIXELS

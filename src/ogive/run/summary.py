@@ -11,7 +11,7 @@ import pandas as pd
 import xarray as xr
 
 from .. import flags, validate
-from ..clean._sequence import FILTERS as FILTERS
+from .._cleaning import FILTERS as FILTERS
 from ..core import grid, ground, provenance
 from ..core._chunks import slice_along_time
 from ..core._datasets.axes import sort_pairs

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from .. import store
-from ..core._advice import advise_in
+from .._advice import advise_in
 from ..core._files import expand_home
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.urls import is_url

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import pystac
 
-from ..core._advice import translate
+from .._advice import translate
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..errors import ItemError, get_message, join_names
 from . import sensors

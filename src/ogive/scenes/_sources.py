@@ -13,8 +13,8 @@ from typing import Any
 
 import pystac
 
-from ..core import limits
-from ..core._advice import Vocabulary, advise_in
+from .. import limits
+from .._advice import Vocabulary, advise_in
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._inputs.urls import strip_secrets
 from ..core._runtime.extras import assert_installed

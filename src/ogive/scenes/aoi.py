@@ -14,7 +14,7 @@ import geopandas as gpd
 import shapely
 from shapely.geometry.base import BaseGeometry
 
-from ..core import limits
+from .. import limits
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..errors import SearchError
 from ._antimeridian import cut_at_antimeridian, project_to_lonlat

@@ -22,7 +22,7 @@ import pystac
 import rasterio
 from affine import Affine
 
-from ..core._advice import Advice, advise, translate
+from .._advice import Advice, advise, translate
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._inputs.urls import is_url, scheme_of, strip_secrets, strip_signature

@@ -23,7 +23,7 @@ import pystac
 from numpy.typing import NDArray
 from shapely.geometry.base import BaseGeometry
 
-from ..core._advice import advise
+from .._advice import advise
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._runtime.words import format_count

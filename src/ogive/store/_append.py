@@ -15,8 +15,8 @@ import dask.array as da
 import numpy as np
 import xarray as xr
 
+from .._advice import advise
 from ..core import provenance
-from ..core._advice import advise
 from ..core._attrs import OPTIONAL_LABELS
 from ..core._inputs.arguments import accepts_text
 from ..core._storage import open_ledger, storage_of

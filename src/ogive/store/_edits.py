@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from ..core._advice import advise
+from .._advice import advise
 from ..core._storage._ledger import ROOT, Ledger, Plan, digest, is_store, key_of, list_checksums
 from ..core._storage.objects import Folder, copy_all, map_keys
 from ..errors import StoreError, join_names

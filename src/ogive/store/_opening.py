@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any
 import xarray as xr
 import zarr
 
-from ..core import limits
-from ..core._advice import advise
+from .. import limits
+from .._advice import advise
 from ..core._datasets.values import decode_values
 from ..core._files import expand_home
 from ..core._inputs.arguments import accepts_text

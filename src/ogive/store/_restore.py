@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from ..core._advice import advise
+from .._advice import advise
 from ..core._storage import open_ledger
 from ..core._storage._ledger import (
     ROOT,

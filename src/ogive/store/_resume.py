@@ -16,8 +16,8 @@ from uuid import uuid4
 
 import xarray as xr
 
+from .._advice import Advice, advise
 from ..core import provenance
-from ..core._advice import Advice, advise
 from ..core._attrs import OPTIONAL_LABELS
 from ..core._inputs.untrusted import parse_error_classes
 from ..core._jit.cache import PACKAGE

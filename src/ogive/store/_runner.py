@@ -10,9 +10,9 @@ from typing import Any
 import cloudpickle
 import xarray as xr
 
+from .. import options
 from ..cluster._affinity import Rows, Task
 from ..cluster._execute import execute
-from ..core import options
 from ..core._runtime.allocator import retain_freed_memory, return_freed_memory
 from ..core._runtime.block_warnings import warn_once
 from ..core._runtime.progress import count_blocks, is_notebook, on_compiling, show_steps, shows_steps

@@ -20,10 +20,10 @@ from dask.optimization import cull
 from numpy.typing import NDArray
 from zarr.storage import ObjectStore
 
+from .. import options
+from .._advice import advise
 from ..cluster._affinity import Task
 from ..cluster._dispatch import SHARED_FOLDER_FIX
-from ..core import options
-from ..core._advice import advise
 from ..core._runtime.block_warnings import collect_warnings
 from ..core._runtime.unreadable import collect_unreadable
 from ..core._storage import storage_of

@@ -4,7 +4,7 @@ import logging
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ..core._advice import Advice, Step, advise
+from .._advice import Advice, Step, advise
 from ..core._inputs.untrusted import parse_error_classes
 from ..core._storage import storage_of
 from ..core._storage._ledger import Ledger, seal, unseal

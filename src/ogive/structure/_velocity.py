@@ -4,8 +4,8 @@ from typing import Any
 
 import xarray as xr
 
+from .._advice import advise
 from ..core import grid, ground
-from ..core._advice import advise
 from ..core._datasets.axes import reorder, unusual_axes
 from ..core._datasets.lengths import convert_to_ground
 from ..core._datasets.values import decode_values

@@ -13,9 +13,9 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
+from .._advice import advise
 from ..core import grid as grids
 from ..core import ground, provenance
-from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core.kinds import Kind, register_own_kind
 from ..cube import quality

@@ -98,11 +98,14 @@ def find_fronts(
 
     Examples
     --------
-    >>> from ogive.testing.calving import Fjord
-    >>> fjord = Fjord()
-    >>> fronts = find_fronts(fjord.cube(["2020-06-01", "2020-06-17"], ["icebergs", "cloud"]), fjord.centreline)
-    >>> fronts.is_empty.tolist()
-    [False, True]
+    Bright ice that ends in dark water, 3 km from the western edge of the image:
+
+    >>> x, y = 500_010 + 20 * np.arange(300), 7_702_990 - 20 * np.arange(150)
+    >>> brightness = np.where(x < 503_000, np.random.default_rng(0).normal(0.7, 0.1, (150, 300)), 0.05)
+    >>> image = xr.DataArray(brightness, {"y": y, "x": x}).rio.write_crs(32622)
+    >>> centreline = gpd.GeoSeries([shapely.LineString([(500_500, 7_701_500), (505_500, 7_701_500)])], crs=32622)
+    >>> round(find_fronts(image, centreline).geometry[0].centroid.x, -2)
+    503000.0
     """
     scenes = read_scenes(image, band)
     box = Box.along(centreline, check_length("width", width), grid.geobox_of(scenes))
@@ -179,11 +182,11 @@ def front_positions(
 
     Examples
     --------
-    >>> from ogive.testing.calving import Fjord
-    >>> fjord = Fjord()
-    >>> series = front_positions(fjord.fronts(["2020-06-01"]), fjord.centreline)
-    >>> round(series["position"][0]), round(fjord.position("2020-06-01"))
-    (1603, 1603)
+    >>> centreline = gpd.GeoSeries([shapely.LineString([(500_000, 7_701_500), (505_000, 7_701_500)])], crs=32622)
+    >>> front = shapely.LineString([(503_000, 7_700_000), (503_000, 7_703_000)])
+    >>> fronts = gpd.GeoDataFrame({"date": ["2020-06-01"]}, geometry=[front], crs=32622)
+    >>> round(front_positions(fronts, centreline)["position"][0])
+    3000
     """
     table = read_fronts(fronts, date)
     error = check_length("error", error)

@@ -20,10 +20,10 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from scipy import ndimage
 
+from .._advice import advise
 from ..areas._footprint import measure_shares
 from ..core import grid as grids
 from ..core import ground, provenance
-from ..core._advice import advise
 from ..core._attrs import RATE
 from ..core._datasets import standard_input
 from ..core._velocity import not_asked

@@ -20,9 +20,9 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
+from .._advice import advise, register_stored
 from ..core import grid as grids
 from ..core import ground, provenance
-from ..core._advice import advise, register_stored
 from ..core._crs import get_transformer
 from ..core._datasets import Images, standard_input
 from ..core._velocity import not_asked

@@ -18,8 +18,8 @@ import xarray as xr
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
+from .._advice import advise
 from ..core import grid, ground
-from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._dates.values import parse_timestamp
 from ..core._inputs.off_map import is_on_grid, suggest_coordinate_fix

@@ -5,7 +5,7 @@ from typing import Any
 
 import xarray as xr
 
-from ..core._advice import advise, register_stored
+from .._advice import advise, register_stored
 from ..core._datasets import standard_input
 from ..core.kinds import Kind, register_own_kind
 from ._strain import model

@@ -13,7 +13,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core import grid
-from ..products.export import to_itslive
+from ..export import to_itslive
 from .glacier import Glacier, days, season_integral
 from .textures import Floats
 from .velocity_cubes import velocity_of

@@ -24,8 +24,8 @@ from odc.geo.geobox import GeoBox
 from scipy.ndimage import gaussian_filter
 
 from .. import flags
+from .._advice import advise
 from ..core import grid
-from ..core._advice import advise
 from ..core._attrs import TIME, map_attributes
 from ..core.kinds import SERIES
 from ..errors import ParameterError

@@ -14,7 +14,7 @@ import pystac
 import xarray as xr
 from numpy.typing import NDArray
 
-from ..core._advice import advise
+from .._advice import advise
 from ..core._attrs import GEOMETRIES
 from ..core._runtime.words import format_count
 from ..core.grid import YEAR_DAYS

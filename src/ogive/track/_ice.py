@@ -9,9 +9,9 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
+from .._advice import advise
 from ..core import grid as grids
-from ..core._advice import advise
-from ..cube import masks
+from ..cube._masks import as_mask
 from ..cube._narrow import find_narrow
 from ..cube._window_reader import Span
 from ..errors import ParameterError
@@ -67,7 +67,7 @@ def read_ice(ice: Any, cube: xr.Dataset, kernel: Kernel) -> Mask | None:
         raise ParameterError("ice", rule="needs the kernel Multipass", value=type(kernel).__name__, fix="leave it out")
     if isinstance(ice, str) and ice == AUTO:
         return None
-    mask = masks.as_mask(ice, cube, "ice")
+    mask = as_mask(ice, cube, "ice")
     grids.assert_mask(mask, cube, "ice", true_on="the ice", made_by=advise("{ogive.masks.ice(outlines, cube)}"))
     return np.asarray(mask.values)
 

@@ -13,7 +13,7 @@ import numpy as np
 import pandas as pd
 from numpy.typing import ArrayLike, NDArray
 
-from ..core._advice import advise
+from .._advice import advise
 from ..core._runtime.words import format_count
 from ..core.grid import YEAR_DAYS
 from ..cube._any_array import MISSING_LABELS

@@ -19,8 +19,8 @@ from affine import Affine
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
+from .._advice import advise
 from ..core import grid as grids
-from ..core._advice import advise
 from ..core._bilinear import sample_bilinear
 from ..cube._pixel_sizes import OWN_PIXEL, find_native_grid
 from ..cube._window_reader import Blocks, Span, Windows

@@ -12,7 +12,7 @@ import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
 
-from ..core import limits
+from .. import limits
 from ._overpasses import SceneCoverage
 from ._partners import (
     NS_PER_SECOND,

@@ -11,9 +11,9 @@ import shapely
 import xarray as xr
 from numpy.typing import NDArray
 
+from .._advice import advise
 from ..core import grid as grids
 from ..core import ground
-from ..core._advice import advise
 from ..core._dates import parse_timestamps
 from ..core._runtime.words import format_count
 from ..cube._any_array import MISSING_LABELS, as_cube, check_for_pairs

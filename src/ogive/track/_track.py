@@ -10,9 +10,9 @@ import xarray as xr
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
+from .._advice import advise
 from ..core import grid as grids
 from ..core import ground
-from ..core._advice import advise
 from ..core._datasets import Images, standard_input
 from ..core.provenance import OWN_PIXELS
 from ..errors import GridError, PairError, ParameterError

@@ -14,7 +14,7 @@ import numpy as np
 import pandas as pd
 import xarray as xr
 
-from ..core._advice import advise
+from .._advice import advise
 from ..core._inputs.arguments import accepts_text
 from ..core._runtime.words import format_count
 from ..errors import PairError, ParameterError, enough_memory, join_names

@@ -10,9 +10,10 @@ import xarray as xr
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
+from .. import masks
 from ..core import grid as grids
 from ..core._datasets import Images, standard_input
-from ..cube import SceneStack, masks
+from ..cube import SceneStack
 from ..cube._unreadable import unwrap_lazy
 from ..errors import PairError, ParameterError, ReadError, join_names
 from ..scenes import _passes, sensors

@@ -6,7 +6,7 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from ..core._advice import advise
+from .._advice import advise
 from ..core._datasets import standard_input
 from ..core._statistics import MAD_TO_SIGMA
 from ..core._velocity.error_parts import subtract_parts

@@ -10,11 +10,11 @@ import xarray as xr
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
+from .._advice import advise
 from ..areas._periods import period_text
 from ..areas._selection import require_bounds
 from ..clean._masks import read_mask
 from ..core import grid, ground
-from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._datasets.lengths import match_lengths
 from ..core._velocity import not_asked

@@ -9,8 +9,8 @@ import pandas as pd
 import xarray as xr
 from numpy.typing import NDArray
 
+from .._advice import advise
 from ..core import grid
-from ..core._advice import advise
 from ..core._affine import apply_affine
 from ..core._bilinear import sample_bilinear
 from ..core._datasets import standard_input

@@ -7,9 +7,9 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
+from .._advice import advise
 from ..clean._masks import read_mask
 from ..core import grid
-from ..core._advice import advise
 from ..core._velocity import not_asked
 from ..core._velocity.error_parts import Sharing, find_parts, read_parts
 from ..core._velocity.vector_errors import total_error

@@ -8,9 +8,9 @@ import pandas as pd
 import xarray as xr
 from numpy.typing import ArrayLike, NDArray
 
+from .._advice import advise
 from ..clean._masks import read_mask
 from ..core import _statistics
-from ..core._advice import advise
 from ..core._chunks import slice_along_time
 from ..core._datasets import standard_input
 from ..core._velocity import not_asked

@@ -14,8 +14,8 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from .. import flags
+from .._advice import advise
 from ..core import grid, ground
-from ..core._advice import advise
 from ..core._affine import apply_affine
 from ..core._crs import get_transformer
 from ..core._datasets import standard_input

@@ -9,8 +9,8 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from .. import flags
+from .._advice import advise
 from ..core import grid
-from ..core._advice import advise
 from ..core._affine import apply_affine
 from ..core._datasets import standard_input
 from ..core._datasets.needs import provide

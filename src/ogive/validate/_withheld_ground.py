@@ -10,9 +10,9 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from ..clean import correct
+from .. import correct
+from .._advice import advise
 from ..core import provenance
-from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._datasets.axes import sort_pairs
 from ..core._runtime.words import format_count

@@ -9,7 +9,7 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from ..core._advice import advise
+from .._advice import advise
 from ..core._datasets import standard_input
 from ..core._runtime.words import format_count
 from ..core._velocity.corrections import drop_map

@@ -7,7 +7,7 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from ..core._advice import advise
+from .._advice import advise
 from ..core._velocity.median_map import map_at, time_dimension
 from ..errors import ParameterError, join_names
 from . import style

@@ -5,7 +5,7 @@ import json
 import numpy as np
 import xarray as xr
 
-from ..core._advice import advise
+from .._advice import advise
 from ..core._velocity.map_variables import GLACIER
 from ..core._velocity.unseen import find_significant_cycles
 from ..errors import ParameterError

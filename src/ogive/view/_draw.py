@@ -21,8 +21,8 @@ from rasterio.features import shapes as trace_shapes
 from rasterio.features import sieve
 from scipy.ndimage import binary_opening
 
+from .._advice import advise
 from ..core import grid
-from ..core._advice import advise
 from ..core._velocity import not_asked
 from ..errors import GridError
 from . import style

@@ -16,7 +16,7 @@ from scipy.ndimage import binary_propagation
 
 from ..core import grid
 from ..core._velocity import not_asked
-from ..cube.masks import as_shapes
+from ..cube._masks import as_shapes
 from ..errors import ParameterError
 from ..products._layers import clip_mask
 from . import style

@@ -14,12 +14,12 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from rasterio.features import geometry_mask
 
+from .._advice import advise
 from ..core import grid, ground, provenance
-from ..core._advice import advise
 from ..core._velocity import not_asked
 from ..core._velocity.map_variables import GLACIER
 from ..core._velocity.rock_check import STILL_GROUND
-from ..cube.masks import as_shapes
+from ..cube._masks import as_shapes
 from ..cube.places import read_places
 from ..errors import MaskError, ParameterError
 from ..products._layers import clip_mask

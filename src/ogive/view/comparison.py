@@ -13,8 +13,8 @@ from matplotlib.lines import Line2D
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
+from .._advice import advise
 from ..core import grid, provenance
-from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._datasets.lengths import match_lengths
 from ..core._velocity import not_asked

@@ -14,8 +14,8 @@ from matplotlib.colors import Normalize, to_rgba
 from matplotlib.figure import Figure
 from matplotlib.patches import Patch, Rectangle
 
+from .._advice import advise
 from ..core import grid
-from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._runtime.words import format_count
 from ..core._storage import open_ledger

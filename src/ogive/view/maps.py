@@ -16,8 +16,8 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from .. import areas, flags
+from .._advice import advise
 from ..core import grid, provenance
-from ..core._advice import advise
 from ..core._chunks import slice_along_time
 from ..core._datasets import When, check_directions, standard_input
 from ..core._datasets.lengths import match_lengths

@@ -16,8 +16,8 @@ from scipy.sparse import coo_array
 from scipy.sparse.csgraph import connected_components
 
 from .. import areas, flags
+from .._advice import advise
 from ..core import grid, provenance
-from ..core._advice import advise
 from ..core._datasets import standard_input
 from ..core._runtime.words import format_count
 from ..core._tables.dates import parse_date_columns

@@ -14,8 +14,8 @@ from matplotlib.patches import Patch
 from matplotlib.patheffects import withStroke
 from numpy.typing import NDArray
 
+from .._advice import advise
 from ..core import grid
-from ..core._advice import advise
 from ..core._affine import apply_affine
 from ..core._datasets import When, standard_input
 from ..errors import ParameterError, join_names

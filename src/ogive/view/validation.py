@@ -14,7 +14,7 @@ from matplotlib.patches import Rectangle
 from matplotlib.ticker import MaxNLocator
 from numpy.typing import NDArray
 
-from ..core._advice import advise
+from .._advice import advise
 from ..core._datasets import standard_input
 from ..core._datasets.lengths import convert_to_ground
 from ..core._runtime.words import format_count

@@ -9,8 +9,8 @@ import pytest
 import xarray as xr
 
 import ogive as og
+from ogive._cleaning import FILTERS, apply_named_filters, measure_filter_halo
 from ogive.clean import _error_parts
-from ogive.clean._sequence import FILTERS, apply_named_filters, measure_filter_halo
 from ogive.core._storage import storage_of
 from ogive.core._velocity import error_parts
 from ogive.products.regional._block import compute_block

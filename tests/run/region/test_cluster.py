@@ -20,10 +20,10 @@ from ogive.errors import ClusterError
 from ogive.run.config import RunConfig
 from ogive.run.region import read_status, run_region
 from ogive.testing.ranges import RangeSpec, make_range
-from ogive.testing.ranges.scores import score_glaciers
 from support import LONG, long
 from support.buckets import bucket_server
 from support.programs import Program
+from support.synthetic.range_scores import score_glaciers
 
 pytestmark = pytest.mark.long
 

@@ -19,6 +19,7 @@ from typer.testing import CliRunner
 import ogive as og
 from ogive import cli
 from ogive.core import grid as grids
+from ogive.cube._masks import rasterize
 from ogive.errors import GridError, OgiveError
 from ogive.products.regional.outlines import Outlines
 from ogive.products.regional.ownership import find_owners
@@ -28,10 +29,10 @@ from ogive.run.region._mosaic_grid import choose_crs
 from ogive.run.region._settings import resolve_windows
 from ogive.scenes._remote.signing import SIGNER_PROPERTY
 from ogive.scenes.local import write_items
-from ogive.testing.ranges import lattice
 from ogive.track._ice import choose_step
 from support import long
 from support.servers import stac_server
+from support.synthetic import lattice
 
 MONT_BLANC = "outlines/rgi7_alps_montblanc/Alpes_RGI7.shp"
 ANTARCTIC_ITEMS = "stac/itslive_monitoring_s2/S2B_19DEE_20231129_0_L1C_pages.json"
@@ -337,7 +338,7 @@ def test_cells_follow_the_glaciers_as_in_an_ordinary_run(plan, width, step):
     result = plan(outlines := frame(valley(width), crs=32632))
     (unit,) = result.members.values()
     pixels = GeoBox.from_bbox(valley(width).buffer(500).bounds, 32632, resolution=10)
-    assert unit.make_kernel(result.config).step == step == choose_step(og.masks.rasterize(outlines, pixels))
+    assert unit.make_kernel(result.config).step == step == choose_step(rasterize(outlines, pixels))
     assert result.grid.resolution.x == 10 * step
     assert unit.cells.affine.c % (10 * step) == unit.cells.affine.f % (10 * step) == 0
     assert f"strips along the outlines; cells are {step} px" in repr(result)

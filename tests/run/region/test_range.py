@@ -22,8 +22,9 @@ from ogive.products.regional._vectors import UnitState
 from ogive.products.regional.layout import VARIABLES, Quality
 from ogive.products.regional.outlines import Outlines
 from ogive.run.region._units import load_unit
-from ogive.testing.ranges import RangeSpec, make_range, scores
+from ogive.testing.ranges import RangeSpec, make_range
 from support.runs import blank_pictures
+from support.synthetic import range_scores as scores
 
 pytestmark = pytest.mark.slow
 

@@ -16,8 +16,9 @@ from ogive.run._defaults.survey import Survey
 from ogive.run.region import _survey
 from ogive.run.region._ice import select_shapes
 from ogive.run.region._pairs import choose_pairs, list_candidates
-from ogive.testing.ranges import RangeSpec, lattice, make_range
+from ogive.testing.ranges import RangeSpec, make_range
 from ogive.track.ladder import ANNUAL, ladder_pairs
+from support.synthetic import lattice
 
 DATES = pd.date_range("2023-01-02", "2025-12-25", freq="10D")
 SNOWY = (0.0,) * 4 + (0.9,) * 7 + (0.0,)

@@ -9,8 +9,9 @@ import pytest
 import ogive as og
 from ogive import flags
 from ogive.products.regional._table import UNRESOLVED
-from ogive.testing.ranges import RangeSpec, make_range, scores
+from ogive.testing.ranges import RangeSpec, make_range
 from support.runs import blank_pictures
+from support.synthetic import range_scores as scores
 
 pytestmark = [pytest.mark.real, pytest.mark.slow]
 

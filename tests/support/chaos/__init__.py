@@ -1,8 +1,8 @@
 """The chaos suite: what must hold when machines, disks and drivers fail, counted over many random trials.
 
-    python -m ogive.testing.chaos                             # every row, the full counts, one table
-    python -m ogive.testing.chaos drivers disk --short        # two rows, the counts of the tests
-    python -m ogive.testing.chaos objects --seed 7
+    PYTHONPATH=tests python -m support.chaos                             # every row, the full counts, one table
+    PYTHONPATH=tests python -m support.chaos drivers disk --short        # two rows, the counts of the tests
+    PYTHONPATH=tests python -m support.chaos objects --seed 7
 
 Faults are real ones (signals, full file systems, damaged bytes), and what must come out is known: the bytes of a run
 that nobody disturbed. A row is a function `(short, seed) -> Row`; another module joins by its line in `ROWS`.
@@ -122,7 +122,7 @@ def table(rows: Sequence[Row]) -> str:
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run rows and print their table; 1 if one of them was not met."""
     names = [name for name, _ in ROWS]
-    parser = argparse.ArgumentParser(prog="python -m ogive.testing.chaos", description="Faults, counted.")
+    parser = argparse.ArgumentParser(prog="python -m support.chaos", description="Faults, counted.")
     parser.add_argument("rows", nargs="*", help=f"some of: {', '.join(names)}; default all")
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("--short", action="store_true", help="the counts of the tests")

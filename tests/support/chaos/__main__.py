@@ -1,7 +1,7 @@
-"""`python -m ogive.testing.chaos`."""
+"""`PYTHONPATH=tests python -m support.chaos`."""
 
 import sys
 
-from support.chaos import main
+from . import main
 
 sys.exit(main())

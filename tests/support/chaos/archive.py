@@ -26,11 +26,12 @@ from ogive import flags, options, store
 from ogive.cube import open_cube
 from ogive.errors import StoreError
 from ogive.kernels import NCC
-from ogive.testing.fakes.stores import contents
 from ogive.track import track
 from ogive.track.pairs import make_pairs
-from support.chaos import Row, trials
-from support.servers import Faults, remote_range_server, sign
+
+from ..servers import Faults, remote_range_server, sign
+from ..synthetic.stores import contents
+from . import Row, trials
 
 GRID = GeoBox((192, 208), Affine(10, 0, 600000, 0, -10, 5100000), "EPSG:32632")
 KERNEL = NCC(chip=16, search=4, step=8, refine="quadric")

@@ -20,12 +20,13 @@ from odc.geo.geobox import GeoBox
 from ogive import options, store
 from ogive.cube import open_cube
 from ogive.kernels import NCC
-from ogive.testing.fakes.stores import contents
 from ogive.track import track
 from ogive.track.pairs import make_pairs
-from support.chaos import Row
-from support.chaos.archive import GRID, KERNEL, QUICK, scenes, served
-from support.servers import Faults, remote_range_server
+
+from ..servers import Faults, remote_range_server
+from ..synthetic.stores import contents
+from . import Row
+from .archive import GRID, KERNEL, QUICK, scenes, served
 
 MOST = 1.1
 """How many times as long the run may take."""

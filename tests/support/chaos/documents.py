@@ -3,8 +3,8 @@
 import time
 from collections import Counter
 
-from support import mutate
-from support.chaos import Row
+from .. import mutate
+from . import Row
 
 
 def hostile_documents(short: bool, seed: int) -> Row:

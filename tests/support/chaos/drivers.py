@@ -15,10 +15,11 @@ from ogive.core._storage._ledger import COMPLETE, STATUS, Ledger, attributes_of
 from ogive.store import write
 from ogive.store._tasks import BlockGrid, run_block
 from ogive.store._verify import verify
-from ogive.testing.fakes.stores import contents
-from support.buckets import bucket_server
-from support.chaos import Row, trials
-from support.chaos.worlds import Fork, isolated, noted, paced_velocity
+
+from ..buckets import bucket_server
+from ..synthetic.stores import contents
+from . import Row, trials
+from .worlds import Fork, isolated, noted, paced_velocity
 
 THREADS = 2
 PAUSE = 0.004

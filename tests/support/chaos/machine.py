@@ -23,9 +23,10 @@ from ogive.core._storage.objects import UnwritableError
 from ogive.errors import StoreError
 from ogive.store import open_velocity, write
 from ogive.store._verify import verify
-from ogive.testing.fakes.stores import contents
-from support.chaos import Row, trials
-from support.chaos.worlds import isolated, noted, paced_velocity
+
+from ..synthetic.stores import contents
+from . import Row, trials
+from .worlds import isolated, noted, paced_velocity
 
 THREADS = 2
 PRIVATE = ("unshare", *(() if os.geteuid() == 0 else ("--map-root-user",)), "--mount")

@@ -13,8 +13,9 @@ from ogive.core._storage._ledger import COMPUTATION, PLAN, TEMPLATE, WRITE_ID
 from ogive.core._storage.lock import BLOCKS
 from ogive.store import write
 from ogive.store._verify import verify
-from ogive.testing.fakes.stores import COMPUTED, contents, lazy_velocity
-from support.chaos import Row
+
+from ..synthetic.stores import COMPUTED, contents, lazy_velocity
+from . import Row
 
 AT_ONCE = 20
 """Objects damaged before the store is verified."""

@@ -23,10 +23,11 @@ from ogive.core._storage import lock, storage_of
 from ogive.core._storage._ledger import digest
 from ogive.core._storage.objects import copy_all
 from ogive.errors import StoreError
-from support.buckets import bucket_server
-from support.chaos import Row, trials
-from support.chaos.worlds import Fork, isolated
-from support.runs import answer_only, counted_run, run_file
+
+from ..buckets import bucket_server
+from ..runs import answer_only, counted_run, run_file
+from . import Row, trials
+from .worlds import Fork, isolated
 
 SCENES = ["2021-07-01", "2021-07-06", "2021-07-11", "2021-07-21", "2021-07-26"]
 NEW_SCENE = "2021-07-16"

@@ -17,11 +17,12 @@ from ogive.cube import open_cube
 from ogive.invert import invert
 from ogive.kernels import NCC
 from ogive.store import open_velocity, write
-from ogive.testing.fakes.readers import FakeReader
 from ogive.testing.velocity_cubes import velocity_cube
 from ogive.track import track
 from ogive.track.pairs import make_pairs
-from support.chaos import Row, trials
+
+from ..synthetic.readers import FakeReader
+from . import Row, trials
 
 GRID = GeoBox((120, 136), Affine(10, 0, 600000, 0, -10, 5100000), "EPSG:32632")
 KERNELS = (

@@ -17,10 +17,11 @@ import xarray as xr
 
 from ogive.errors import StoreError
 from ogive.store import ledger, write
-from ogive.testing.fakes.stores import contents
-from support.chaos import Row, trials
-from support.chaos.drivers import judged
-from support.chaos.worlds import isolated, paced_velocity
+
+from ..synthetic.stores import contents
+from . import Row, trials
+from .drivers import judged
+from .worlds import isolated, paced_velocity
 
 WAYS = ("exit", "segfault", "kill")
 LIMIT = 120.0

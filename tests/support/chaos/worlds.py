@@ -14,8 +14,8 @@ from typing import Any
 import numpy as np
 import xarray as xr
 
-from ogive.testing.fakes.stores import lazy_velocity
-from support import programs
+from .. import programs
+from ..synthetic.stores import lazy_velocity
 
 SHAPE, CHUNKS = (4, 40, 48), (2, 20, 24)
 

@@ -16,7 +16,7 @@ from scipy.sparse.linalg import lsqr
 
 from ...core import grid
 from ...core._velocity.rock_check import IS_ROCK, STABLE_GROUND
-from ...cube import masks
+from ...cube._masks import image_pixel
 from .rigid import NEGLIGIBLE_PX, Complex
 from .stationarity import MOTION_THRESHOLD_PX
 
@@ -102,7 +102,7 @@ def measure_removed_drift(corrected: xr.Dataset) -> Drift:
         return Drift()
     days = grid.pair_days(corrected).values
     shifts = corrected["vx_stable_shift"].values + 1j * corrected["vy_stable_shift"].values
-    offsets = shifts * days / grid.YEAR_DAYS / masks.image_pixel(corrected)
+    offsets = shifts * days / grid.YEAR_DAYS / image_pixel(corrected)
     offsets = np.where(corrected["stable_shift_flag"].values == 1, offsets, np.nan)
     first = corrected["acquisition_date_img1"].values
     second = corrected["acquisition_date_img2"].values
@@ -128,6 +128,6 @@ def describe_drift(drift: Drift, pixel: float) -> str:
 
 def warn_of_drift(corrected: xr.Dataset) -> None:
     """Log if the shifts that were subtracted grow with the baseline: the entire mask may then be on ice."""
-    text = describe_drift(measure_removed_drift(corrected), masks.image_pixel(corrected))
+    text = describe_drift(measure_removed_drift(corrected), image_pixel(corrected))
     if text:
         log.warning("%s: %s", text, _ADVICE)

@@ -5,7 +5,7 @@ from typing import NamedTuple
 import numpy as np
 import xarray as xr
 
-from ...cube import masks
+from ...cube._masks import image_pixel
 from .drift import Drift
 from .find import find_in_sample
 from .parts import (
@@ -93,7 +93,7 @@ def check_outlined_ground(
         doubt = "Two parts of the ground off the outlines move against each other; either may be rock."
     else:
         moving = ground
-        speed = abs(drift.to_velocity(masks.image_pixel(velocity)))
+        speed = abs(drift.to_velocity(image_pixel(velocity)))
         manner = f" steadily at {speed:.0f} m/yr" if drift.is_motion else ""
         doubt = f"The ground off the outlines moves{manner}."
     return CheckedGround(sample.expand(stable) & allowed, sample.expand(moving), doubt)

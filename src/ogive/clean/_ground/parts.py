@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 from scipy import ndimage
 
 from ...core import grid, ground
-from ...cube import masks
+from ...cube._masks import image_pixel
 from .drift import Drift, measure_drift
 from .register import MIN_COUNT
 from .rigid import MIN_PEAK_FRACTION, NEGLIGIBLE_PX, Complex, count_neighbours, find_populations, median
@@ -55,7 +55,7 @@ class Sample(NamedTuple):
     @classmethod
     def read(cls, velocity: xr.Dataset) -> "Sample":
         """Read at most `MAX_PAIRS` pairs and `MAX_CELLS` cells."""
-        pixel = masks.image_pixel(velocity)
+        pixel = image_pixel(velocity)
         shape = (velocity.sizes["y"], velocity.sizes["x"])
         stride = int(np.ceil(np.sqrt(shape[0] * shape[1] / MAX_CELLS)))
         part = velocity.isel(mid_date=choose_pairs(velocity), y=slice(None, None, stride), x=slice(None, None, stride))

@@ -9,9 +9,9 @@ import xarray as xr
 from numpy.typing import NDArray
 from xarray.core import indexing
 
+from ..._advice import advise
 from ...errors import GridError
 from .. import grid
-from .._advice import advise
 
 Data = TypeVar("Data", xr.Dataset, xr.DataArray)
 Positions = slice | NDArray[np.intp]

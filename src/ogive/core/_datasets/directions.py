@@ -12,9 +12,9 @@ import pyproj
 import xarray as xr
 from odc.geo.geobox import GeoBox
 
+from ..._advice import advise
 from ...errors import GridError
 from .. import grid
-from .._advice import advise
 from .._crs import find_epsg, get_transformer
 
 log = logging.getLogger("ogive")

@@ -13,9 +13,9 @@ import xarray as xr
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
+from ..._advice import advise
 from ...errors import ParameterError
 from .. import grid, ground, provenance
-from .._advice import advise
 from .._affine import apply_affine
 from .values import SPEED_NAMES
 

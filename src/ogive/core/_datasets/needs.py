@@ -6,8 +6,8 @@ import numpy as np
 import xarray as xr
 
 from ... import flags
+from ..._advice import advise
 from ...errors import GridError, ParameterError
-from .._advice import advise
 from .._attrs import PAIR_ATTRIBUTES, map_attributes, with_attrs
 from .variables import CELL_VARIABLE_PATTERN, DATES, PAIR_VARIABLE_PATTERN, is_missing
 

@@ -12,8 +12,8 @@ from functools import wraps
 from types import NoneType, UnionType
 from typing import Any, ParamSpec, TypeVar, Union, cast, get_args, get_origin
 
+from ..._advice import advise, advise_caller
 from ...errors import ParameterError
-from .._advice import advise, advise_caller
 from .._files import expand_home
 from .wrong_types import call_with_diagnosis
 

@@ -7,8 +7,8 @@ from typing import Any
 
 import yaml
 
+from ... import limits
 from ...errors import OgiveError, ParameterError
-from .. import limits
 
 _BYTE_ORDER_MARKS = {
     codecs.BOM_UTF8: "utf-8-sig",

@@ -13,8 +13,8 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
+from ..._advice import advise
 from ...errors import ItemError, OgiveError, StoreError
-from .._advice import advise
 from .urls import is_web as is_web
 from .urls import local_path as local_path
 from .urls import redact as redact

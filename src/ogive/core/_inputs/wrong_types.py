@@ -15,8 +15,8 @@ from typing import Any, Literal, Union, get_args, get_origin
 
 import numpy as np
 
+from ..._advice import advise
 from ...errors import OgiveError, ParameterError
-from .._advice import advise
 
 _EQUIVALENTS: dict[Any, Any] = {int: Integral, float: Real, bool: bool | np.bool_, Path: PathLike}
 _WORDS: dict[Any, str] = {int: "a whole number", float: "a number", bool: "True or False", str: "text", Path: "a path"}

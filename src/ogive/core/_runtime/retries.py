@@ -15,8 +15,8 @@ from email.utils import mktime_tz, parsedate_tz
 from typing import Any
 from urllib.parse import urlsplit
 
-from .. import options
-from .._advice import advise, register_stored
+from ... import options
+from ..._advice import advise, register_stored
 from .interrupts import pause
 
 log = logging.getLogger("ogive")

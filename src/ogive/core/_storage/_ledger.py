@@ -25,8 +25,8 @@ from math import prod
 from typing import Any, NamedTuple
 from uuid import uuid4
 
+from ..._advice import advise, register_stored
 from ...errors import StoreError
-from .._advice import advise, register_stored
 from .._inputs.untrusted import parse_error_classes
 from ..grid import SCHEMA_VERSION
 from .objects import Bucket, Folder, Storage, map_keys

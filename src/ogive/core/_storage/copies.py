@@ -14,8 +14,8 @@ from functools import cache
 from pathlib import Path, PureWindowsPath
 from threading import Lock
 
+from ... import options
 from ...errors import StoreError
-from .. import options
 from .._inputs.urls import is_url
 from .objects import Bucket, Folder, map_keys
 

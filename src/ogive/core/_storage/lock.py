@@ -19,8 +19,9 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from ... import options
 from ...errors import StoreError, command
-from .. import _files, options
+from .. import _files
 from .._runtime.interrupts import pause
 from .._runtime.retries import BUSY_FIX
 from .file_locks import lock_now

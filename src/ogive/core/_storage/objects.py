@@ -22,8 +22,9 @@ from urllib.parse import unquote
 import obstore
 from obstore.exceptions import AlreadyExistsError, BaseError, PreconditionError
 
+from ... import options
 from ...errors import StoreError
-from .. import _files, options
+from .. import _files
 from .._files import CLOSE_FILE_FIX, expand_home, retry_while_open
 from .._inputs.urls import is_url as is_url
 from .._inputs.urls import local_path, scheme_of

@@ -11,8 +11,8 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from ..._advice import advise
 from ...errors import StoreError
-from .._advice import advise
 from .._files import expand_home, replacing
 from .paths import locate_cache
 

@@ -14,8 +14,8 @@ import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
 
+from ... import limits
 from ...errors import OgiveError, join_names
-from .. import limits
 from .._files import expand_home
 from .._inputs.text import decode_text
 from .._inputs.untrusted import wrap_parse_errors

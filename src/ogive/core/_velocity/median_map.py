@@ -10,9 +10,9 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ... import flags
+from ..._advice import advise
 from ...errors import ParameterError, enough_memory
 from .. import grid
-from .._advice import advise
 from .._affine import apply_affine
 from .._attrs import ATTRIBUTES
 from .._chunks import merge_time_chunks, reduce_in_batches

@@ -14,9 +14,9 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ... import flags
+from ..._advice import advise
 from ...errors import ParameterError, join_names
 from .. import grid
-from .._advice import advise
 from .._affine import apply_affine
 from .._inputs.off_map import is_on_grid
 

@@ -20,8 +20,8 @@ import rasterio
 from odc.geo.geobox import GeoBox
 from rasterio.session import DummySession
 
-from ...core import limits
-from ...core._advice import advise
+from ... import limits
+from ..._advice import advise
 from ...core._files import expand_home
 from ...core._inputs.untrusted import check_href, wrap_parse_errors
 from ...core._inputs.urls import is_url, strip_secrets

@@ -9,7 +9,7 @@ from typing import Any
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
-from ...core import options
+from ... import options
 from ...core._inputs.urls import is_url
 from ...core._runtime.retries import raise_if_busy
 from ...scenes._remote.endpoints import requester_pays_buckets

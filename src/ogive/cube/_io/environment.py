@@ -9,7 +9,7 @@ import rasterio
 from rasterio.env import get_gdal_config
 from rasterio.session import DummySession
 
-from ...core import options
+from ... import options
 from ...core._inputs.urls import is_http, is_url
 from ...core._storage.copies import find_readable
 from ...scenes._remote.rate_limits import GDAL_LOG_REQUESTS, Limit

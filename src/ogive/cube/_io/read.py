@@ -1,9 +1,9 @@
 """Reading pixels: the one seam between ogive and files.
 
 A `Reader` turns an asset and a window (a GeoBox) into a float32 array, NaN where there is no data. `loaders` has the
-real ones; `ogive.testing.fakes.readers.FakeReader` needs no files. `read` wraps any of them: it signs the URL at read
-time (a token never reaches a graph, a store or a log), retries as `Retries` decides, and turns every failure into a
-`ReadError` that names scene, URL, window and cause. An I/O error never becomes nodata.
+real ones. `read` wraps any of them: it signs the URL at read time (a token never reaches a graph, a store or a log),
+retries as `Retries` decides, and turns every failure into a `ReadError` that names scene, URL, window and cause.
+An I/O error never becomes nodata.
 """
 
 import logging

@@ -13,7 +13,7 @@ from http.client import HTTPException
 
 from rasterio.errors import RasterioError
 
-from ...core import options
+from ... import options
 from ...core._inputs.urls import is_http, is_url
 from ...core._runtime.retries import BUSY_STATUSES, BusyError
 from .download import open_http

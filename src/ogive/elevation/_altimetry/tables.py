@@ -13,7 +13,7 @@ import pyarrow
 import pyarrow.parquet
 from numpy.typing import NDArray
 
-from ...core._advice import advise
+from ..._advice import advise
 from ...core._crs import read_crs
 from ...core._tables.sheets import read_rows, read_sheet
 from ...core._tables.table import Table, parse_heading

@@ -13,8 +13,8 @@ from odc.geo.geobox import GeoBox
 from odc.geo.overlap import compute_reproject_roi
 from scipy import ndimage
 
+from ..._advice import advise
 from ...core import grid as grids
-from ...core._advice import advise
 from ...core._affine import apply_affine
 from ...core._crs import get_transformer
 from ...core._datasets.values import LENGTH, decode_array

@@ -15,7 +15,7 @@ import numpy as np
 import pandas as pd
 import pystac
 
-from ...core._advice import advise
+from ..._advice import advise
 from ...core._dates import readings
 from ...core._files import expand_home
 from ...core._inputs.urls import is_url

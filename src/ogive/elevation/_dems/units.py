@@ -10,7 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
-from ...core._advice import advise
+from ..._advice import advise
 from ...core._affine import apply_affine
 from ...core._crs import get_transformer
 from ...core._statistics import nmad

@@ -7,12 +7,12 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
+from ..._advice import advise
 from ...areas._by_cell import reduce_cells
 from ...areas._periods import Period, mean_errors, members_of, period_text
 from ...areas._selection import within
 from ...areas._source import AreaInput, Times, bounds_of, source_of, with_time
 from ...core import ground
-from ...core._advice import advise
 from ...core._datasets.lengths import lengths_of as lengths_of
 from ...core._datasets.values import HEIGHT_RATE, SPEED, decode_array
 from ...core._dates import parse_timestamp

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from ...core._advice import advise
+from ..._advice import advise
 from ...core._datasets.values import RATE_YEAR_DAYS as RATE_YEAR_DAYS
 from ...errors import ParameterError
 

@@ -11,8 +11,8 @@ import odc.geo.xr  # noqa: F401, .odc of arrays
 import xarray as xr
 from odc.geo.geobox import GeoBox
 
+from ..._advice import advise
 from ...core import grid, ground
-from ...core._advice import advise
 from ...core._crs import read_crs
 from ...core._datasets.axes import order_dimensions, reorder, unusual_axes
 from ...core._datasets.values import LENGTH, decode, decode_array, read_factor

@@ -17,7 +17,7 @@ from ...core import grid, ground
 from ...core._affine import apply_affine
 from ...core._crs import get_transformer
 from ...cube._clip import bounds_in_crs
-from ...cube.masks import as_mask
+from ...cube._masks import as_mask
 from ...errors import GridError, MaskError
 from .rasters import CHUNK_CELLS, as_map, open_maps, select_map
 

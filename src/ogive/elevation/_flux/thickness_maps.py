@@ -9,8 +9,8 @@ import numpy as np
 import xarray as xr
 from odc.geo.geobox import GeoBox
 
+from ..._advice import advise
 from ...core import grid
-from ...core._advice import advise
 from ...core.kinds import Kind, attach_definition, register_own_kind
 from ...errors import ParameterError
 from .rasters import CHUNK_CELLS, open_maps, select_map, to_metres

@@ -11,9 +11,9 @@ import xarray as xr
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
+from ..._advice import advise
 from ...core import grid as grids
 from ...core import ground
-from ...core._advice import advise
 from ...core._covariance import Covariance
 from ...cube.places import read_places
 from ...errors import MaskError, ParameterError

@@ -11,8 +11,8 @@ import ipywidgets
 import pandas as pd
 
 from ...core._inputs.text import load_plain_yaml
-from ...core.parameters import Parameter, parameters
 from ...errors import ParameterError
+from ...parameters import Parameter, parameters
 from ...run._schema.parsing import several
 from ...run.config import tuples
 from ...run.runfile import one_line

@@ -10,7 +10,7 @@ import ipyleaflet
 import numpy as np
 import shapely
 
-from ...core import limits
+from ... import limits
 from ...errors import SearchError
 from ...scenes._places.features import read_features
 from ...scenes._places.names import ID_COLUMNS, NAME_COLUMNS, find_glaciers

@@ -3,8 +3,8 @@
 import re
 from functools import cache
 
-from ...core._advice import Vocabulary
-from ...core.parameters import Parameter
+from ..._advice import Vocabulary
+from ...parameters import Parameter
 from ...run._advice import KEYS, name_controls
 
 _TABLE = """

@@ -11,7 +11,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import shapely
 
-from ...core import limits
+from ... import limits
 from ...errors import ParameterError, StoreError
 
 TABLE = "glaciers.parquet"

@@ -12,8 +12,8 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ... import flags
+from ..._advice import advise
 from ...core import grid, ground
-from ...core._advice import advise
 from ...core._attrs import map_attributes
 from ...core._datasets.values import LENGTH, decode_array
 from ...core._inputs.urls import is_url

@@ -6,7 +6,7 @@ import numpy as np
 import pandas as pd
 import xarray as xr
 
-from ...core._advice import advise
+from ..._advice import advise
 from ...core._datasets import standard_input
 from ...errors import ParameterError
 from .._pairs import to_epoch_days

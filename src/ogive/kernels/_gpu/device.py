@@ -15,7 +15,7 @@ from typing import Any, Protocol
 import numpy as np
 from numpy.typing import DTypeLike, NDArray
 
-from ...core._advice import advise, register_stored
+from ..._advice import advise, register_stored
 from ...errors import OgiveError
 from .source import OPTIONS, source
 

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from ...core._advice import advise, register_stored
+from ..._advice import advise, register_stored
 from ...errors import quote_value
 from .._contract import Displacements
 from .._correlation.direct import POWERS

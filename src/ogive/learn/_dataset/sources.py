@@ -13,8 +13,8 @@ import xarray as xr
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
+from ..._advice import advise
 from ...core import grid, ground
-from ...core._advice import advise
 from ...core._datasets.georeference import read_georeference
 from ...core._runtime.interrupts import interruptible_pool
 from ...cube._any_array import as_cube

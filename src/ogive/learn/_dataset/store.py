@@ -8,7 +8,7 @@ import numpy as np
 import zarr
 from zarr.codecs import ZstdCodec
 
-from ...core._advice import advise
+from ..._advice import advise
 from ...core._files import expand_home
 from ...core._storage.objects import is_url
 from ...errors import StoreError

@@ -7,7 +7,7 @@ from typing import Any
 
 from odc.geo.geobox import GeoBox
 
-from ...core._advice import advise
+from ..._advice import advise
 from ...core._runtime.progress import count_parts
 from ...core._runtime.words import format_count
 from ...core._storage import storage_of

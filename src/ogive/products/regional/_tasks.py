@@ -7,8 +7,8 @@ from contextlib import closing
 from dataclasses import asdict, dataclass, field
 from typing import Any, NamedTuple
 
+from ... import options
 from ...cluster._execute import execute
-from ...core import options
 from ...core._inputs.untrusted import parse_error_classes
 from ...core._runtime.progress import count_parts
 from ...core._runtime.words import format_count

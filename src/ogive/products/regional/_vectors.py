@@ -23,7 +23,7 @@ from ...core._storage import storage_of
 from ...core._velocity import error_parts
 from ...core._velocity.baselines import Baselines, find_decorrelated
 from ...core._velocity.vector_errors import total_error
-from ...cube import masks
+from ...cube._masks import image_pixel
 from ...track._geometries import describe_mixed
 from ._matches import Matches, open_matches
 from ._registration.cleaning import DEFAULT_CLEANING, Cleaner, Cleaning
@@ -117,7 +117,7 @@ def tabulate_pairs(matches: Matches, cleaner: Cleaner) -> pd.DataFrame:
     if error_parts.GEOMETRY in parts:  # the means follow its jumps with their signs instead
         jump = table.pop(error_parts.GEOMETRY.variable).to_numpy()[:, None]
         table[REGISTRATION_ERRORS] = np.sqrt(np.maximum(table[REGISTRATION_ERRORS].to_numpy() ** 2 - jump**2, 0))
-    return table.assign(**labels, **dates, days=grids.pair_days(pairs).values, pixel=masks.image_pixel(pairs))
+    return table.assign(**labels, **dates, days=grids.pair_days(pairs).values, pixel=image_pixel(pairs))
 
 
 def turn_pairs(output: str, unit: UnitState, crs: str) -> pd.DataFrame:

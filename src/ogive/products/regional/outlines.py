@@ -17,7 +17,7 @@ import shapely
 from numpy.typing import NDArray
 from shapely.geometry.base import BaseGeometry
 
-from ...core._advice import advise
+from ..._advice import advise
 from ...core._crs import get_transformer
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._runtime.words import format_count

@@ -11,7 +11,7 @@ import pandas as pd
 import xarray as xr
 
 from ... import areas, store
-from ...core._advice import Vocabulary, advise_in, translate
+from ..._advice import Vocabulary, advise_in, translate
 from ...core._runtime.progress import begin_step
 from ...core._runtime.retries import BUSY_FIX
 from ...core._storage.paths import AnyPath, put_file, writing

@@ -8,8 +8,8 @@ import geopandas as gpd
 import xarray as xr
 
 from ... import areas
+from ..._advice import Vocabulary, advise_in
 from ...core import grid
-from ...core._advice import Vocabulary, advise_in
 from ...errors import OgiveError
 from .._advice import name_keys
 from .._steps.extent import ice_outlines

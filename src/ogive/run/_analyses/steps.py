@@ -8,7 +8,7 @@ from typing import Any
 import xarray as xr
 
 from ... import store
-from ...core._advice import advise
+from ..._advice import advise
 from ...core._storage import storage_of
 from ...core._storage._ledger import Ledger
 from ...core._storage.paths import as_path

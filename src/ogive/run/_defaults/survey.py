@@ -15,8 +15,7 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from scipy import ndimage
 
-from ... import flags
-from ...clean import filters
+from ... import filters, flags
 from ...core import grid as grids
 from ...core import ground
 from ...core._runtime.progress import begin_step

@@ -6,10 +6,10 @@ import pandas as pd
 import xarray as xr
 from shapely.geometry.base import BaseGeometry
 
+from ... import masks
 from ...core import grid as grids
 from ...core import ground
 from ...core._runtime.words import format_count
-from ...cube import masks
 from ...cube._inventory import Inventory, has_rows, read_inventory
 from ...errors import join_names
 from ...scenes._places.outlines import LAYER, read_years

@@ -15,7 +15,7 @@ from ...core import ground, provenance
 from ...core._runtime.words import format_count
 from ...core._velocity.error_parts import GEOMETRY
 from ...core._velocity.vector_errors import registration_error
-from ...cube import masks
+from ...cube._masks import as_shapes, describe_narrow_glaciers, image_pixel
 from ...cube._narrow import find_narrow
 from ...invert._end_windows import describe_end_windows
 from ...kernels import Multipass
@@ -210,7 +210,7 @@ def stable_ground(config: RunConfig, velocity: xr.Dataset) -> str:
 
 def _describe_drift(velocity: xr.Dataset) -> str:
     """Say what the correction on drifting ground has taken from the velocities; "" if the ground does not drift."""
-    text = describe_drift(measure_removed_drift(velocity), masks.image_pixel(velocity))
+    text = describe_drift(measure_removed_drift(velocity), image_pixel(velocity))
     return f"{text[0].upper()}{text[1:]}." if text else ""
 
 
@@ -284,7 +284,7 @@ def registration(velocity: xr.Dataset) -> str:
     variance_x = registration_error(velocity, "vx").values ** 2
     variance_y = registration_error(velocity, "vy").values ** 2
     errors = np.sqrt((variance_x + variance_y) / 2)
-    errors_px = errors * velocity["date_dt"].values / grids.YEAR_DAYS / masks.image_pixel(velocity)
+    errors_px = errors * velocity["date_dt"].values / grids.YEAR_DAYS / image_pixel(velocity)
     errors_px /= provenance.list_pixel_ratios(velocity)
     parts = []
     for source, text in _SOURCES.items():
@@ -372,9 +372,9 @@ def _describe_square_chips(config: RunConfig, raw: xr.Dataset, narrower: str) ->
     if raw.attrs.get("source") != radar.SOURCE:
         advice = " A new run with the kernel multipass and outlines in stable.ice matches it in strips along the flow."
     notes = {}
-    outlines = masks.as_shapes(config.stable.ice, raw)
+    outlines = as_shapes(config.stable.ice, raw)
     if outlines is not None:
-        warning = masks.describe_narrow_glaciers(outlines, raw, crs=config.stable.crs)
+        warning = describe_narrow_glaciers(outlines, raw, crs=config.stable.crs)
         if warning:
             notes[SQUARE_CHIPS] = warning + advice
     notes[NARROW] = f"Only square chips were matched, so ice {narrower} may read too slow.{advice}"

@@ -10,8 +10,8 @@ from os import PathLike
 import numpy as np
 import xarray as xr
 
+from ..._advice import advise
 from ...core import grid, provenance
-from ...core._advice import advise
 from ...core._runtime.words import format_count
 from ...core._storage.paths import as_path
 from ...core._velocity.error_parts import PACE

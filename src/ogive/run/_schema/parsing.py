@@ -16,7 +16,7 @@ from typing import Any, Union, get_args, get_origin
 
 from pydantic import BaseModel
 
-from ...core._advice import advise
+from ..._advice import advise
 from ...core._inputs.text import YamlError, load_plain_yaml, load_yaml_as_strings, read_yaml_file
 from ...core._inputs.untrusted import is_web
 from ...core._inputs.urls import is_url

@@ -6,7 +6,7 @@ from typing import Any
 
 from pydantic import Field, field_validator
 
-from ...core._advice import advise
+from ..._advice import advise
 from ...errors import ParameterError
 from ...scenes._remote.endpoints import endpoints
 from ...scenes.aoi import read_aoi

@@ -17,16 +17,16 @@ import xarray as xr
 from odc.geo.geobox import GeoBox
 
 from ... import areas
+from ..._advice import advise, advise_in
 from ...areas._periods import period_text, periods_of
 from ...areas._selection import require_bounds, within
 from ...core import grid
-from ...core._advice import advise, advise_in
 from ...core._runtime.progress import begin_step
 from ...core._storage.paths import AnyPath, as_path, writing
 from ...core._velocity.median_map import locate
 from ...cube.places import name_points
 from ...errors import MaskError, ParameterError, StoreError, get_message
-from ...products.export import to_geotiff
+from ...export import to_geotiff
 from .._advice import AREA_KEYS
 from ..config import AREAS, RunConfig
 

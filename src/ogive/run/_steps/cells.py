@@ -15,13 +15,13 @@ from numpy.typing import NDArray
 from scipy import ndimage
 from shapely.geometry.base import BaseGeometry
 
-from ... import flags
+from ... import flags, masks
+from ..._advice import advise
 from ...clean._ground.parts import HALF_CHIP_PX, MAX_CELLS
 from ...core import grid as grids
 from ...core import ground, provenance
-from ...core._advice import advise
 from ...core._storage.paths import as_path
-from ...cube import masks
+from ...cube._masks import image_pixel
 from ...cube.places import name_points
 from ...errors import MaskError, ParameterError, SearchError, StoreError
 from ...kernels import Multipass
@@ -62,7 +62,7 @@ def choose_cells(config: RunConfig, grid: xr.Dataset) -> Mask | None:
     """Return the mask of the cells that a new run matches; None if it matches all cells."""
     if (asked := _find_asked_cells(config, grid)) is None:
         return None
-    pixel_size = masks.image_pixel(grid)
+    pixel_size = image_pixel(grid)
     stable = mask_outlined_ground(config, grid)
     # Too little rock: the run searches all cells for ground that stands still.
     if stable is None or stable.sum() < ROCK_CELLS / 4:

@@ -9,9 +9,9 @@ import pystac
 import xarray as xr
 from odc.geo.geobox import GeoBox
 
+from ..._advice import advise
 from ...core import grid as grids
 from ...core import ground, provenance
-from ...core._advice import advise
 from ...core._inputs.text import decode_text
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._storage.paths import AnyPath, read_file

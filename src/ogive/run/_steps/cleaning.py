@@ -4,9 +4,9 @@ from functools import partial
 
 import xarray as xr
 
-from ...clean import correct
+from ... import correct
+from ..._cleaning import apply_named_filters, clean_pairs
 from ...clean._pixel_sizes import clean_by_pixel
-from ...clean._sequence import apply_named_filters, clean_pairs
 from ..config import RunConfig
 from .extent import drop_outlined_water, mask_outlined_ice
 from .fronts import flag_velocity

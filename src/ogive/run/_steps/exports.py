@@ -13,7 +13,7 @@ import xarray as xr
 from ... import areas
 from ...core._runtime.quiet import suppress_log
 from ...core._storage.paths import AnyPath, delete_file, reading, writing
-from ...products.export import to_geotiff
+from ...export import to_geotiff
 from .glaciers import COLUMNS, OPTIONAL_COLUMNS
 
 log = logging.getLogger("ogive")

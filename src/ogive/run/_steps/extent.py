@@ -18,15 +18,15 @@ from rasterio import features
 from shapely.geometry import shape
 from shapely.geometry.base import BaseGeometry
 
-from ... import flags
+from ... import flags, masks
+from ..._advice import advise
 from ...areas._ice import find_open_water
 from ...core import grid as grids
 from ...core import provenance
-from ...core._advice import advise
 from ...core._velocity.beyond_front import drop_vectors_beyond
-from ...cube import masks
 from ...cube._inventory import read_inventory
 from ...cube._mask_images import is_raster
+from ...cube._masks import as_shapes
 from ...cube.places import read_polygons
 from ...errors import MaskError
 from ...scenes._places.outlines import keep_polygons, subtract_water
@@ -130,7 +130,7 @@ def trace_named_water(config: RunConfig, grid: xr.Dataset | GeoBox) -> BaseGeome
     source = config.stable.water
     if source is None:
         return _unite([])
-    shapes = masks.as_shapes(source, grid)
+    shapes = as_shapes(source, grid)
     geobox = grids.geobox_of(grid)
     return _unite(read_polygons(shapes, source, geobox, margin=0.0, crs=config.stable.crs))
 

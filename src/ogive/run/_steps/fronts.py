@@ -11,8 +11,8 @@ import xarray as xr
 from pydantic import BaseModel
 
 from ... import structure
+from ..._advice import advise_in
 from ...core import provenance
-from ...core._advice import advise_in
 from ...core._runtime.quiet import suppress_log
 from ...core._storage.paths import as_path, delete_file, put_file
 from .._advice import name_keys

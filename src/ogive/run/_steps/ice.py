@@ -11,8 +11,8 @@ from typing import Any
 import numpy as np
 import xarray as xr
 
+from ..._advice import advise
 from ...core import provenance
-from ...core._advice import advise
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._storage import storage_of
 from ...core._storage._ledger import attributes_of, is_store

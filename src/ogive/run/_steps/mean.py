@@ -15,7 +15,7 @@ from ...core._storage._ledger import attributes_of
 from ...core._storage.paths import as_path
 from ...core._velocity.corrections import read_findings
 from ...core._velocity.map_variables import OUTLINE
-from ...cube import masks
+from ...cube._masks import as_mask, number_polygons
 from ...errors import command
 from ...invert import apply_mean_map, mean_map
 from ...invert._carried_map import read_carried_ice
@@ -81,7 +81,7 @@ def ensure_corrected(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
 def mask_ice_cells(config: RunConfig, velocity: xr.Dataset) -> xr.DataArray | None:
     """Return a mask of the cells that the mean map takes for outlined ice; None without outlines."""
     ice = rasterize_ice(config, velocity)
-    return masks.as_mask(ice, velocity, "ice") if isinstance(ice, np.ndarray) else None
+    return as_mask(ice, velocity, "ice") if isinstance(ice, np.ndarray) else None
 
 
 def _mask_all_ice(config: RunConfig, velocity: xr.Dataset) -> xr.DataArray | None:
@@ -95,7 +95,7 @@ def _mask_all_ice(config: RunConfig, velocity: xr.Dataset) -> xr.DataArray | Non
         return None
     outlines = find_outlines(config)
     if outlines is not None:
-        numbers = masks.number_polygons(outlines, velocity, crs=config.stable.crs)
+        numbers = number_polygons(outlines, velocity, crs=config.stable.crs)
         ice = ice.assign_coords({OUTLINE: (ice.dims, numbers)})
     if ground is None or "moving" not in ground.coords:
         return ice

@@ -7,8 +7,8 @@ import numpy as np
 import xarray as xr
 
 from ... import store
+from ..._advice import advise
 from ...core import grid, provenance
-from ...core._advice import advise
 from ...core._storage import storage_of
 from ...core._storage._ledger import LostError, is_finished
 from ...core._storage.paths import AnyPath

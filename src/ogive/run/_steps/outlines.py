@@ -15,15 +15,15 @@ import xarray as xr
 from numpy.typing import NDArray
 from scipy import ndimage
 
-from ... import store
+from ... import masks, store
+from ..._advice import advise
 from ...core import grid as grids
 from ...core import ground, provenance
-from ...core._advice import advise
 from ...core._storage import storage_of
 from ...core._storage._ledger import LostError, attributes_of
 from ...core._storage.paths import as_path
-from ...cube import masks
 from ...cube._inventory import read_inventory
+from ...cube._masks import REFERENCE_CHIP, REFERENCE_PIXEL, rasterize
 from ...cube.places import read_polygons
 from ...errors import MaskError, OgiveError, StoreError, join_names
 from ...scenes._places.features import is_name
@@ -177,7 +177,7 @@ def _find_inventory(config: RunConfig, open_grid: Callable[[], xr.Dataset]) -> s
         return find_inventory(query.aoi)
     grid = open_grid()
     glaciers = read_inventory(query.outlines, grid, crs=crs).glaciers
-    has_ice = len(glaciers) > 0 and masks.rasterize(glaciers, grids.geobox_of(grid)).any()
+    has_ice = len(glaciers) > 0 and rasterize(glaciers, grids.geobox_of(grid)).any()
     return query.outlines if has_ice else None
 
 
@@ -202,7 +202,7 @@ def _classify_area(area: str, cube: xr.Dataset, map_motion: Callable[[], xr.Data
 
     polygons = read_polygons(table, "aoi", geobox, margin=0.0)
     shape = shapely.union_all(shapely.make_valid(polygons))
-    chip = masks.REFERENCE_CHIP / masks.REFERENCE_PIXEL * abs(geobox.resolution.x)
+    chip = REFERENCE_CHIP / REFERENCE_PIXEL * abs(geobox.resolution.x)
     # The length and the width of a thin strip with the same area and perimeter.
     length = shape.length / 2
     width = 2 * shape.area / shape.length

@@ -9,7 +9,8 @@ import pandas as pd
 import xarray as xr
 from numpy.typing import NDArray
 
-from ...core import grid, ground, options
+from ... import options
+from ...core import grid, ground
 from ...core._storage.paths import as_path
 from ...cube._open import read_thumbnail
 from ...errors import ReadError

@@ -10,9 +10,9 @@ import dask.config
 import pystac
 import xarray as xr
 
+from ... import options
 from ...cluster._affinity import Task
 from ...cluster._execute import execute
-from ...core import options
 from ...core._runtime.progress import count_parts
 from ...core._runtime.tasks import cut_evenly
 from ...cube._open import open_previews

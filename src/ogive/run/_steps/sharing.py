@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any
 import dask.config
 import xarray as xr
 
-from ...core import options
-from ...core._advice import advise
+from ... import options
+from ..._advice import advise
 from ...core._inputs.urls import is_url
 from ...core._runtime.progress import IS_PROGRESS
 from ...core._runtime.words import format_count, format_size

@@ -11,14 +11,14 @@ import geopandas as gpd
 import numpy as np
 import xarray as xr
 
-from ...clean import correct
+from ... import correct, masks
 from ...clean._ground.outlined import check_outlined_ground
 from ...clean._ground.parts import HALF_CHIP_PX
 from ...core import grid as grids
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._runtime.quiet import suppress_log
 from ...core._storage.paths import AnyPath, as_path, put_file, read_file
-from ...cube import masks
+from ...cube._masks import image_pixel
 from ...errors import MaskError, ParameterError
 from ...track._ice import IceMask
 from ..config import STABLE, RunConfig
@@ -133,7 +133,7 @@ def examine_ground(config: RunConfig, grid: xr.Dataset, filtered: Iterable[xr.Da
 
 def _test_ground(config: RunConfig, grid: xr.Dataset, outlined: xr.DataArray, velocity: xr.Dataset) -> xr.DataArray:
     """Test whether the ground off the outlines stands still in these pairs; see `examine_ground` for the result."""
-    with_small_buffer = mask_outlined_ground(config, grid, buffer=HALF_CHIP_PX * masks.image_pixel(velocity))
+    with_small_buffer = mask_outlined_ground(config, grid, buffer=HALF_CHIP_PX * image_pixel(velocity))
     if with_small_buffer is None:
         with_small_buffer = outlined
     beside_ice = with_small_buffer.values & ~outlined.values

@@ -5,7 +5,7 @@ from typing import Any
 
 import xarray as xr
 
-from ...clean import correct
+from ... import correct
 from ...core import provenance
 from ...core._datasets import standard_input
 from ...core._sensor_files import name_sensor

@@ -12,7 +12,7 @@ from ...core._runtime.progress import begin_step
 from ...core._storage import storage_of
 from ...core._storage.objects import Storage
 from ...core._velocity.map_variables import OUTLINE
-from ...cube import masks
+from ...cube._masks import as_mask
 from ...errors import ParameterError
 from ...invert import mean_map
 from ...invert._end_windows import log_end_windows
@@ -60,7 +60,7 @@ def renew_series(
         write_state(output, _RECORD, finished | {name: ""})
         pairs, ice, glacier_numbers = open_unit(name)
         pairs = correct_parallax(pairs)
-        mask = masks.as_mask(ice, pairs, "ice").assign_coords({OUTLINE: (("y", "x"), glacier_numbers)})
+        mask = as_mask(ice, pairs, "ice").assign_coords({OUTLINE: (("y", "x"), glacier_numbers)})
         try:
             series, reason = plan_series(config, pairs, mean_map(pairs, ice=mask))
         except ParameterError as error:

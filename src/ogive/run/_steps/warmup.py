@@ -14,7 +14,7 @@ import numpy as np
 import xarray as xr
 from dask.system import CPU_COUNT
 
-from ...clean import filters
+from ... import filters
 from ...core._runtime.progress import on_compiling
 from ...invert import invert
 from ...invert._end_windows import quiet_windows

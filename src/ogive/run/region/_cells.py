@@ -11,8 +11,9 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 from scipy import ndimage
 
+from ... import masks
 from ...core import ground
-from ...cube import masks
+from ...cube._masks import REFERENCE_CHIP, REFERENCE_PIXEL, rasterize, select_glaciers
 from ...products.regional.layout import RIM_M
 from ...products.regional.ownership import UnitArea, find_owners
 from .._steps.cells import sample_patches
@@ -68,8 +69,8 @@ def choose_cells(unit: Unit, shapes: NDArray[np.object_], others: Sequence[UnitA
     # 2. The stable ground.
     buffer = config.stable.buffer
     if buffer is None:
-        chip_m = masks.REFERENCE_CHIP * cell_size / unit.step / masks.REFERENCE_PIXEL
-        buffer = max(chip_m / 2, min(chip_m, masks.REFERENCE_CHIP))
+        chip_m = REFERENCE_CHIP * cell_size / unit.step / REFERENCE_PIXEL
+        buffer = max(chip_m / 2, min(chip_m, REFERENCE_CHIP))
     candidates = ~near_ice & ~_dilate(touched, buffer / cell_size) & rasterize_shapes([unit.area.polygon], grid)
     candidates &= _allow_ground(grid, config.stable, buffer)
     # Sample at the default cell size, so that cells halved for narrow glaciers cover as much stable ground.
@@ -124,13 +125,13 @@ def _find_own_cells(area: UnitArea, others: Sequence[UnitArea], grid: GeoBox, wa
 def _allow_ground(grid: GeoBox, section: StableSection, buffer: float) -> Mask:
     """Return the cells that the section `stable` allows as stable ground; its files may lie far from this unit."""
     allowed = np.ones(tuple(grid.shape), np.bool_)
-    ice = masks.select_glaciers(section.ice, grid, crs=section.crs, margin=buffer)
+    ice = select_glaciers(section.ice, grid, crs=section.crs, margin=buffer)
     if section.rock is not None:
-        allowed &= masks.rasterize(section.rock, grid, crs=section.crs, buffer=0)
+        allowed &= rasterize(section.rock, grid, crs=section.crs, buffer=0)
     if ice is not None:
-        allowed &= ~masks.rasterize(ice, grid, crs=section.crs, buffer=buffer)
+        allowed &= ~rasterize(ice, grid, crs=section.crs, buffer=buffer)
     if section.water is not None:
-        allowed &= ~masks.rasterize(section.water, grid, crs=section.crs, buffer=buffer / 2)
+        allowed &= ~rasterize(section.water, grid, crs=section.crs, buffer=buffer / 2)
     if section.dem is not None:  # ground without an elevation is not stable
         allowed &= masks.slope(section.dem, grid).values <= section.max_slope
     return allowed

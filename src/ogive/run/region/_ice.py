@@ -9,7 +9,7 @@ from numpy.typing import NDArray
 from rasterio import features
 from scipy import ndimage
 
-from ...cube import masks
+from ...cube._masks import rasterize, select_glaciers
 from ...invert._outlines import number_by_size
 from ...products.regional._glaciers import WATER
 from ...products.regional.outlines import Outlines
@@ -96,8 +96,8 @@ def add_ice_pixels(unit: Unit, shapes: NDArray[np.object_] | None, config: RunCo
         return unit
     ice = rasterize_shapes(shapes, unit.grid)
     if config.stable.ice is not None:
-        others = masks.select_glaciers(config.stable.ice, unit.grid, crs=config.stable.crs)
+        others = select_glaciers(config.stable.ice, unit.grid, crs=config.stable.crs)
         is_water = rasterize_shapes([trace_named_water(config, unit.grid)], unit.grid)
-        ice |= masks.rasterize(others, unit.grid, crs=config.stable.crs) & ~is_water
+        ice |= rasterize(others, unit.grid, crs=config.stable.crs) & ~is_water
     without_slivers = ndimage.grey_closing(ice, (_SLIVER_PX + 1, _SLIVER_PX + 1))
     return replace(unit, ice_pixels=pack_mask(without_slivers))

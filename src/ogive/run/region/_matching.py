@@ -15,8 +15,8 @@ import numpy as np
 import xarray as xr
 
 from ... import store
+from ..._advice import translate
 from ...cluster._turns import Turns
-from ...core._advice import translate
 from ...core._runtime.progress import begin_step, count_parts
 from ...core._runtime.words import format_count
 from ...core._storage import open_ledger, storage_of

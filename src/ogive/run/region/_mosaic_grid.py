@@ -7,8 +7,8 @@ import shapely
 from affine import Affine
 from odc.geo.geobox import GeoBox
 
+from ..._advice import advise
 from ...core import ground
-from ...core._advice import advise
 from ...core._crs import get_transformer
 from ...errors import GridError
 from ...products.regional.layout import RIM_M

@@ -17,8 +17,8 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ... import store
+from ..._advice import advise, advise_in
 from ...core import provenance
-from ...core._advice import advise, advise_in
 from ...core._inputs.urls import is_url
 from ...core._runtime.progress import begin_step
 from ...core._runtime.words import format_count

@@ -20,7 +20,7 @@ import pandas as pd
 import pystac
 import shapely
 
-from ...core._advice import advise
+from ..._advice import advise
 from ...core._runtime.progress import begin_step, count_parts
 from ...core._runtime.words import format_count
 from ...errors import ItemError, SearchError, join_names

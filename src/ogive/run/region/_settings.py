@@ -9,9 +9,9 @@ import numpy as np
 import xarray as xr
 from odc.geo.geobox import GeoBox
 
-from ...clean._sequence import apply_named_filters
+from ..._advice import Advice, advise
+from ..._cleaning import apply_named_filters
 from ...core import grid as grids
-from ...core._advice import Advice, advise
 from ...core._inputs.urls import strip_secrets
 from ...core._storage import storage_of
 from ...core._storage.objects import Storage

@@ -17,8 +17,7 @@ import pystac
 import xarray as xr
 from numpy.typing import NDArray
 
-from ... import flags
-from ...clean import filters
+from ... import filters, flags
 from ...core._inputs.urls import is_url
 from ...cube import open_cube, quality
 from ...cube._io.loaders import with_overviews

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import geopandas as gpd
 
-from ...core._advice import advise, advise_in
+from ..._advice import advise, advise_in
 from ...core._inputs.urls import is_url
 from ...core._runtime.progress import show_steps
 from ...errors import ParameterError

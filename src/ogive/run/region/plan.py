@@ -14,8 +14,8 @@ from dask.system import CPU_COUNT
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
+from ..._advice import advise_in
 from ...core import ground
-from ...core._advice import advise_in
 from ...core._runtime.progress import begin_step, count_parts
 from ...core._runtime.words import format_count, format_size
 from ...core._storage import storage_of

@@ -7,7 +7,7 @@ interpretation comes last: many programs mark the first three bands of any TIFF 
 import re
 from collections.abc import Mapping, Sequence
 
-from ...core._advice import advise
+from ..._advice import advise
 from ...core._runtime.words import format_count
 from ...errors import ItemError
 from .. import sensors

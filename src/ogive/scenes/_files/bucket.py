@@ -13,7 +13,7 @@ from typing import Any
 import rasterio
 from rasterio.session import DummySession
 
-from ...core import options
+from ... import options
 from ...core._runtime.handles import CLOSER
 from ...core._storage.copies import list_parts
 from ...core._storage.paths import BucketPath, read_file

@@ -10,7 +10,7 @@ from os import PathLike, fspath
 from pathlib import Path
 from typing import Any
 
-from ...core._advice import advise
+from ..._advice import advise
 from ...core._dates import (
     DAY_NS,
     FIX_TIME,

@@ -15,7 +15,7 @@ import shapely
 from odc.geo.geobox import GeoBox
 from shapely.geometry import mapping
 
-from ...core._advice import advise
+from ..._advice import advise
 from ...core._dates import has_time
 from ...errors import ItemError, get_message
 from .. import _assets, _stac_schema

@@ -8,7 +8,7 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
-from ...core._advice import advise
+from ..._advice import advise
 from ...core._storage.paths import as_path
 from ...errors import ItemError
 from .. import sensors

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
-from ...core import limits
+from ... import limits
 from ...core._runtime.progress import Progress
 from ...core._storage.paths import AnyPath, BucketPath, read_size
 from ...errors import ItemError

@@ -17,7 +17,8 @@ import shapely
 from odc.geo.geobox import GeoBox
 from shapely.geometry.base import BaseGeometry
 
-from ...core import ground, limits
+from ... import limits
+from ...core import ground
 from ...core._crs import read_crs
 from ...core._inputs.untrusted import parse_error_classes, wrap_parse_errors
 from ...errors import MaskError, OgiveError

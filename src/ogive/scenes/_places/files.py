@@ -15,7 +15,7 @@ import pandas as pd
 import pyogrio
 import shapely
 
-from ...core import limits
+from ... import limits
 from ...core._files import expand_home
 from ...core._inputs.text import decode_text
 from ...core._inputs.untrusted import wrap_parse_errors

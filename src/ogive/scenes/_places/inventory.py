@@ -14,7 +14,7 @@ import pandas as pd
 import pyogrio
 import yaml
 
-from ...core._advice import advise
+from ..._advice import advise
 from ...errors import SearchError, command
 from ..sensors import catalog_folder
 from .files import INDEXED_SUFFIXES, layers_of, names_file, read_vector, split_layers

@@ -18,7 +18,7 @@ from typing import Any
 
 import shapely
 
-from ...core._advice import advise
+from ..._advice import advise
 from ...errors import Quoted, SearchError
 from .._antimeridian import cut_at_antimeridian
 from ..gazetteer import whereabouts

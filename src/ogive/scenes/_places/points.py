@@ -8,7 +8,7 @@ from typing import Any
 import geopandas as gpd
 import shapely
 
-from ...core._advice import advise
+from ..._advice import advise
 from ...errors import Quoted, SearchError
 from ..gazetteer import whereabouts
 from .files import wrap_gdal_errors

@@ -8,8 +8,8 @@ import pyproj
 import shapely
 from odc.geo.geobox import GeoBox
 
+from ..._advice import advise
 from ...core import ground
-from ...core._advice import advise
 from ...core._crs import get_transformer
 from ...errors import OgiveError, SearchError
 from ..gazetteer import if_swapped

@@ -15,8 +15,8 @@ from urllib.parse import urljoin
 import pystac
 from pystac.stac_io import DefaultStacIO
 
-from ...core import limits
-from ...core._advice import advise
+from ... import limits
+from ..._advice import advise
 from ...core._inputs.urls import is_in_folder, is_rooted, is_url, is_web, local_path, scheme_of, strip_secrets
 from ...core._runtime.progress import Progress
 from ...core._storage.paths import AnyPath, BucketPath

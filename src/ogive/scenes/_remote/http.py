@@ -10,8 +10,8 @@ from pystac_client.exceptions import APIError
 from pystac_client.stac_api_io import StacApiIO
 from urllib3.util import Retry
 
-from ...core import limits, options
-from ...core._advice import advise
+from ... import limits, options
+from ..._advice import advise
 from ...core._inputs.urls import strip_secrets
 from ...core._runtime.retries import BUSY_FIX, BusyError, Retries, raise_if_busy
 from ...errors import SearchError

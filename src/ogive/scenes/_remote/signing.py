@@ -16,8 +16,8 @@ from urllib.parse import urlsplit
 import pandas as pd
 import requests
 
-from ...core import options
-from ...core._advice import advise, register_stored
+from ... import options
+from ..._advice import advise, register_stored
 from ...core._inputs.urls import strip_signature
 from ...core._runtime.retries import BusyError, raise_if_busy
 from ...errors import ParameterError

@@ -17,7 +17,7 @@ from pystac_client import Client
 from pystac_client.exceptions import APIError
 from shapely.geometry import mapping
 
-from ...core import limits
+from ... import limits
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._inputs.urls import strip_secrets
 from ...core._runtime.progress import Progress

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 import pystac
 
-from ...core._advice import advise
+from ..._advice import advise
 from ...errors import ItemError
 from .. import _assets
 from ._definitions import Sensor

@@ -8,7 +8,7 @@ from typing import Any
 import pystac
 from odc.geo.geobox import GeoBox
 
-from ...core._advice import advise
+from ..._advice import advise
 from ...errors import ItemError
 from .. import _assets
 from ._band_assets import band_keys

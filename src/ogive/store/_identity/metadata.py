@@ -18,8 +18,8 @@ import numpy as np
 import pyproj
 import xarray as xr
 
+from ..._advice import advise
 from ...core import ground, provenance, registry
-from ...core._advice import advise
 from ...core._datasets.lengths import read_lengths
 from ...core._tables.units import same_unit
 from ...core.kinds import GENERIC, SERIES, VELOCITY

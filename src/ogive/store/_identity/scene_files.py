@@ -14,8 +14,8 @@ from typing import Any
 import numpy as np
 import xarray as xr
 
+from ..._advice import advise
 from ...core import provenance
-from ...core._advice import advise
 from ...core._inputs.urls import is_url, local_path, normalise_href
 from ...cube._io.assets import Asset
 from ...cube._unreadable import unwrap_lazy

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 import xarray as xr
 
-from ...core import options
+from ... import options
 from ...core._inputs.urls import is_url
 from ...core._runtime.retries import BUSY_FIX
 from ...cube._io.assets import Asset, Reader

@@ -15,9 +15,9 @@ from typing import Any
 import xarray as xr
 from zarr.storage import LocalStore
 
+from ... import options
+from ..._advice import advise
 from ...cluster._dispatch import SHARED_FOLDER_FIX
-from ...core import options
-from ...core._advice import advise
 from ...core._inputs.urls import is_url
 from ...core._runtime.words import format_count
 from ...core._storage._ledger import PLAN, ROOT

@@ -6,11 +6,13 @@ from typing import Any
 import numpy as np
 import xarray as xr
 
+from ... import masks
+from ..._advice import advise
 from ...core import grid as grids
 from ...core import ground
-from ...core._advice import advise
-from ...cube import masks, quality
+from ...cube import quality
 from ...cube._any_array import as_cube
+from ...cube._masks import as_mask
 from ...cube._open_stack import open_stack
 from ...errors import GridError, MaskError, ParameterError
 
@@ -65,7 +67,7 @@ def read_ice(ice: Any, scenes: xr.Dataset) -> xr.Variable:
         raise MaskError("ice", rule="must be boolean, True on ice", value=ice.dtype, fix="compare it first: ice > 0")
     if isinstance(ice, xr.DataArray) and not is_on_grid:
         return masks.outlines(ice, scenes).variable
-    return masks.as_mask(ice, scenes, "ice").variable
+    return as_mask(ice, scenes, "ice").variable
 
 
 def _has_same_axes(mask: xr.DataArray, scenes: xr.Dataset) -> bool:

@@ -1,4 +1,7 @@
-"""The small U-Net that marks calving fronts in a straightened image, in NumPy. `ogive.learn.fronts` trains it."""
+"""The small U-Net that marks calving fronts in a straightened image, in NumPy.
+
+`benchmarks/structure/front_model` in the source tree trains it.
+"""
 
 from collections.abc import Mapping
 from functools import cache

@@ -10,7 +10,7 @@ import pandas as pd
 import shapely
 from odc.geo.geobox import GeoBox
 
-from ...core._advice import advise
+from ..._advice import advise
 from ...core._dates import Dates
 from ...core._tables.dates import parse_date_columns
 from ...errors import ParameterError, join_names

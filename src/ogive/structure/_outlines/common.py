@@ -14,13 +14,13 @@ import xarray as xr
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
+from ..._advice import advise
 from ...core import ground, provenance
-from ...core._advice import advise
 from ...core._datasets.axes import order_dimensions, reorder, unusual_axes
 from ...core._runtime.words import format_count
 from ...core.grid import assert_mask, geobox_of
 from ...core.kinds import Kind
-from ...cube import masks
+from ...cube._masks import as_mask, rasterize
 from ...cube.places import read_places
 from ...errors import MaskError, ParameterError
 
@@ -73,7 +73,7 @@ def open_result(source: Any, name: str) -> xr.Dataset:
 
 def read_mask(source: Any, like: xr.Dataset, name: str) -> Mask:
     """Read outlines or a mask on the grid of a dataset."""
-    mask = masks.as_mask(source, like, name)
+    mask = as_mask(source, like, name)
     assert_mask(mask, like, name, true_on=name, made_by=advise("{ogive.masks.outlines}"))
     return np.asarray(mask.transpose("y", "x").values)
 
@@ -83,7 +83,7 @@ def read_water(source: Any, like: xr.Dataset) -> Mask:
     geobox = geobox_of(like)
     if isinstance(source, xr.DataArray | np.ndarray):
         return read_mask(source, like, "water")
-    return np.zeros(geobox.shape.yx, bool) if source is None else masks.rasterize(source, geobox)
+    return np.zeros(geobox.shape.yx, bool) if source is None else rasterize(source, geobox)
 
 
 def read_glaciers(source: Any, geobox: GeoBox, name: str) -> gpd.GeoDataFrame:

@@ -19,7 +19,7 @@ from ...core._velocity.baselines import baselines_of, find_decorrelated_pairs
 from ...core._velocity.error_parts import Sharing, find_parts
 from ...core._velocity.median_map import time_dimension
 from ...core._velocity.vector_errors import total_error
-from ...cube import masks
+from ...cube._masks import image_pixel
 from ...errors import ParameterError
 
 COMPONENTS = ("vx", "vy")
@@ -43,8 +43,8 @@ def find_chip(velocity: xr.Dataset) -> float:
     kernel = history.get("kernel")
     chip_px = kernel.get("chip") if isinstance(kernel, dict) else None
     if isinstance(chip_px, int | float | list):
-        return float(np.max(chip_px) * masks.image_pixel(velocity))
-    return float(velocity.attrs.get("error_correlation_chip", _DEFAULT_CHIP_PX * masks.image_pixel(velocity)))
+        return float(np.max(chip_px) * image_pixel(velocity))
+    return float(velocity.attrs.get("error_correlation_chip", _DEFAULT_CHIP_PX * image_pixel(velocity)))
 
 
 def has_errors(velocity: xr.Dataset) -> bool:
@@ -157,7 +157,7 @@ def _compute_speed_floor(velocity: xr.Dataset, time: str | None) -> float:
     days = grids.YEAR_DAYS
     if windows := _window_days(velocity, time):
         days = min(days, float(windows[0].max()) if DATES[0] in velocity.variables else windows[1])
-    return float(UNRESOLVED_PX * masks.image_pixel(velocity) * grids.YEAR_DAYS / max(days, 1e-6))
+    return float(UNRESOLVED_PX * image_pixel(velocity) * grids.YEAR_DAYS / max(days, 1e-6))
 
 
 def describe_ground(values: NDArray[Any]) -> tuple[float, float]:

@@ -9,16 +9,16 @@ import numpy as np
 import xarray as xr
 from odc.geo.geobox import GeoBox
 
+from ..._advice import advise, register_stored
 from ...clean._correlation import Correlation, read_correlation
 from ...clean._scales import scales_of
 from ...core import grid, ground
-from ...core._advice import advise, register_stored
 from ...core._datasets.lengths import lengths_of
 from ...core._tables.units import unit_of
 from ...core._velocity.error_parts import list_outer_parts
 from ...core._velocity.median_map import time_dimension
 from ...core.kinds import COMPONENTS
-from ...cube.masks import as_mask
+from ...cube._masks import as_mask
 from ...errors import GridError, ParameterError
 from ...invert._image_offsets import read_drift_error
 from .model import FitWeights

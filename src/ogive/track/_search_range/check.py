@@ -23,9 +23,9 @@ from dask.local import get_sync
 from dask.typing import Key
 from numpy.typing import NDArray
 
+from ..._advice import Advice, advise
 from ...core import grid as grids
 from ...core import provenance
-from ...core._advice import Advice, advise
 from ...core._runtime.words import format_count
 from ...core.blocks import BlockIndex, Execute, JobContext
 from ...cube import quality

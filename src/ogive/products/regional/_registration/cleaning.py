@@ -13,8 +13,8 @@ import pandas as pd
 import xarray as xr
 from numpy.typing import NDArray
 
+from ...._cleaning import clean_pairs, measure_filter_halo
 from ....clean._error_parts import measure_error_halo
-from ....clean._sequence import clean_pairs, measure_filter_halo
 from ....clean._sunlight import SunShifts, fit_sun_shifts, subtract_sun_shifts
 from ....core._storage import storage_of
 from ....core._velocity.beyond_front import drop_vectors_beyond

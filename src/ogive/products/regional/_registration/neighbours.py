@@ -12,7 +12,7 @@ from ....core import grid as grids
 from ....core import ground
 from ....core._crs import get_transformer
 from ....core._storage import storage_of
-from ....cube import masks
+from ....cube._masks import image_pixel
 from ....scenes._acquisitions import OVERPASS
 from .._matches import Matches
 from ..ownership import UnitArea
@@ -47,7 +47,7 @@ def complete_table(
     storage = storage_of(output)
     table = read_table(storage, area.name, ROCK)
     pairs = matches.pairs
-    per_pixel = masks.image_pixel(pairs) * grids.YEAR_DAYS / grids.pair_days(pairs).values
+    per_pixel = image_pixel(pairs) * grids.YEAR_DAYS / grids.pair_days(pairs).values
     count = int(np.clip(_SAMPLE_VECTORS // len(table), _MIN_SAMPLE_CELLS, MAX_FIT_CELLS))
     rows, columns = np.random.default_rng(0).permutation(np.argwhere(is_ice))[:count].T
     centre = (float(pairs["x"].values[columns].mean()), float(pairs["y"].values[rows].mean()))

@@ -13,12 +13,12 @@ from ....clean._ground.outlined import check_outlined_ground
 from ....clean._ground.parts import choose_pairs
 from ....clean._ground.register import COLUMNS, MIN_COUNT, PLANE, VARIABLES, GroundCells, register_pairs
 from ....clean._ground.rigid import largest_offsets
-from ....clean.correct import FLOOR_M
 from ....core import grid as grids
 from ....core import ground
 from ....core._storage import storage_of
 from ....core._velocity.vector_errors import sensor_error
-from ....cube import masks
+from ....correct import FLOOR_M
+from ....cube._masks import REFERENCE_PIXEL, image_pixel
 from .._matches import Matches, open_matches
 from .table import COMPONENTS, COVARIANCE, GRADIENT, ROCK, ShiftSource, evaluate_planes, write_table
 
@@ -42,7 +42,7 @@ def measure_rock(
     """
     matches = open_matches(output, unit, version)
     pairs = matches.pairs
-    pixel = masks.image_pixel(matches.pairs)
+    pixel = image_pixel(matches.pairs)
     table = _list_pairs(pairs)
     is_stable = np.ones(rock[0].size, np.bool_)
     doubt = ""
@@ -121,12 +121,12 @@ def _fit_batch(matches: Matches, batch: int, rows: slice, rock: Cells, limits: F
     pairs = matches.pairs
     cell = ground.pixel_size(matches.grid)
     days = grids.pair_days(pairs).values[rows]
-    pixel = masks.image_pixel(pairs)
+    pixel = image_pixel(pairs)
     values = matches.read_cells(batch, *rock)
     map_pixel = pixel * abs(matches.grid.resolution.x) / cell
     on_map = np.stack([pairs["x"].values[rock[1]], pairs["y"].values[rock[0]]], 1)
     cells = GroundCells((rock[0] * cell, rock[1] * cell), cell**2, pixel, on_map, map_pixel)
-    floor = FLOOR_M * pixel / masks.REFERENCE_PIXEL
+    floor = FLOOR_M * pixel / REFERENCE_PIXEL
     fits = register_pairs(*(values[name] for name in VARIABLES), days, limits, cells=cells, floor=floor)
     statistics = pd.DataFrame(fits, columns=COLUMNS)
     table = statistics[list(PLANE)].copy()

@@ -7,10 +7,9 @@ import geopandas as gpd
 import pandas as pd
 import xarray as xr
 
-from .... import elevation, view
+from .... import elevation, masks, view
 from ....core import grid, ground
 from ....core._runtime.words import format_count, format_size
-from ....cube import masks
 from ....elevation._flux.inputs import require_common_span, span_of
 from ....errors import ParameterError
 from ..._paper.elevation import ElevationProducts, describe_elevation

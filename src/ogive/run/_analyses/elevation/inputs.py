@@ -10,14 +10,13 @@ import numpy as np
 import shapely
 import xarray as xr
 
-from .... import elevation
+from .... import elevation, masks
+from ...._advice import advise
 from ....core import grid
-from ....core._advice import advise
 from ....core._crs import read_crs
 from ....core._runtime.extras import assert_installed
 from ....core._runtime.progress import begin_step
 from ....core._runtime.words import format_count
-from ....cube import masks
 from ....cube.places import as_point
 from ....elevation._flux.inputs import require_common_span, span_of
 from ....elevation._flux.resampling import require_overlap

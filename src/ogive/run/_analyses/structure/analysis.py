@@ -8,8 +8,8 @@ import pandas as pd
 import xarray as xr
 
 from .... import store, structure, view
+from ...._advice import advise, advise_in, register_stored, translate
 from ....core import grid, ground
-from ....core._advice import advise, advise_in, register_stored, translate
 from ....core._runtime.progress import begin_step
 from ....core._runtime.words import format_count
 from ....core._storage.paths import as_path

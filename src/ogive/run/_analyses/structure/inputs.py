@@ -12,12 +12,12 @@ import pystac
 import shapely
 import xarray as xr
 
-from .... import structure
-from ....core._advice import advise
+from .... import masks, structure
+from ...._advice import advise
 from ....core._dates.values import parse_spans, parse_timestamp
 from ....core._runtime.extras import assert_installed
 from ....core._runtime.quiet import suppress_log
-from ....cube import masks, usable_share
+from ....cube import usable_share
 from ....cube.places import as_point, name_places, read_line
 from ....errors import ItemError, MaskError, ParameterError, ReadError, join_names
 from ....scenes import sensors

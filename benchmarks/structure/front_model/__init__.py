@@ -1,0 +1,1 @@
+"""The training of the model of `structure.find_fronts`."""

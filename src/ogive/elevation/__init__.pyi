@@ -1,0 +1,17 @@
+from .altimetry import read_altimetry as read_altimetry
+from .altimetry import sample_heights as sample_heights
+from .balance import mass_balance as mass_balance
+from .balance import mean_balance as mean_balance
+from .checks import check_trend as check_trend
+from .coregistration import coregister as coregister
+from .coregistration import shift_table as shift_table
+from .dems import open_dems as open_dems
+from .flux import discharge as discharge
+from .flux import discharge_table as discharge_table
+from .flux import sum_gates as sum_gates
+from .gates import lay_gates as lay_gates
+from .means import mean_change as mean_change
+from .rates import trend as trend
+from .thickness import read_thickness as read_thickness
+from .thickness import thickness_from_bed as thickness_from_bed
+from .thickness import thickness_from_velocity as thickness_from_velocity

@@ -1,0 +1,11 @@
+from .cracks import fractures as fractures
+from .fronts import find_fronts as find_fronts
+from .fronts import flag_beyond_front as flag_beyond_front
+from .fronts import front_positions as front_positions
+from .motion import check_outlines as check_outlines
+from .motion import classify_motion as classify_motion
+from .outlines import draw_outlines as draw_outlines
+from .outlines import map_ice as map_ice
+from .rifts import track_rift as track_rift
+from .strain import strain_rates as strain_rates
+from .stress import crevassing as crevassing

@@ -1,1 +1,0 @@
-"""Fake readers and small stores for tests."""
