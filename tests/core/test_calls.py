@@ -8,13 +8,13 @@ from typing import NamedTuple
 
 import numba
 import numpy as np
+import portalocker
 import pytest
 
 from ogive.core._jit import sharing
 from ogive.core._jit.cache import njit
 from ogive.core._jit.median import median
 from ogive.core._jit.references import borrow
-from ogive.core._storage.file_locks import lock_now
 
 
 class Work(NamedTuple):
@@ -68,13 +68,13 @@ def test_a_failed_compilation_releases_its_lock():
         read_missing_field(Work(np.ones(1), (np.ones(1), 1.0)))
     assert gc.get_threshold() == threshold
     with next(read_missing_field.stats.cache_path.glob("*read_missing_field*.lock")).open("ab") as file:
-        lock_now(file.fileno())
+        portalocker.lock(file, portalocker.LOCK_EX | portalocker.LOCK_NB)
 
 
 def test_a_process_that_keeps_the_lock_is_not_waited_for_forever(tmp_path, monkeypatch):
     monkeypatch.setattr(sharing, "LOCK_TIMEOUT_S", 0.2)
     with ExitStack() as suspended, ExitStack() as waiting:
         sharing.lock_on_machine(tmp_path / "code.nbc", suspended)
-        with (tmp_path / "code.lock").open("ab") as file, pytest.raises(BlockingIOError):
-            lock_now(file.fileno())
+        with (tmp_path / "code.lock").open("ab") as file, pytest.raises(portalocker.AlreadyLocked):
+            portalocker.lock(file, portalocker.LOCK_EX | portalocker.LOCK_NB)
         sharing.lock_on_machine(tmp_path / "code.nbc", waiting)

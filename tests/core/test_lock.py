@@ -35,7 +35,7 @@ def shared_disk(monkeypatch: pytest.MonkeyPatch) -> None:
             raise OSError(errno.EBADF, os.strerror(errno.EBADF))
         real(number, how)
 
-    monkeypatch.setattr(fcntl, "flock", flock)
+    monkeypatch.setattr("portalocker.portalocker.LOCKER", flock)
 
 
 @pytest.fixture

@@ -6,7 +6,6 @@ that join later. If any of this fails or times out, a process compiles for itsel
 
 import logging
 import sys
-import time
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
@@ -19,16 +18,10 @@ _SCHEDULER_TIMEOUT_S = 30.0
 
 def lock_on_machine(file: Path, held: ExitStack) -> None:
     """Wait until no other process compiles the code of a file, and keep them from it until `held` is closed."""
-    from .._storage.file_locks import lock_now  # its package imports Zarr
+    import portalocker  # only those who compile wait for this import
 
-    deadline = time.monotonic() + LOCK_TIMEOUT_S
-    with suppress(OSError):  # a read-only folder, or a file system without locks
-        descriptor = held.enter_context(file.with_suffix(".lock").open("ab")).fileno()
-        while time.monotonic() < deadline:
-            with suppress(BlockingIOError):
-                return lock_now(descriptor)
-            time.sleep(0.05)
-    return None
+    with suppress(OSError, portalocker.LockException):  # a timeout, a read-only folder, or a file system without locks
+        held.enter_context(portalocker.Lock(file.with_suffix(".lock"), timeout=LOCK_TIMEOUT_S, check_interval=0.05))
 
 
 def fetch_from_cluster(key: str, held: ExitStack) -> bytes | None:

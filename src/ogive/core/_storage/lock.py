@@ -11,6 +11,7 @@ import json
 import logging
 import os
 import socket
+import sys
 import threading
 import time
 import uuid
@@ -19,12 +20,13 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from portalocker import LOCK_EX, LOCK_NB, LOCK_SH, AlreadyLocked, LockException, portalocker
+
 from ... import options
 from ...errors import StoreError, command
 from .. import _files
 from .._runtime.interrupts import pause
 from .._runtime.retries import BUSY_FIX
-from .file_locks import lock_now
 from .objects import Bucket, Folder, Storage, Tag, UnwritableError
 
 log = logging.getLogger("ogive")
@@ -36,6 +38,8 @@ TIMEOUT_HEARTBEATS = 4
 _LEASE_KEY = "writer.json"
 BLOCKS = "blocks.lock"
 """The ledger file that is locked while blocks are written: network file systems lock files, never folders."""
+# portalocker's default on Windows locks only the first 64 kB, and so would not meet a holder of the byte at 1 GiB.
+_lock = portalocker.Win32Locker().lock if sys.platform == "win32" else portalocker.lock
 
 
 @contextmanager
@@ -123,13 +127,13 @@ def _lock_file(path: Path) -> Iterator[None]:
 def _try_lock(descriptor: int, path: Path) -> bool:
     """Lock an open file; return False if the path no longer names this file."""
     try:
-        lock_now(descriptor)
-    except BlockingIOError:
-        holder = os.read(descriptor, 4096)
+        _lock(descriptor, LOCK_EX | LOCK_NB)
+    except AlreadyLocked:
+        holder = b"" if _files.WINDOWS else os.read(descriptor, 4096)  # there, a locked file cannot be read
         os.close(descriptor)
         raise _busy_error(str(path), holder) from None
-    except (OSError, ImportError) as error:
-        log.warning("%s: there are no locks here (%s); do not write to one store twice at once", path, error)
+    except LockException as error:
+        log.warning("%s: there are no locks here (%s); do not write to one store twice at once", path, error.strerror)
         return True
     return _is_linked(descriptor, path)
 
@@ -164,11 +168,11 @@ def _acquire_block_lock(path: Path, exclusive: bool) -> int | None:
     deadline = time.monotonic() + HEARTBEAT_INTERVAL_S * TIMEOUT_HEARTBEATS
     while (descriptor := _open_lock_file(path)) is not None:
         try:
-            lock_now(descriptor, shared=not exclusive)
+            _lock(descriptor, (LOCK_EX if exclusive else LOCK_SH) | LOCK_NB)
             if _is_linked(descriptor, path):
                 return descriptor
             os.close(descriptor)  # the file was deleted with the ledger of a replaced store
-        except BlockingIOError:
+        except AlreadyLocked:
             os.close(descriptor)
             if time.monotonic() > deadline:
                 raise StoreError(
@@ -177,7 +181,7 @@ def _acquire_block_lock(path: Path, exclusive: bool) -> int | None:
                     fix="stop the cluster of that run",
                 ) from None
             time.sleep(0.01)
-        except (OSError, ImportError):  # the file system has no locks; `only_writer` has logged that
+        except (LockException, OSError):  # the file system has no locks; `only_writer` has logged that
             return descriptor
     return None
 
@@ -185,7 +189,7 @@ def _acquire_block_lock(path: Path, exclusive: bool) -> int | None:
 def _open_lock_file(path: Path) -> int | None:
     """Open the lock file for writing, which locks on network file systems need; for reading if it is another user's.
 
-    The file is created if necessary: stores of earlier releases have none.
+    The file is created if necessary.
     """
     for mode in (os.O_RDWR | os.O_CREAT, os.O_RDONLY):
         with suppress(OSError):
