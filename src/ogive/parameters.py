@@ -9,6 +9,7 @@ import sys
 from dataclasses import MISSING, dataclass, fields, is_dataclass
 from typing import Any, get_type_hints
 
+from docstring_parser import numpydoc
 from pydantic import BaseModel
 
 from .core import registry
@@ -79,7 +80,10 @@ def _collect_docs(what: Any) -> dict[str, tuple[str, str]]:
     family = reversed(what.__mro__) if inspect.isclass(what) else (what,)
     docs: dict[str, tuple[str, str]] = {}
     for member in family:
-        docs |= parse_docstring(inspect.cleandoc(member.__doc__ or ""))
+        for entry in numpydoc.parse(member.__doc__).params:
+            if entry.args[0] == "param":  # not an attribute
+                texts = entry.type_name or "", " ".join((entry.description or "").split())
+                docs |= {name.strip("* "): texts for name in entry.arg_name.split(",")}
     for name, (type_text, help_text) in docs.items():
         reference = re.search(r"[Aa]s (?:for|in) `(\w+)`\.?$", help_text)
         if reference:
@@ -94,29 +98,6 @@ def _read_defaults(what: Any) -> dict[str, Any]:
     if is_dataclass(what):
         return {f.name: empty if f.default is MISSING else f.default for f in fields(what)}
     return {name: p.default for name, p in inspect.signature(what).parameters.items()}
-
-
-def parse_docstring(text: str) -> dict[str, tuple[str, str]]:
-    """Parse the type and help of every parameter in a docstring.
-
-    Parameters
-    ----------
-    text : str
-        A docstring in NumPy style.
-
-    Examples
-    --------
-    >>> parse_docstring(inspect.getdoc(parse_docstring))
-    {'text': ('str', 'A docstring in NumPy style.')}
-    """
-    section = re.search(r"^Parameters\n-+\n(.*?)(?=^\S[^\n]*\n-{3,}$|\Z)", text, re.MULTILINE | re.DOTALL)
-    entries = section[1] + "\n" if section else ""
-    docs: dict[str, tuple[str, str]] = {}
-    for entry in re.finditer(r"^(\S[^\n]*)\n((?:[ \t]+[^\n]*\n?|\n(?=[ \t]))*)", entries, re.MULTILINE):
-        names, _, type_text = entry[1].partition(" : ")
-        help_text = re.sub(r"\s+", " ", entry[2]).strip()
-        docs |= {name.strip().lstrip("*"): (type_text.strip(), help_text) for name in names.split(",")}
-    return docs
 
 
 def _build_parameter(name: str, default: Any, annotation: Any, type_text: str, help_text: str) -> Parameter:

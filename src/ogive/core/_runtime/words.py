@@ -2,6 +2,8 @@
 
 import math
 
+import humanize
+
 
 def format_count(number: object, singular: str, plural: str = "") -> str:
     """Return a number, or the text of one, with the words that agree with it; by default the plural adds an s.
@@ -20,13 +22,9 @@ def format_size(gigabytes: float) -> str:
     Examples
     --------
     >>> [format_size(size) for size in (0, 2e-5, 0.004, 0.9996, 52.34, 83_475)]
-    ['0 kB', '20 kB', '4 MB', '1 GB', '52.3 GB', '83.5 TB']
+    ['0 Bytes', '20 kB', '4 MB', '1 GB', '52.3 GB', '83.5 TB']
     """
-    size = float(f"{gigabytes:.3g}")
-    for unit, factor in (("TB", 1e3), ("GB", 1.0), ("MB", 1e-3)):
-        if size >= factor:
-            return f"{size / factor:,g} {unit}"
-    return f"{size * 1e6:g} kB"
+    return humanize.naturalsize(gigabytes * 1e9, format="%.3g")
 
 
 def format_percent(share: float) -> str:

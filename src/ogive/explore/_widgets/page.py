@@ -9,6 +9,8 @@ from urllib.parse import quote
 
 import ipywidgets
 
+from ...core._runtime.words import format_size
+
 EMPTY_PICTURE = "data:image/gif;base64,R0lGODlhAQABAAAAACH5BAEKAAEALAAAAAABAAEAAAICTAEAOw=="
 LARGEST_DOWNLOAD = 50_000_000
 """A file reaches the browser as one message, of which kernel, server and page each hold copies [byte]."""
@@ -68,7 +70,7 @@ def file_link(path: Path, *, show: bool = False) -> str:
     """Return HTML that makes the browser download a file, or `show` it in a new tab; the link does so again."""
     name = html.escape(path.name)
     if path.stat().st_size > LARGEST_DOWNLOAD:
-        limit = f"{LARGEST_DOWNLOAD / 1e6:g} MB"
+        limit = format_size(LARGEST_DOWNLOAD / 1e9)
         return f"{name} is too large for a download (over {limit}). Copy it from {html.escape(str(path.resolve()))}."
     return content_link(path.name, path.read_bytes(), show=show)
 
