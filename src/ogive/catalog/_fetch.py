@@ -276,31 +276,28 @@ def _download(url: str, name: str, sha256: str | None, session: requests.Session
 
 def _save_with_retries(url: str, path: str, _: object, *, name: str, session: requests.Session, progress: bool) -> None:
     """Download `url` to `path`, and try again after temporary failures. pooch calls this as its downloader."""
-    retries = Retries(name)
-    while True:
-        try:
-            _save_response(url, Path(path), name, session, progress=progress)
-            return
-        except (requests.RequestException, BusyError) as error:
-            response = getattr(error, "response", None)
-            status = getattr(response, "status_code", 0)
-            is_permanent = 400 <= status < 500 or isinstance(error, ValueError)  # ValueError: a malformed address
-            if is_permanent or not retries.wait_after(error):
-                address = strip_secrets(url)
-                if isinstance(error, BusyError):
-                    reason = str(error)
-                elif status:
-                    reason = f"HTTP status {status}"
-                else:
-                    reason = type(error).__name__
-                raise ReadError(
-                    name,
-                    rule=f"cannot be downloaded from {address}",
-                    value=reason,
-                    fix=_RETRY_FIX,
-                    url=address,
-                    permanent=is_permanent,
-                ) from None
+    try:
+        Retries(name).call(lambda _: _save_response(url, Path(path), name, session, progress=progress), _is_transient)
+    except (requests.RequestException, BusyError) as error:
+        address = strip_secrets(url)
+        reason = f"HTTP status {status}" if (status := _read_status(error)) else type(error).__name__
+        raise ReadError(
+            name,
+            rule=f"cannot be downloaded from {address}",
+            value=str(error) if isinstance(error, BusyError) else reason,
+            fix=_RETRY_FIX,
+            url=address,
+            permanent=not _is_transient(error),
+        ) from None
+
+
+def _read_status(error: BaseException) -> int:
+    return getattr(getattr(error, "response", None), "status_code", 0)
+
+
+def _is_transient(error: BaseException) -> bool:
+    is_refused = 400 <= _read_status(error) < 500 or isinstance(error, ValueError)  # ValueError: a malformed address
+    return isinstance(error, requests.RequestException | BusyError) and not is_refused
 
 
 def _save_response(url: str, path: Path, name: str, session: requests.Session, *, progress: bool) -> None:

@@ -9,7 +9,6 @@ import errno
 import os
 import re
 import shutil
-import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
@@ -59,16 +58,13 @@ def expand_home(path: T) -> T:
 
 def retry_while_open(action: Callable[..., T], *arguments: object) -> T:
     """Retry a file operation while Windows denies it: readers and virus scanners soon close their handles."""
-    deadline = time.monotonic() + BUSY_TIMEOUT_S
-    pause = 0.001
-    while True:
-        try:
-            return action(*arguments)
-        except PermissionError:
-            if not WINDOWS or time.monotonic() > deadline:
-                raise
-        time.sleep(pause)
-        pause = min(2 * pause, 0.05)
+    if not WINDOWS:
+        return action(*arguments)
+    from tenacity import Retrying, retry_if_exception_type, stop_after_delay, wait_exponential
+
+    stop, wait = stop_after_delay(BUSY_TIMEOUT_S), wait_exponential(0.001, max=0.05)
+    retrying = Retrying(stop=stop, wait=wait, retry=retry_if_exception_type(PermissionError), reraise=True)
+    return retrying(action, *arguments)
 
 
 @contextmanager

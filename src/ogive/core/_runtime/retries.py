@@ -10,14 +10,26 @@ import logging
 import random
 import re
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from email.utils import mktime_tz, parsedate_tz
-from typing import Any
+from typing import Any, TypeVar
 from urllib.parse import urlsplit
+
+from tenacity import (
+    RetryCallState,
+    Retrying,
+    retry_if_exception,
+    retry_if_not_exception_type,
+    stop_after_attempt,
+    wait_exponential,
+)
 
 from ... import options
 from ..._advice import advise, register_stored
 from .interrupts import pause
+
+T = TypeVar("T")
 
 log = logging.getLogger("ogive")
 
@@ -79,35 +91,43 @@ def parse_wait(headers: Any, body: str) -> float:
 
 
 class Retries:
-    """The attempts of one request or read; `what` names it in the log.
-
-    Attributes
-    ----------
-    attempt : int
-        Number of the present attempt, from 1. Those that a busy service refuses are not counted.
-    """
+    """The attempts of one request or read; `what` names it in the log. All its calls share one time to wait."""
 
     def __init__(self, what: str) -> None:
-        self.attempt = 1
         self._what = what
         self._options = options.current()
         self._backoff_s = max(_MIN_BACKOFF_S, self._options.backoff)
         self._deadline: float | None = None
 
-    def wait_after(self, error: Exception) -> bool:
-        """Wait until the next attempt is due; return False, at once, if there is to be none."""
-        attempts = self._options.attempts
-        if isinstance(error, BusyError):
-            return attempts > 1 and self._wait_for_service(error)
-        if self.attempt >= attempts:
-            return False
-        pause_s = self._options.backoff * 2 ** (self.attempt - 1)
-        log.warning("%s: attempt %d of %d failed, next in %.1f s", self._what, self.attempt, attempts, pause_s)
-        pause(pause_s)
-        self.attempt += 1
-        return True
+    def call(self, request: Callable[[int], T], is_transient: Callable[[Any], bool]) -> T:
+        """Call `request` until it succeeds, and raise its last error if it does not.
 
-    def _wait_for_service(self, error: BusyError) -> bool:
+        Parameters
+        ----------
+        request : callable
+            Takes the number of the attempt, from 1. Those that a busy service refuses are not counted.
+        is_transient : callable
+            Tells whether another attempt may avoid an exception. It gets no `BusyError`.
+        """
+        retrying = Retrying(
+            retry=retry_if_not_exception_type(BusyError) & retry_if_exception(is_transient),
+            stop=stop_after_attempt(self._options.attempts),
+            wait=wait_exponential(self._options.backoff),
+            before_sleep=self._log_failure,
+            sleep=pause,
+            reraise=True,
+        )
+        while_busy = Retrying(retry=retry_if_exception(self.wait_after))
+        return retrying(lambda: while_busy(request, retrying.statistics["attempt_number"]))
+
+    def _log_failure(self, state: RetryCallState) -> None:
+        text = "%s: attempt %d of %d failed, next in %.1f s"
+        log.warning(text, self._what, state.attempt_number, self._options.attempts, state.upcoming_sleep)
+
+    def wait_after(self, error: BaseException) -> bool:
+        """Wait until a busy service may be asked again; return False, at once, if it is not to be asked."""
+        if not isinstance(error, BusyError) or self._options.attempts == 1:
+            return False
         now = time.monotonic()
         max_wait_s = self._options.patience
         if self._deadline is None:

@@ -21,6 +21,7 @@ from urllib.parse import unquote
 
 import obstore
 from obstore.exceptions import AlreadyExistsError, BaseError, PreconditionError
+from tenacity import Retrying, retry_if_exception, stop_after_attempt
 
 from ... import options
 from ...errors import StoreError
@@ -155,18 +156,10 @@ class Folder(Storage):
 
     def clear(self) -> None:
         # Retry if a task of another run adds or renames a file meanwhile; that run stops at its next block.
+        has_changed = retry_if_exception(lambda error: getattr(error, "errno", 0) in (errno.ENOENT, errno.ENOTEMPTY))
+        retrying = Retrying(stop=stop_after_attempt(100), retry=has_changed, reraise=True)
         with _wrap_write_errors(self.path):
-            for _ in range(100):
-                try:
-                    retry_while_open(shutil.rmtree, self.path)
-                    return
-                except FileNotFoundError:
-                    if not self.path.exists():
-                        return
-                except OSError as error:
-                    if error.errno != errno.ENOTEMPTY:
-                        raise
-            raise OSError(errno.ENOTEMPTY, os.strerror(errno.ENOTEMPTY))
+            retrying(lambda: self.path.exists() and retry_while_open(shutil.rmtree, self.path))
 
     def zarr(self) -> Any:
         from zarr.storage import LocalStore
@@ -184,17 +177,15 @@ class Bucket(Storage):
         Time for which a request is retried [s]. By default, a busy bucket is waited for as long as `options.patience`.
     """
 
-    _is_patient = True
-
     def __init__(self, url: str, retry_timeout: float | None = None) -> None:
         self.url = url.rstrip("/")
         self.name = self.url.split("?")[0]
         self.service = ""
+        self._is_patient = retry_timeout is None
         try:
             self.service = credentials.service_of(self.url)
             self._settings = credentials.settings_for(self.url, self.service)
             if retry_timeout is not None:
-                self._is_patient = False
                 self._settings.setdefault("retry_config", {"retry_timeout": timedelta(seconds=retry_timeout)})
             self._root, self.prefix = split_address(self.url)
             get_client(self._root, self.service, self._settings)  # it refuses a wrong address

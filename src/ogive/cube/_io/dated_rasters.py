@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -39,7 +40,7 @@ from .environment import read_environment
 from .hedging import hedge
 from .quantities import QuantityFile
 from .rasters import open_raster
-from .read import READ_ERRORS, is_permanent, requester_pays_error
+from .read import READ_ERRORS, is_transient, requester_pays_error
 from .refusals import detect_refusal
 
 log = logging.getLogger("ogive")
@@ -197,31 +198,30 @@ def _from_file(href: str, scene_id: str, dates: Dates, band: int | str | None, s
     # A local header includes its sidecar files (.aux.xml, .tfw); later reads ignore them.
     sidecars = {} if is_url(href) else {"GDAL_DISABLE_READDIR_ON_OPEN": "TRUE"}
 
-    def describe(address: str) -> DatedRaster:
-        with open_raster(signed.href, address=address) as source:
+    def describe(signed_href: str, address: str) -> DatedRaster:
+        with open_raster(signed_href, address=address) as source:
             file = _describe_file(source, asset, None if band is None else int(band), what)
             return DatedRaster(file, time, _vertical_crs(source.crs.to_wkt()), signer)
 
-    retries = Retries(what)
-    while True:
-        try:
-            with (
-                read_environment(asset, signer, retries.attempt) as signed,
-                detect_refusal(signed.href),
-                rasterio.Env(session=DummySession(), **sidecars),
-            ):
-                return hedge(signed.href, describe, kind="header")
-        except (ItemError, MissingDriverError):
-            raise
-        except READ_ERRORS as error:
-            cause = error
-        # Not chained: the cause may show a signed address.
-        text = strip_secrets(str(cause))
-        if is_url(href) and not is_permanent(cause, asset, signer) and retries.wait_after(cause):
-            continue
-        if isinstance(cause, BusyError):
-            raise ReadError(what, rule="must be readable", value=text, fix=BUSY_FIX, scene=scene_id, url=asset.url)
-        raise ItemError(what, rule="must be a readable raster", value=text, fix="check it, or convert it to a GeoTIFF")
+    def read_header(attempt: int) -> DatedRaster:
+        with (
+            read_environment(asset, signer, attempt) as signed,
+            detect_refusal(signed.href),
+            rasterio.Env(session=DummySession(), **sidecars),
+        ):
+            return hedge(signed.href, partial(describe, signed.href), kind="header")
+
+    try:
+        return Retries(what).call(read_header, lambda error: is_url(href) and is_transient(error, asset, signer))
+    except (ItemError, MissingDriverError):
+        raise
+    except READ_ERRORS as error:
+        cause = error
+    # Not chained: the cause may show a signed address.
+    text = strip_secrets(str(cause))
+    if isinstance(cause, BusyError):
+        raise ReadError(what, rule="must be readable", value=text, fix=BUSY_FIX, scene=scene_id, url=asset.url)
+    raise ItemError(what, rule="must be a readable raster", value=text, fix="check it, or convert it to a GeoTIFF")
 
 
 def _describe_file(source: Any, asset: Asset, band: int | None, what: str) -> QuantityFile:

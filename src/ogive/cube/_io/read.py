@@ -20,7 +20,7 @@ from rasterio.errors import RasterioError
 
 from ...core._inputs.urls import is_http, is_url, strip_secrets, strip_signature
 from ...core._runtime.retries import BUSY_FIX, BusyError, Retries
-from ...errors import GridError, Quoted, ReadError, diagnosis, quote_value
+from ...errors import Quoted, ReadError, diagnosis, quote_value
 from ...scenes._files.drivers import MissingDriverError, assert_driver
 from ...scenes._remote.signing import REQUESTER_PAYS_FIX, Sign, needs_payment_consent, s3_settings
 from . import cache_policy
@@ -69,32 +69,37 @@ def read(
     if needs_payment_consent(asset.href, sign):
         raise requester_pays_error(asset)
     assert_driver(asset.url)
-    retries = Retries(f"scene {asset.scene}")
-    attempt = 0 if cache_policy.is_fresh(asset.href) else 1  # attempt 0 relies on GDAL's cache
-    while True:
+
+    def read_once(attempt: int) -> NDArray[np.float32]:
         try:
             # Signed again for every attempt: the usual reason to fail half-way is an expired token.
             with read_environment(asset, sign, attempt) as signed, detect_refusal(signed.href):
                 values = reader.read(signed, window, resampling)
-            if attempt > 0:
-                cache_policy.mark_fresh(asset.href)
-            return values
-        except (GridError, MissingDriverError):
-            raise
         except READ_ERRORS as error:
-            cause = error
-        # Never chained: the signed address would be printed below ours, and GDAL's exceptions do not pickle.
-        failure = _read_error(cause, asset, window, sign)
-        is_busy = isinstance(cause, BusyError)
-        cache_policy.mark_stale(asset.href)
-        if attempt > 0 or is_busy:
-            if failure.permanent or isinstance(cause, ValueError):
-                raise failure
-            if not retries.wait_after(cause):
-                if is_busy or not allow_download:
-                    raise failure
-                return _read_download(reader, asset, window, resampling, sign, failure, retries)
-        attempt = retries.attempt
+            cache_policy.mark_stale(asset.href)
+            if attempt > 0 or isinstance(error, BusyError | MissingDriverError):
+                raise
+            return read_once(1)
+        if attempt > 0:
+            cache_policy.mark_fresh(asset.href)
+        return values
+
+    def may_pass(error: BaseException) -> bool:
+        return is_transient(error, asset, sign) and not isinstance(error, ValueError)
+
+    retries = Retries(f"scene {asset.scene}")
+    try:
+        # Attempt 0 relies on GDAL's cache, and is not counted.
+        return retries.call(lambda n: read_once(0 if n == 1 and cache_policy.is_fresh(asset.href) else n), may_pass)
+    except MissingDriverError:
+        raise
+    except READ_ERRORS as error:
+        cause = error
+    # Never chained: the signed address would be printed below ours, and GDAL's exceptions do not pickle.
+    failure = _read_error(cause, asset, window, sign)
+    if allow_download and may_pass(cause) and not isinstance(cause, BusyError):
+        return _read_download(reader, asset, window, resampling, sign, failure, retries)
+    raise failure
 
 
 def requester_pays_error(asset: Asset) -> ReadError:
@@ -120,21 +125,26 @@ def _read_download(
     retries: Retries,
 ) -> NDArray[np.float32]:
     """Read from a downloaded copy of the file; raise `failure` if none can be downloaded."""
-    retries.attempt = 1  # the download has attempts of its own, but only the rest of the time to wait
+
+    def save(_attempt: int) -> None:
+        with read_environment(asset, sign) as signed:
+            download(signed.href, copy, s3_settings() | getattr(sign, "settings", {}))
+
+    def may_pass(error: BaseException) -> bool:
+        is_gone = getattr(error, "code", None) in HTTP_MISSING
+        return is_url(asset.href) and isinstance(error, OSError | HTTPException) and not is_gone
+
     with tempfile.TemporaryDirectory(prefix="ogive-") as folder:
-        # 1. Download the file; only transient errors are retried.
+        # 1. Download the file. That has attempts of its own, but only the rest of the time to wait.
         copy = Path(folder) / Path(asset.url).name
-        while True:
-            try:
-                with read_environment(asset, sign) as signed:
-                    download(signed.href, copy, s3_settings() | getattr(sign, "settings", {}))
-                break
-            except (OSError, HTTPException, ImportError) as error:
-                cause = error
+        cause = None
+        try:
+            retries.call(save, may_pass)
+        except (OSError, HTTPException, ImportError) as error:
+            cause = error
+        if cause is not None:
             failure.permanent = getattr(cause, "code", None) in HTTP_MISSING
-            is_transient = is_url(asset.href) and not failure.permanent and not isinstance(cause, ImportError)
-            if not (is_transient and retries.wait_after(cause)):
-                raise _read_error(cause, asset, window, sign) if isinstance(cause, BusyError) else failure
+            raise _read_error(cause, asset, window, sign) if isinstance(cause, BusyError) else failure
         # 2. Read the copy: a failure now means that the file is damaged.
         log.warning("scene %s: read from a copy of the whole file", asset.scene)
         try:
@@ -159,11 +169,11 @@ def _read_error(error: Exception, asset: Asset, window: GeoBox, sign: Sign | Non
         scene=asset.scene,
         url=asset.url,
         window=_describe_window(window),
-        permanent=is_permanent(error, asset, sign),
+        permanent=_is_permanent(error, asset, sign),
     )
 
 
-def _describe_causes(error: Exception) -> str:
+def _describe_causes(error: BaseException) -> str:
     causes: list[str] = []
     for link in list_causes(error):
         text = strip_secrets(str(link))
@@ -171,7 +181,13 @@ def _describe_causes(error: Exception) -> str:
     return ": ".join(causes)
 
 
-def is_permanent(error: Exception, asset: Asset, sign: Sign | None) -> bool:
+def is_transient(error: BaseException, asset: Asset, sign: Sign | None) -> bool:
+    """Decide whether an exception is a failed read that may succeed if it is repeated."""
+    is_failed_read = isinstance(error, READ_ERRORS) and not isinstance(error, MissingDriverError)
+    return is_failed_read and not _is_permanent(error, asset, sign)
+
+
+def _is_permanent(error: BaseException, asset: Asset, sign: Sign | None) -> bool:
     """Decide whether a failure is permanent: retrying a missing file only wastes minutes on a large cube.
 
     A denial is permanent only for a request without credentials. Those of a signer, of a link that was signed

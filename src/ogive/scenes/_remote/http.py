@@ -17,7 +17,7 @@ from ...core._runtime.retries import BUSY_FIX, BusyError, Retries, raise_if_busy
 from ...errors import SearchError
 from .documents import decode_json, read_count
 
-_TRANSIENT_ERRORS = (BusyError, requests.ConnectionError, requests.Timeout, requests.exceptions.ChunkedEncodingError)
+_TRANSIENT_ERRORS = (requests.ConnectionError, requests.Timeout, requests.exceptions.ChunkedEncodingError)
 _MIN_ITEMS_PER_PAGE = 12
 """If a page of this size gets status 502, the server is busy."""
 _CHUNK_BYTES = 1 << 16
@@ -75,23 +75,21 @@ class HostIO(StacApiIO):
                 json=parameters if is_post else None,
             )
 
-        # POST is repeated as well, because a search changes nothing.
-        name = f"source at {self.host}"
-        retries = Retries(name)
-        while True:
+        def exchange(_attempt: int) -> str:
             try:
                 return self._exchange(send, name)
-            except (APIError, BusyError, requests.RequestException) as error:
-                cause = error
-            is_bad_gateway = isinstance(cause, BusyError) and cause.status == 502 and not cause.wait_s
-            if is_bad_gateway and int((parameters or {}).get("limit", 0)) > _MIN_ITEMS_PER_PAGE:
-                raise LargePageError(name)
-            is_transient = isinstance(cause, _TRANSIENT_ERRORS) or getattr(cause, "status_code", 0) >= 500
-            if is_transient and retries.wait_after(cause):
-                continue
-            if isinstance(cause, BusyError):
-                raise SearchError(name, rule="must accept the search", value=str(cause), fix=BUSY_FIX)
-            raise cause
+            except BusyError as error:
+                is_large = int((parameters or {}).get("limit", 0)) > _MIN_ITEMS_PER_PAGE
+                if error.status == 502 and not error.wait_s and is_large:
+                    raise LargePageError(name) from None
+                raise
+
+        name = f"source at {self.host}"
+        try:
+            # POST is repeated as well, because a search changes nothing.
+            return Retries(name).call(exchange, _is_transient)
+        except BusyError as error:
+            raise SearchError(name, rule="must accept the search", value=str(error), fix=BUSY_FIX) from None
 
     def _exchange(self, send: Callable[[], requests.Response], name: str) -> str:
         """Make one attempt and return the response text."""
@@ -135,6 +133,10 @@ class HostIO(StacApiIO):
                 value=strip_secrets(href),
                 fix="use that address as the source, if you trust it",
             )
+
+
+def _is_transient(error: BaseException) -> bool:
+    return isinstance(error, _TRANSIENT_ERRORS) or getattr(error, "status_code", 0) >= 500
 
 
 class _TimedRequest:
