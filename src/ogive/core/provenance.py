@@ -112,6 +112,21 @@ def _add_version(history: dict[str, Any]) -> dict[str, Any]:
     return history | {"versions": versions | {LATER_VERSION: _read_version()}}
 
 
+def read_release(attrs: Mapping[Any, Any]) -> tuple[int, ...]:
+    """Return the version of ogive that took the last step, by the global attributes; empty if they name none.
+
+    Examples
+    --------
+    >>> read_release({"provenance": '{"versions": {"ogive": "0.6.0.dev1"}}'}), read_release({"provenance": "by hand"})
+    ((0, 6, 0), ())
+    """
+    try:
+        versions = of(attrs)["versions"]
+        return tuple(map(int, re.findall(r"\d+", versions.get(LATER_VERSION, versions["ogive"]))[:3]))
+    except (KeyError, TypeError, ValueError, AttributeError):
+        return ()
+
+
 @cache
 def _read_version() -> str:
     return version("ogive")

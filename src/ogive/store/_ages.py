@@ -1,7 +1,6 @@
 """Whether the map or the series of a run is older than its pairs, as during an update, or after a killed one."""
 
 import logging
-import re
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -32,7 +31,7 @@ def find_age_error(path: str | Path, attrs: Mapping[Any, Any]) -> StoreError | N
             pairs = storage_of(store.with_name("velocity.zarr"))
             if not is_store(pairs):  # during a swap, readers open the draft
                 pairs = locate_draft(pairs)
-            if _is_older(provenance.of(attrs), provenance.of(attributes_of(pairs))):
+            if _is_older(attrs, attributes_of(pairs)):
                 fix = f"let the run or update finish; if it was stopped, {command('ogive', 'update', store.parent)}"
                 return StoreError(str(store), rule="is older than the pairs in velocity.zarr beside it", fix=fix)
     return None
@@ -50,18 +49,13 @@ def warn_if_older(path: object, attrs: Mapping[Any, Any]) -> None:
         log.warning("%s", error)
 
 
-def _is_older(result: Mapping[str, Any], pairs: Mapping[str, Any]) -> bool:
-    """Compare the provenance of a result with that of pairs."""
-    return _describe_inputs(result) != _describe_inputs(pairs) or _read_version(result) < _read_version(pairs)
+def _is_older(result: Mapping[Any, Any], pairs: Mapping[Any, Any]) -> bool:
+    """Compare the global attributes of a result with those of pairs."""
+    has_other_inputs = _describe_inputs(provenance.of(result)) != _describe_inputs(provenance.of(pairs))
+    return has_other_inputs or () < provenance.read_release(result) < provenance.read_release(pairs)
 
 
 def _describe_inputs(history: Mapping[str, Any]) -> list[Any]:
     """Return the scenes, the number of appends and the cleaning in a provenance."""
     cleaning = [step for step in history.get("steps", []) if step["step"] not in _FITS]
     return [sorted(history["items"]), len(history.get("appended", ())), cleaning]
-
-
-def _read_version(history: Mapping[str, Any]) -> list[int]:
-    """Return the version of ogive that took the last step."""
-    versions = history["versions"]
-    return [int(part) for part in re.findall(r"\d+", versions.get(provenance.LATER_VERSION, versions["ogive"]))[:3]]

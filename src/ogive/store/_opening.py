@@ -46,10 +46,10 @@ from ..core.kinds import PAIR_DIMENSION
 from ..errors import StoreError
 from ..formats import open_foreign
 from ..formats._readings import Given
+from . import migrations
 from ._ages import warn_if_older
 from ._edits import is_known_root, list_restructured
 from ._lost import RequiredObjects, assert_no_metadata_lost
-from ._old_runs import correct_old_pairs
 from ._reading import make_checked_store
 from ._resume import state_token
 from ._schema import drop_derived
@@ -181,7 +181,6 @@ def open_velocity(
     """Open velocities lazily: a store written by `write`, the pairs in a run's folder, or another program's product.
 
     A run of version 0.3.0 has its corrections in `corrections.zarr`, beside its pairs; they are applied here.
-    Later runs write that store without offsets, so scripts that apply it themselves still work.
 
     These products are supported: ITS_LIVE cubes, version 2 and 2.2 (Zarr, also by URL, or netCDF); ITS_LIVE image
     pairs, version 1 and 2 (netCDF, one file or a list of files); ITS_LIVE point tables (CSV); cubes in the generic
@@ -258,7 +257,7 @@ def open_velocity(
     """
     path = _find_velocity_of_run(path) or path
     ds = _open(path, partial, snapshot, Given(units, dates, crs, vy_down, dem))
-    ds = correct_old_pairs(ds, path, open_store)
+    ds = migrations.correct_pairs(ds, path, open_store)
     # A store keeps the unit that it was written in.
     return decode_values(ds, "velocity", strict=False) if "vx" in ds else ds
 
@@ -272,7 +271,7 @@ def _open(
     """Open a list of other programs' files, or one path, whose name is then kept in `encoding["source"]`."""
     if isinstance(path, Sequence) and not isinstance(path, str):
         return open_foreign(path, overrides)
-    ds = _open_path(path, partial, snapshot, overrides)
+    ds = migrations.migrate(_open_path(path, partial, snapshot, overrides))
     ds.encoding["source"] = storage_of(path).name
     warn_if_older(path, ds.attrs)
     return ds

@@ -26,7 +26,7 @@ from ..core._tokenize.graphs import STORE_PREFIX
 from ..core.grid import SCHEMA_VERSION
 from ..core.kinds import OVERVIEW, PAIR_DIMENSION, Kind, kind_of
 from ..formats._own_exports import LABELS
-from . import _schema
+from . import _schema, migrations
 from ._codec import FolderArray, encode_file, read_layout
 
 LEFT_OUT_VALUES = "left_out_values"
@@ -217,7 +217,7 @@ def _open_in_folder(source: Any, array: Any, name: str, variable: xr.Variable) -
 
 def open_template(objects: Mapping[str, bytes], plan: Plan) -> xr.Dataset:
     """Open a template as a dataset; its blocks read as fill values."""
-    return open_dataset(MemoryStore(to_buffers(objects)), plan, list_arrays(plan.metadata))
+    return migrations.migrate(open_dataset(MemoryStore(to_buffers(objects)), plan, list_arrays(plan.metadata)))
 
 
 def template_variables(keys: Iterable[str]) -> set[str]:

@@ -8,6 +8,7 @@ from .._advice import Advice, Step, advise
 from ..core._inputs.untrusted import parse_error_classes
 from ..core._storage import storage_of
 from ..core._storage._ledger import Ledger, seal, unseal
+from .migrations import migrate_warning
 
 if TYPE_CHECKING:
     import icechunk
@@ -43,7 +44,7 @@ def record_warning(ledger: Ledger, text: str) -> None:
     """Log a warning about a store, and put it into the ledger."""
     log.warning("%s: %s", ledger.target.name, text)
     parts = [part if isinstance(part, str) else _list_templates(part) for part in Advice(text).parts]
-    ledger.storage.put(WARNING_FILE, seal({"warning": text, "parts": parts}))
+    ledger.storage.put(WARNING_FILE, seal({"parts": parts}))
 
 
 def _list_templates(step: Step) -> list[str]:
@@ -60,8 +61,7 @@ def repeat_warning(ledger: Ledger) -> None:
 def _read_warning(ledger: Ledger) -> str | None:
     """Read the warning in a ledger; None if there is none, or it is damaged."""
     try:
-        record = unseal(ledger.storage.get(WARNING_FILE))
-        parts = record.get("parts", [record["warning"]])  # stores of earlier releases have only the text
+        parts = migrate_warning(unseal(ledger.storage.get(WARNING_FILE)))["parts"]
         return Advice(*(advise(*part) if isinstance(part, list) else str(part) for part in parts))
     except parse_error_classes(FileNotFoundError):
         return None

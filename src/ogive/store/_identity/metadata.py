@@ -24,6 +24,7 @@ from ...core._datasets.lengths import read_lengths
 from ...core._tables.units import same_unit
 from ...core.kinds import GENERIC, SERIES, VELOCITY
 from ...cube import _bands
+from ..migrations import migrate_kernel
 
 Attributes = Mapping[Any, Any]
 Settings = dict[str, Any]
@@ -209,9 +210,8 @@ def kernel_changes(new: Settings, stored: Settings) -> Changes:
     >>> kernel_changes({"name": "ncc", "chip": 24, "search": NCC().search}, {"name": "ncc", "chip": 32})
     {'kernel chip': (24, 32)}
     """
+    new, stored = migrate_kernel(new), migrate_kernel(stored)
     defaults = {} if new.keys() == stored.keys() else _default_kernel_parameters(str(new.get("name")))
-    for name in ("shortcuts", "half_chips"):
-        defaults.pop(name, None)  # stores without it may be continued either way
     return {f"kernel {name}": pair for name, pair in _setting_changes(new, stored, defaults).items()}
 
 
