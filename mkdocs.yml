@@ -80,6 +80,7 @@ plugins:
           paths: [src]
           options:
             docstring_style: numpy
+            extensions: [docs/keywords.py]
             show_source: false
             show_root_heading: true
             heading_level: 3

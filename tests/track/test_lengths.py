@@ -100,7 +100,7 @@ def test_a_slope_is_steep_on_the_ground(box: GeoBox) -> None:
 
 
 def test_a_scale_bar_is_as_long_as_it_says(box: GeoBox) -> None:
-    axes = style.map_figure(box)[1]
+    axes = style.new_figure(6, 6).add_subplot()
     style.decorate(axes, box, np.ones((4, 4), bool))
     halves = [p for p in axes.patches if isinstance(p, Rectangle) and str(p.get_gid()).startswith("scale_bar")]
     x, y = halves[0].get_xy()
@@ -112,7 +112,7 @@ def test_a_scale_bar_is_as_long_as_it_says(box: GeoBox) -> None:
 def test_maps_in_feet_and_degrees_name_their_unit() -> None:
     for crs, corner, named in (("EPSG:2263", (1e6, 2e5), "1000 × US survey foot"), ("EPSG:4326", (10, 60), "degrees")):
         box = GeoBox((4, 4), Affine.translation(*corner) * Affine.scale(1e-4, -1e-4), crs)
-        axes = style.map_figure(box)[1]
+        axes = style.new_figure(6, 6).add_subplot()
         style.decorate(axes, box, np.ones((4, 4), bool))
         assert f"({named})" in axes.get_xlabel()
 

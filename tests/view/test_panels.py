@@ -95,6 +95,22 @@ def test_every_figure_is_listed():
     assert set(view.__all__) - set(ARGUMENTS) == {"explore", "speed_animation"}
 
 
+@pytest.mark.parametrize("name", ARGUMENTS)
+def test_shared_keywords_are_in_the_signature_and_a_misspelt_one_is_refused(name, given):
+    function = getattr(view, name)
+    parameters = inspect.signature(function).parameters
+    assert [parameters[keyword].default for keyword in ("title", "width_mm", "path", "ax")] == [None] * 4
+    with pytest.raises(TypeError, match=r"titel.*write title="):
+        function(*ARGUMENTS[name](given), titel="A")
+
+
+@pytest.mark.parametrize("name", ARGUMENTS)
+def test_every_figure_takes_a_title_and_a_width(name, given):
+    figure = getattr(view, name)(*ARGUMENTS[name](given), title="Ours", width_mm=127)
+    assert any(text.get_text().startswith("Ours") for text in figure.findobj(Text))
+    assert figure.get_figwidth() == pytest.approx(5)
+
+
 @pytest.mark.parametrize("name", ONE_PANEL)
 def test_one_panel_is_drawn_in_the_given_axes_alone(name, given):
     figure = Figure((7, 3))

@@ -23,12 +23,12 @@ from matplotlib.figure import Figure
 from matplotlib.patches import Rectangle
 from matplotlib.quiver import Quiver
 from odc.geo.geobox import GeoBox
-from odc.geo.xr import wrap_xr
 
 from ogive import flags, masks, view
 from ogive.core import grid
 from ogive.errors import GridError, MaskError, ParameterError
-from ogive.view import maps, style
+from ogive.view import style
+from ogive.view._arrows import flow_arrows
 
 BOX = GeoBox((40, 60), Affine(100, 0, 498_000, 0, -100, 5_002_000), "EPSG:32632")
 
@@ -150,21 +150,11 @@ def test_first_reason_is_the_lowest_invalid_bit() -> None:
     assert flags.first_reason(flag).tolist() == [flags.NO_DATA, 0, flags.NOT_COMPUTED]
 
 
-def test_invalid_cells_can_show_a_background() -> None:
-    cells = GeoBox.from_bbox((600_000, 5_100_000, 600_400, 5_100_300), "EPSG:32632", resolution=100)
-    image = wrap_xr(np.arange(12.0).reshape(3, 4), cells)
-    ax = Figure().subplots()
-    entry = view.maps.draw_invalid(ax, cells, image.values > 2, background=image)
-    np.testing.assert_array_equal(ax.images[0].get_array(), image)
-    assert "25" in entry.get_label()
-    assert entry.get_hatch() is None
-
-
 def test_noise_gets_no_arrows_and_flow_does() -> None:
     rng = np.random.default_rng(0)
     vx, vy = rng.normal(0, 5, (2, 40, 60))
     vx[:, 30:] += 100
-    row, column, east, north, speed = maps.flow_arrows(vx, vy, 10)
+    row, column, east, north, speed = flow_arrows(vx, vy, 10)
     assert sorted(set(column.tolist())) == [35.0, 45.0, 55.0]
     assert row.size == 12
     assert np.allclose(np.hypot(east, north), 1)

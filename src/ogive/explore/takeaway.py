@@ -200,10 +200,7 @@ class TakeAway:
         image = {} if backdrop is None else {"background": backdrop, "opacity": self.session.opacity}
         if self.session.further:
             further, show = self.session.further
-            drawing = {"clip": None, "background": None, "opacity": None, **self.session.drawing, **image}
-            around = {name: drawing[name] for name in ("outlines", "clip", "background", "opacity")}
-            limits = None if show == "flag" else drawing.get("limits")
-            return draw_quantity(further.dataset, further.quantity, show, limits, None, None, None, around)
+            return draw_quantity(further.dataset, further.quantity, show, {**self.session.drawing, **image})
         return layer_map(velocity, view.layer, when=view.when, **self.session.drawing, **image)
 
     def _gif(self, path: Path) -> None:

@@ -8,6 +8,7 @@ from matplotlib.axes import Axes
 from matplotlib.colors import Colormap, Normalize
 
 from ..errors import ParameterError
+from ._options import Options
 
 
 class Colours(NamedTuple):
@@ -18,8 +19,10 @@ class Colours(NamedTuple):
     has_bar: bool
 
 
-def choose_colours(default: Any, norm: Normalize, label: str, cmap: Any, colorbar: Any) -> Colours:
+def choose_colours(default: Any, norm: Normalize, label: str, options: Options) -> Colours:
     """Return the colours of a map whose bar would have this `label`. If `colorbar` is another map, they are its own."""
+    cmap = options.get("cmap")
+    colorbar = options.get("colorbar", True)
     if isinstance(colorbar, Axes):
         return _share_colours(colorbar, label)
     if not isinstance(colorbar, bool | np.bool_):

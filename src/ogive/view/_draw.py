@@ -28,7 +28,7 @@ from ..errors import GridError
 from . import style
 from ._arrows import arrows_on, draw_arrows
 from ._colours import Colours, choose_colours
-from ._doubt import NOT_SIGNIFICANT, draw_dots, explain_dots
+from ._doubt import draw_dots, explain_dots
 from ._mosaic import GROUND, SEASONAL_MEAN, Remarks, choose_dotted, draw_remarks
 from ._panels import Panels
 from ._setting import Setting, read_outlines
@@ -49,42 +49,36 @@ _IMAGE_GREY = "#c8c8c8"
 
 def value_figure(
     values: NDArray[Any],
-    geobox: GeoBox,
     colours: str,
     norm: Normalize,
     label: str,
     title: str,
+    setting: Setting,
     *,
     vectors: tuple[NDArray[Any], NDArray[Any]] | None = None,
     errors: NDArray[Any] | None = None,
-    outlines: Any = None,
-    background: xr.DataArray | None = None,
-    veiled: NDArray[np.bool_] | None = None,
     remarks: Remarks | None = None,
-    setting: Setting | None = None,
-    doubts: Doubts | None = None,
+    doubts: Doubts,
 ) -> Figure:
-    """Draw a map of any number with its colour bar, arrows where `vectors` show motion, and `veiled` cells dotted.
+    """Draw and save a map of any number with its colour bar, and arrows where `vectors` show motion.
 
-    `vectors` are `vx` and `vy`. With the `errors` of a speed, noise is dotted and gets no arrows. A `setting` replaces
-    `outlines` and `background`. `doubts` are further cells to dot.
+    `vectors` are `vx` and `vy`. With the `errors` of a speed, noise is dotted and gets no arrows. `doubts` are further
+    cells to dot.
     """
-    setting = setting or Setting(geobox, outlines=outlines, background=background)
     values = setting.clip_values(values)
-    colouring = choose_colours(colours, norm, label, setting.cmap, setting.colorbar)
-    panel = Panels.for_map(setting.ax, setting.frame)
+    colouring = choose_colours(colours, norm, label, setting.options)
+    panel = Panels.for_map(setting.options, setting.frame)
     (ax,) = panel.axes
-    doubts = {NOT_SIGNIFICANT: veiled, **(doubts or {})}
     image, entries = draw_values(ax, values, colouring, setting, errors=errors, remarks=remarks, doubts=doubts)
     if colouring.has_bar:
         colour_bar(panel.figure, ax, image, label, values)
     if vectors is not None:
-        arrows = arrows_on(geobox, *vectors, colouring.norm, errors=errors, setting=setting)
+        arrows = arrows_on(setting.geobox, *vectors, colouring.norm, errors=errors, setting=setting)
         if arrows.x.size:
-            entry = draw_arrows(ax, arrows, abs(geobox.resolution.x))
+            entry = draw_arrows(ax, arrows, abs(setting.geobox.resolution.x))
             entries += [] if setting.for_print else [entry]
-    finish_map(panel, geobox, title, entries, weigh_cells(values, setting), setting)
-    return panel.figure
+    finish_map(panel, title, entries, weigh_cells(values, setting), setting)
+    return panel.save()
 
 
 def draw_values(
@@ -151,7 +145,7 @@ def draw_doubt(ax: Axes, image: AxesImage, doubts: Doubts, valid: NDArray[np.boo
         return []
     doubtful = np.logical_or.reduce(list(drawn.values()))
     draw_dots(ax, setting.geobox, doubtful, setting.frame, image)
-    meaning = (", or " if setting.ax is None else ",\nor ").join(drawn)
+    meaning = (", or " if setting.options.get("ax") is None else ",\nor ").join(drawn)
     has_share = not setting.for_print
     if setting.ice is not None and (valid & setting.ice).any():
         return [explain_dots(meaning, doubtful & setting.ice, valid & setting.ice, share=has_share, of="ice")]
@@ -182,7 +176,7 @@ def draw_ground(ax: Axes, valid: NDArray[np.bool_], is_bare: NDArray[np.bool_], 
         return [entry] if reasons and not setting.for_print else []
     label = "no data" if setting.for_print else label
     if inside is None:
-        entry = draw_invalid(ax, setting.geobox, valid, label=label)
+        entry = draw_invalid(ax, setting.geobox, label)
     else:
         ax.set_facecolor(GROUND)
         grey = np.where((inside & ~valid)[..., None], to_rgba(style.INVALID), 0.0)
@@ -201,7 +195,6 @@ def weigh_cells(values: NDArray[Any], setting: Setting) -> NDArray[Any]:
 
 def finish_map(
     panel: Panels,
-    geobox: GeoBox,
     title: str,
     entries: list[Any],
     weights: NDArray[Any],
@@ -214,10 +207,10 @@ def finish_map(
     if setting.not_asked_share >= not_asked.MIN_SHARE and not setting.for_print:
         entries = [*entries, _explain_not_asked(setting)]
     if setting.outlines is not None:
-        entry = draw_outlines(ax, geobox, setting.outlines, outline_colour)
+        entry = draw_outlines(ax, setting.geobox, setting.outlines, outline_colour)
         entries = entries if setting.for_print else [*entries, entry]
-    ax.set_title(title, fontsize=10)
-    style.decorate(ax, setting.frame, weights[setting.window], is_panel=setting.ax is not None)
+    ax.set_title(", ".join(filter(None, (setting.place.replace("$", r"\$"), title))), fontsize=10)
+    style.decorate(ax, setting.frame, weights[setting.window], is_panel=setting.options.get("ax") is not None)
     panel.add_legend(entries=entries)
 
 
@@ -255,39 +248,22 @@ def draw_grey(ax: Axes, image: xr.DataArray, *, pale: bool = False, zorder: int 
     ax.imshow(picture, extent=style.extent(geobox), interpolation="nearest", zorder=zorder)
 
 
-def draw_invalid(
-    ax: Axes, geobox: GeoBox, valid: NDArray[np.bool_], background: xr.DataArray | None = None, *, label: str = ""
-) -> Patch:
-    """Draw hatched ground, or the background image, where the map is transparent; return its entry in the legend."""
+def draw_invalid(ax: Axes, geobox: GeoBox, label: str) -> Patch:
+    """Draw hatched ground where the map is transparent; return its entry in the legend."""
     left, right, bottom, top = style.extent(geobox)
     ground = Rectangle((left, bottom), right - left, top - bottom, fc=style.INVALID, ec=style.INVALID_HATCH, lw=0)
     ground.set_hatch("////")
     ground.set_zorder(0)
     ax.add_patch(ground)
-    label = label or f"no valid velocity ({percent(1 - float(valid.mean()))})"
-    if background is not None:
-        _draw_background(ax, background, geobox)
-        return Patch(fc=_IMAGE_GREY, label=f"{label}: grey background")
     return Patch(fc=style.INVALID, ec=style.INVALID_HATCH, hatch="////", lw=0, label=label)
 
 
 def _draw_background(ax: Axes, background: xr.DataArray, geobox: GeoBox) -> None:
-    assert_same_crs("background", background, geobox)
+    if (crs := grid.geobox_of(background).crs) != geobox.crs:
+        fix = advise("reproject it with {background.odc.reproject(...)}")
+        raise GridError("background", rule=f"must be in {geobox.crs}", value=crs, fix=fix)
     # Black ground would shift the colours above it away from the colour bar, and pass for fast ice in grey print.
     draw_grey(ax, background, pale=True, zorder=1)
-
-
-def assert_same_crs(name: str, image: xr.DataArray, geobox: GeoBox) -> None:
-    """Refuse an image of another coordinate system than the map.
-
-    Raises
-    ------
-    GridError
-    """
-    crs = grid.geobox_of(image).crs
-    if crs != geobox.crs:
-        fix = advise("reproject it with {$name.odc.reproject(...)}", name=name)
-        raise GridError(name, rule=f"must be in {geobox.crs}", value=crs, fix=fix)
 
 
 def draw_outlines(ax: Axes, geobox: GeoBox, outlines: Any, colour: str = style.OUTLINE) -> Line2D:

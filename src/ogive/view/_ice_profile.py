@@ -1,7 +1,6 @@
 """A section along a line: surface, bed and speed."""
 
-from pathlib import Path
-from typing import Any, cast
+from typing import Any, Unpack, cast
 
 import numpy as np
 import pandas as pd
@@ -14,6 +13,7 @@ from ..elevation._flux.resampling import sample_maps
 from ..errors import ParameterError
 from ..invert._apply_map import average_pairs
 from . import style
+from ._options import PageStyle, spell_out_options
 from ._panels import Panels
 from ._profile import ProfileFigure, draw_speed, sample_speed
 from ._quantities import QUANTITIES, assert_quantity
@@ -25,6 +25,7 @@ _SAMPLED = ("thickness", "thickness_error", "surface", "bed")
 
 
 @standard_input(directions="warn", of_run="map", all_pairs=True)
+@spell_out_options
 def ice_profile(
     velocity: xr.Dataset,
     thickness: xr.Dataset,
@@ -32,11 +33,8 @@ def ice_profile(
     *,
     when: When = None,
     spacing: float | None = None,
-    title: str | None = None,
-    width_mm: float | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
     units: str = "m/yr",
+    **options: Unpack[PageStyle],
 ) -> ProfileFigure:
     """Plot speed along a line, and below it the surface and the bed with its error.
 
@@ -71,16 +69,16 @@ def ice_profile(
     if table["thickness"].isna().all():
         raise ParameterError("line", rule="must cross cells with a thickness", fix="compare it with thickness_map")
 
-    panels = Panels(ax, width_mm, (7.0, 5.0), 2, kind=ProfileFigure, sharex=True, height_ratios=(2, 3))
+    panels = Panels(options, (7.0, 5.0), 2, kind=ProfileFigure, sharex=True, height_ratios=(2, 3))
     figure = cast(ProfileFigure, panels.figure)
     figure.table = table
     above, below = panels.axes
     draw_speed(above, table, band, unit)
     above.set_xlabel("")
-    above.set_title(title_text(velocity, when, title), fontsize=10)
+    above.set_title(title_text(velocity, when, options.get("title")), fontsize=10)
     _draw_section(below, table, str(thickness.attrs.get("vertical_datum", "unknown")))
     panels.add_legend(entries=below.get_legend_handles_labels()[0])
-    style.save(figure, path, width_mm)
+    panels.save()
     return figure
 
 

@@ -3,6 +3,7 @@
 import numpy as np
 import xarray as xr
 
+from ..core._datasets.when import check_position
 from ..core._velocity.median_map import time_dimension
 from ..core.kinds import kind_of
 from ..errors import ParameterError
@@ -24,8 +25,8 @@ def select_date(dataset: xr.Dataset, variable: str, when: int | None) -> xr.Data
     count = dataset.sizes[time] if time else 1
     if not count:
         raise ParameterError("dataset", rule="needs at least one time", value=dict(dataset.sizes))
-    if when is not None and not -count <= when < count:
-        raise ParameterError("when", rule=f"must be a position in -{count} ... {count - 1}", value=when)
+    if when is not None:
+        check_position(when, dataset)
     if time is not None:
         dataset = dataset.isel({time: _find_fullest(dataset, variable, time) if when is None else when})
         dataset = dataset.assign_attrs(one_date_of=count) if when is None and count > 1 else dataset

@@ -10,7 +10,6 @@ from threading import RLock
 from typing import Any, BinaryIO, cast
 
 import matplotlib as mpl
-from matplotlib.axes import Axes
 from matplotlib.backends.backend_agg import FigureCanvasAgg
 from matplotlib.figure import Figure, SubFigure
 from matplotlib.quiver import Quiver
@@ -19,6 +18,7 @@ from matplotlib.transforms import Bbox
 
 from ..core._storage.saving import saving
 from ..errors import ParameterError
+from ._options import Options
 
 DPI, PRINT_DPI = 200, 400
 """Resolution for a screen, and of the rasters of a figure for print."""
@@ -69,21 +69,10 @@ def _suffix(path: Any) -> str:
     return Path(path).suffix.strip(".").lower() if isinstance(path, str | PathLike) else ""
 
 
-def check_target(ax: Any, width_mm: float | None) -> None:
-    """Require that `ax` is a place to draw in, and that it comes without a width."""
-    if ax is None:
-        return
-    if not isinstance(ax, Axes | SubFigure | Figure):
-        fix = "pass a single one of your axes, or for several panels a subfigure of matplotlib"
-        raise ParameterError("ax", rule="must be one Axes or a subfigure", value=type(ax).__name__, fix=fix)
-    if width_mm is not None:
-        rule = "cannot be combined with ax, whose figure has a size already"
-        raise ParameterError("width_mm", rule=rule, value=width_mm, fix="set the figsize of your figure")
-
-
-def is_for_print(path: Any, width_mm: float | None, ax: Any = None) -> bool:
+def is_for_print(options: Options) -> bool:
     """Test whether a figure is meant for a paper: it is a panel, has a width, or is saved in a vector format."""
-    return ax is not None or width_mm is not None or _suffix(path) in _VECTOR_FORMATS
+    is_sized = options.get("ax") is not None or options.get("width_mm") is not None
+    return is_sized or _suffix(options.get("path")) in _VECTOR_FORMATS
 
 
 def save(figure: Figure, path: str | Path | BinaryIO | None, width_mm: float | None = None) -> Figure:
@@ -94,7 +83,7 @@ def save(figure: Figure, path: str | Path | BinaryIO | None, width_mm: float | N
     ParameterError
         No path, an unknown suffix, or a width that fits no page.
     """
-    options = {"dpi": PRINT_DPI if is_for_print(path, width_mm) else DPI, **TIGHT}
+    options = {"dpi": PRINT_DPI if is_for_print({"path": path, "width_mm": width_mm}) else DPI, **TIGHT}
     if width_mm is not None:
         options["bbox_inches"] = _fit_width(figure, width_mm)
     if isinstance(path, str | PathLike):

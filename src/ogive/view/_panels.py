@@ -10,7 +10,8 @@ from odc.geo.geobox import GeoBox
 
 from ..errors import ParameterError
 from . import style
-from ._page import ShownFigure, check_target, fit_legends
+from ._options import Options
+from ._page import ShownFigure, fit_legends, save
 
 _LOOK: dict[str, Any] = {"fontsize": 7, "framealpha": 0.85, "edgecolor": "none", "handlelength": 1.5}
 """The look of a legend of the user's axes."""
@@ -25,18 +26,15 @@ class Panels:
 
     Parameters
     ----------
-    target : Axes, SubFigure, Figure or None
-        The argument `ax`. None makes a figure of this `size` [inch] and `kind`.
-    width_mm : float or None
-        The argument of that name, which only a new figure can have.
+    options : mapping
+        The keywords of `PageStyle`. Without `ax`, a figure of this `size` [inch] and `kind` is made.
     rows, columns, **grid
         As of `Figure.subplots`.
     """
 
     def __init__(
         self,
-        target: Any,
-        width_mm: float | None,
+        options: Options,
         size: tuple[float, float],
         rows: int = 1,
         columns: int = 1,
@@ -44,7 +42,9 @@ class Panels:
         kind: type[Figure] = ShownFigure,
         **grid: Any,
     ) -> None:
-        check_target(target, width_mm)
+        target = options.get("ax")
+        _check_target(target, options.get("width_mm"))
+        self._options = options
         self._page: Figure | SubFigure | None = None
         self.axes: list[Axes]
         if not isinstance(target, Axes):
@@ -60,14 +60,19 @@ class Panels:
             )
 
     @classmethod
-    def for_map(cls, target: Any, frame: GeoBox) -> "Panels":
+    def for_map(cls, options: Options, frame: GeoBox) -> "Panels":
         """Return one panel; a new page has the proportions of the map."""
-        return cls(target, None, style.measure_page(frame))
+        return cls(options, style.measure_page(frame))
 
     @property
     def figure(self) -> Figure:
         """The whole figure, also if the panels lie in a subfigure."""
         return self.axes[0].figure.figure
+
+    def choose_title(self, default: str) -> str:
+        """Return the user's title, or else this one."""
+        title: str | None = self._options.get("title")
+        return default if title is None else title
 
     def set_title(self, text: str, size: int = 10, **place: Any) -> None:
         """Set the title of all panels. In the user's axes it replaces the panel's own heading."""
@@ -96,6 +101,22 @@ class Panels:
                 fit_legends(self._page, self._page.bbox.width / self.figure.dpi)
         elif handles:
             _add_own_legend(self.axes[0], handles)
+
+    def save(self) -> Figure:
+        """Fit the finished figure to the user's width, and save it if there is a path."""
+        return save(self.figure, self._options.get("path"), self._options.get("width_mm"))
+
+
+def _check_target(ax: Any, width_mm: float | None) -> None:
+    """Require that `ax` is a place to draw in, and that it comes without a width."""
+    if ax is None:
+        return
+    if not isinstance(ax, Axes | SubFigure | Figure):
+        fix = "pass a single one of your axes, or for several panels a subfigure of matplotlib"
+        raise ParameterError("ax", rule="must be one Axes or a subfigure", value=type(ax).__name__, fix=fix)
+    if width_mm is not None:
+        rule = "cannot be combined with ax, whose figure has a size already"
+        raise ParameterError("width_mm", rule=rule, value=width_mm, fix="set the figsize of your figure")
 
 
 def _add_own_legend(ax: Axes, handles: list[Any]) -> None:

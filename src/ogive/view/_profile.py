@@ -1,8 +1,7 @@
 """Speed along a line, as a figure with its table."""
 
 from collections.abc import Iterator
-from pathlib import Path
-from typing import Any, cast
+from typing import Any, Unpack, cast
 
 import numpy as np
 import pandas as pd
@@ -24,6 +23,7 @@ from ..errors import ParameterError
 from ..invert._apply_map import average_pairs
 from . import style
 from ._band import draw_band
+from ._options import PageStyle, spell_out_options
 from ._panels import Panels
 from ._titles import period_text, title_text
 from ._units import SpeedUnit, read_unit
@@ -49,17 +49,15 @@ def read_spacing(spacing: Any, geobox: GeoBox) -> float:
 
 
 @standard_input(directions="warn", of_run="map", all_pairs=True)
+@spell_out_options
 def speed_profile(
     velocity: xr.Dataset,
     line: Any,
     *,
     when: When = None,
     spacing: float | None = None,
-    title: str | None = None,
-    width_mm: float | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
     units: str = "m/yr",
+    **options: Unpack[PageStyle],
 ) -> ProfileFigure:
     """Plot speed along a line, for example a flowline from the divide to the front.
 
@@ -91,13 +89,13 @@ def speed_profile(
     unit = read_unit(units)
     velocity = average_pairs(velocity, when)
     table, band, when = sample_speed(velocity, line, when, spacing)
-    panel = Panels(ax, width_mm, (7.0, 3.4), kind=ProfileFigure)
+    panel = Panels(options, (7.0, 3.4), kind=ProfileFigure)
     (ax,) = panel.axes
     figure = cast(ProfileFigure, panel.figure)
     figure.table = table
     draw_speed(ax, table, band, unit)
-    ax.set_title(title_text(velocity, when, title), fontsize=10)
-    style.save(figure, path, width_mm)
+    ax.set_title(title_text(velocity, when, options.get("title")), fontsize=10)
+    panel.save()
     return figure
 
 

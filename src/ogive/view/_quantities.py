@@ -178,10 +178,14 @@ class Cells:
 
     def count_reasons(self, among: NDArray[np.bool_] | None = None) -> list[tuple[str, str, float]]:
         """Return the colour, words and share of each state that occurs, most frequent first."""
-        states = self.states.ravel() if among is None else self.states[among]
-        shares = np.bincount(states, minlength=len(self.reasons)) / max(1, states.size)
-        order = [k for k in np.argsort(-shares, kind="stable") if shares[k]]
-        return [(self.reasons[k][1], self.reasons[k][0], float(shares[k])) for k in order]
+        return count_states(self.states if among is None else self.states[among], self.reasons)
+
+
+def count_states(states: NDArray[np.int64], reasons: Sequence[tuple[str, str]]) -> list[tuple[str, str, float]]:
+    """Return the colour, words and share of each position in `reasons` that occurs, most frequent first."""
+    shares = np.bincount(states.ravel(), minlength=len(reasons)) / max(1, states.size)
+    order = [k for k in np.argsort(-shares, kind="stable") if shares[k]]
+    return [(reasons[k][1], reasons[k][0], float(shares[k])) for k in order]
 
 
 def find_quantity(dataset: xr.Dataset) -> Quantity | None:

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 from dataclasses import replace
-from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
 import numpy as np
@@ -26,6 +25,7 @@ from ._doubt import NOT_SIGNIFICANT
 from ._draw import choose_opacity, colour_bar, draw, draw_doubt, draw_grey, finish_map, percent
 from ._mosaic import GROUND, PAGE_CELLS
 from ._one_date import select_date
+from ._options import Options
 from ._panels import Panels
 from ._quantities import SHOWN, Cells, Quantity, assert_quantity, describe_period, find_caveat, read_cells
 from ._setting import Setting, read_setting
@@ -53,21 +53,17 @@ def draw_quantity(
     dataset: xr.Dataset,
     quantity: Quantity,
     show: str,
-    limits: tuple[float, float] | None,
-    title: str | None,
-    width_mm: float | None,
-    path: str | Path | None,
-    around: dict[str, Any],
+    options: Options,
     argument: str = "dataset",
     *,
     when: int | None = None,
     marks: Marks | None = None,
 ) -> Figure:
-    """Draw any quantity; `around` holds the arguments of `read_setting`, and `argument` names the dataset in errors."""
+    """Draw any quantity; `options` are those of `MapStyle`, and `argument` names the dataset in errors."""
     assert_quantity(dataset, quantity, argument, dated=quantity.made_by.startswith("structure."))
     if show not in SHOWN:
         raise ParameterError("show", rule=f"must be one of {', '.join(SHOWN)}", value=repr(show))
-    inside = None if around["clip"] is None else clip_mask(around["clip"], dataset)
+    inside = None if options.get("clip") is None else clip_mask(options["clip"], dataset)
     if inside is not None:
         # Cut first, so that one glacier of a large map keeps all its cells.
         rows, columns = Setting(grid.geobox_of(dataset), inside=inside).window
@@ -79,14 +75,11 @@ def draw_quantity(
     if window is not None:
         cells = read_cells(dataset.isel(window), quantity)
         # Masks and plain arrays lie on the whole grid.
-        around = around | {"outlines": as_shapes(around["outlines"], dataset)}
-        if isinstance(around["background"], np.ndarray) and around["background"].shape == dataset["dhdt"].shape:
-            around["background"] = xr.DataArray(
-                around["background"], grid.georeference(grid.geobox_of(dataset)), ("y", "x")
-            )
+        options = {**options, "outlines": as_shapes(options.get("outlines"), dataset)}
+        if isinstance(plain := options.get("background"), np.ndarray) and plain.shape == dataset["dhdt"].shape:
+            options["background"] = xr.DataArray(plain, grid.georeference(grid.geobox_of(dataset)), ("y", "x"))
     page = xr.Dataset(coords=grid.georeference(cells.geobox), attrs=dataset.attrs)
-    around = around | {"clip": None if inside is None else cells.ice}
-    setting = read_setting(page, path=path, width_mm=width_mm, **around)
+    setting = read_setting(page, {**options, "clip": None if inside is None else cells.ice})
     is_other = not_asked.read_cells(dataset)
     share = is_other.mean(where=True if inside is None else dataset["inside"].values)
     setting = replace(setting, not_asked_share=float(share))
@@ -94,9 +87,9 @@ def draw_quantity(
     is_coloured = show != "flag" and not cells.classes
     colours = None
     if is_coloured and not is_bare:
-        norm = cells.norm(show, limits)
-        colours = choose_colours(cells.colours(show), norm, cells.label(show), setting.cmap, setting.colorbar)
-    panel = Panels.for_map(setting.ax, setting.frame)
+        norm = cells.norm(show, options.get("limits"))
+        colours = choose_colours(cells.colours(show), norm, cells.label(show), options)
+    panel = Panels.for_map(options, setting.frame)
     (ax,) = panel.axes
     ax.set_facecolor(GROUND)
     values = setting.clip_values(cells.numbers(show))
@@ -107,7 +100,7 @@ def draw_quantity(
         image = draw(ax, values, cells.geobox, cmap=colours.cmap, norm=colours.norm, alpha=opacity)
         if colours.has_bar:
             colour_bar(panel.figure, ax, image, cells.label(show), values)
-            if quantity.variable == "v_phase" and limits is None and image.colorbar is not None:
+            if quantity.variable == "v_phase" and options.get("limits") is None and image.colorbar is not None:
                 image.colorbar.set_ticks(list(_MONTH_STARTS.values()), labels=list(_MONTH_STARTS))
     painted = np.isnan(values) if is_coloured else np.ones(values.shape, bool)
     is_sheer = setting.background is not None and (is_bare or bool(cells.classes))
@@ -116,11 +109,11 @@ def draw_quantity(
     if colours is not None and (doubtful := cells.find_doubtful(show)) is not None:
         entries += draw_doubt(ax, image, {NOT_SIGNIFICANT: doubtful}, np.isfinite(values), setting)
     entries += marks.draw(ax, cells, setting) if marks else []
-    text = _describe(cells, describe_period(dataset), setting, is_zoomed=window is not None) if title is None else title
+    text = panel.choose_title(_describe(cells, describe_period(dataset), setting, is_zoomed=window is not None))
     text = "\n".join(filter(None, (text, find_caveat(dataset))))
     # The usual red would vanish on thinning or stretching ice.
-    finish_map(panel, cells.geobox, text, entries, np.isfinite(values) & cells.ice, setting, outline_colour="black")
-    return style.save(panel.figure, path, width_mm)
+    finish_map(panel, text, entries, np.isfinite(values) & cells.ice, setting, outline_colour="black")
+    return panel.save()
 
 
 def _find_data(cells: Cells) -> dict[str, slice] | None:

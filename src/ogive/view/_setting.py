@@ -1,7 +1,7 @@
 """What a user puts around the values of a map: the ice to clip to, outlines, and the image below."""
 
 import math
-from dataclasses import KW_ONLY, dataclass
+from dataclasses import KW_ONLY, dataclass, field
 from numbers import Real
 from typing import Any
 
@@ -23,9 +23,10 @@ from ..cube._masks import as_shapes
 from ..cube.places import read_places
 from ..errors import MaskError, ParameterError
 from ..products._layers import clip_mask
-from ..store._run_place import read_scene
+from ..store._run_place import read_place_name, read_scene
 from ._background import read_background
-from ._page import check_target, is_for_print
+from ._options import Options
+from ._page import is_for_print
 from .style import crs_text
 
 _MARGIN = 0.08
@@ -51,17 +52,16 @@ class Setting:
     """The share of the map, or of its clip, that the run did not match."""
     hides_not_asked: bool = False
     """Whether those cells are left out of `inside`, so that the ground shows in them."""
-    ax: Any = None
-    cmap: Any = None
-    colorbar: Any = True
-    """These three are the arguments of `speed_map`."""
+    options: Options = field(default_factory=dict)
+    place: str = ""
+    """The name of the glacier, with which the title begins."""
     rock: NDArray[np.bool_] | None = None
     """The stable ground on which a mean map was checked."""
     shows_scene: bool = False
     """Whether the background is the run's scene, for which the caller did not ask."""
 
     def __post_init__(self) -> None:
-        _assert_same_projection(self.ax, self.geobox)
+        _assert_same_projection(self.options.get("ax"), self.geobox)
 
     @property
     def window(self) -> tuple[slice, slice]:
@@ -111,30 +111,19 @@ def _assert_same_projection(ax: Any, geobox: GeoBox) -> None:
 
 
 def read_setting(
-    dataset: xr.Dataset,
-    *,
-    clip: Any,
-    outlines: Any,
-    background: Any,
-    opacity: Any,
-    path: Any = None,
-    width_mm: float | None = None,
-    ax: Any = None,
-    cmap: Any = None,
-    colorbar: Any = True,
-    of_flags: bool = False,
-    opened: xr.Dataset | None = None,
+    dataset: xr.Dataset, options: Options, *, of_flags: bool = False, opened: xr.Dataset | None = None
 ) -> Setting:
-    """Read the arguments of `speed_map` for the grid of a dataset.
+    """Read the keywords of `MapStyle` for the grid of a dataset.
 
     Without a clip, the cells that a run did not match are left out, as they are no gaps; but not from a map `of_flags`.
-    `opened` is the dataset as the user gave it. If it is of a run, the run's scene is the default background.
+    `opened` is the dataset as the user gave it. If it is of a run, the run's scene is the default background, and a
+    default title names its glacier.
 
     Raises
     ------
     ParameterError, MaskError, GridError
     """
-    check_target(ax, width_mm)
+    clip, background, opacity = (options.get(name) for name in ("clip", "background", "opacity"))
     if opacity is not None and not (isinstance(opacity, Real) and 0 <= float(opacity) <= 1):
         raise ParameterError("opacity", rule="must be a number from 0 to 1", value=opacity, fix="write 0.7")
     geobox = grid.geobox_of(dataset)
@@ -147,23 +136,23 @@ def read_setting(
         image = None if opened is None else read_scene(opened)
     else:
         image = None if background is False else read_background(background, frame, pixel=pixel)
-    shapes = as_shapes(outlines, dataset)
+    shapes = as_shapes(options.get("outlines"), dataset)
     is_other = not_asked.read_cells(dataset)
     share = float(is_other.mean(where=True if inside is None else inside))
     is_hidden = inside is None and 0 < share < 1 and not of_flags
+    has_own_title = options.get("title") is None and options.get("ax") is None
     return Setting(
         geobox,
         inside=~is_other if is_hidden else inside,
         outlines=shapes,
         background=image,
         opacity=None if opacity is None else float(opacity),
-        for_print=is_for_print(path, width_mm, ax),
+        for_print=is_for_print(options),
         ice=_find_ice(dataset, shapes, geobox),
         not_asked_share=share,
         hides_not_asked=is_hidden,
-        ax=ax,
-        cmap=cmap,
-        colorbar=colorbar,
+        options=options,
+        place=read_place_name(opened) if opened is not None and has_own_title else "",
         rock=dataset[STILL_GROUND].values == 1 if STILL_GROUND in dataset else None,
         shows_scene=background is None and image is not None,
     )

@@ -7,7 +7,6 @@ from ..core import provenance
 from ..core._runtime.words import format_count
 from ..core._velocity.median_map import time_dimension
 from ..products._layers import period_of
-from ..store._run_place import read_place_name
 from ._mosaic import describe_cells, is_annual
 
 
@@ -62,9 +61,3 @@ def title_text(dataset: xr.Dataset, when: int | None, title: str | None = None) 
         text = f"{text}\n{note}".lstrip("\n")
     label = provenance.correction(dataset, when).label
     return text if label in text else f"{text}\n{label}".lstrip("\n")
-
-
-def name_place(text: str, opened: xr.Dataset) -> str:
-    """Begin a default title with the name of the glacier, if the dataset was opened from a run that knows it."""
-    name = read_place_name(opened).replace("$", r"\$")
-    return ", ".join(filter(None, (name, text)))

@@ -19,7 +19,7 @@ from ._mosaic import find_remarks, fit_to_page
 from ._panels import Panels
 from ._setting import read_setting
 from ._significance import read_errors
-from ._titles import name_place, title_text
+from ._titles import title_text
 from ._units import read_unit
 
 _SPARE_INCHES = 0.25
@@ -81,16 +81,15 @@ def speed_animation(
     order = np.argsort(velocity[time].values, kind="stable")
     sampled = order[np.unique(np.linspace(0, order.size - 1, 9).astype(int))]
     speeds = np.stack([map_at(velocity, ["v"], when=int(k))["v"].values for k in sampled])
-    setting = read_setting(
-        velocity, clip=clip, outlines=outlines, background=background, opacity=None, cmap=cmap, opened=opened
-    )
+    options = {"clip": clip, "outlines": outlines, "background": background, "cmap": cmap}
+    setting = read_setting(velocity, options, opened=opened)
     speeds = setting.clip_values(speeds)
     stated = [read_errors(velocity, int(k)) for k in sampled]
     errors = np.stack([np.zeros(speeds.shape[1:]) if error is None else error for error in stated])
     norm = unit.convert_norm(style.speed_norm(speeds, scale, limits, errors if errors.any() else None), limits)
     label = unit.relabel(style.SPEED_LABEL)
-    colours = choose_colours(style.SPEED_COLOURS, norm, label, cmap, True)
-    panel = Panels.for_map(None, setting.frame)
+    colours = choose_colours(style.SPEED_COLOURS, norm, label, options)
+    panel = Panels.for_map(options, setting.frame)
     (ax,) = panel.axes
     figure = panel.figure
     with saving(path, overwrite, is_figure=True) as part:
@@ -105,8 +104,7 @@ def speed_animation(
                 remarks = find_remarks(velocity, k)
                 image, entries = draw_values(ax, speed, colours, setting, errors=error, remarks=remarks, doubts={})
                 colour_bar(figure, ax, image, label, speeds * unit.factor)
-                title = name_place(title_text(velocity, k), opened)
-                finish_map(panel, setting.geobox, title, entries, weigh_cells(speeds[0], setting), setting)
+                finish_map(panel, title_text(velocity, k), entries, weigh_cells(speeds[0], setting), setting)
                 if k == order[0]:
                     _fix_layout(figure)
                 writer.grab_frame()

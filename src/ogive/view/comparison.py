@@ -1,8 +1,7 @@
 """Maps of several methods beside each other, on one colour scale, with the image and the stakes."""
 
 from collections.abc import Mapping
-from pathlib import Path
-from typing import Any, cast
+from typing import Any, Unpack, cast
 
 import numpy as np
 import pandas as pd
@@ -23,13 +22,13 @@ from ..errors import ParameterError
 from ..invert._apply_map import average_pairs
 from ..products._layers import clip_mask
 from ..validate import map_scores
-from . import maps as single
 from . import style
 from ._background import read_background
 from ._colours import choose_colours
-from ._draw import draw_invalid
+from ._draw import colour_bar, draw, draw_grey, draw_invalid, draw_outlines
+from ._options import PageStyle, spell_out_options
 from ._panels import Panels
-from ._titles import period_text
+from ._titles import period_text, title_text
 from ._units import read_unit
 
 _BOX = {"boxstyle": "round,pad=0.35", "fc": "white", "ec": "0.8", "alpha": 0.9}
@@ -39,6 +38,7 @@ _LEAST_TOP = 50.0
 
 
 @standard_input(directions="unused", all_pairs=True)
+@spell_out_options
 def comparison_map(
     maps: Mapping[str, xr.Dataset],
     image: Any,
@@ -47,11 +47,9 @@ def comparison_map(
     ice: Any = None,
     limits: tuple[float, float] | None = None,
     outlines: Any = None,
-    width_mm: float | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
     cmap: Any = None,
     units: str = "m/yr",
+    **options: Unpack[PageStyle],
 ) -> Figure:
     """Draw the image with the stakes, and beside it the speed by each method, all with the same colours.
 
@@ -70,7 +68,7 @@ def comparison_map(
         Only ice is shown and scored. Default: everything.
     limits : (float, float), optional
         Ends of the colours, in `units`. Default: 0 to 50 m/yr, or more if the first map is faster.
-    outlines, width_mm, path, ax, cmap, units
+    outlines, title, width_mm, path, ax, cmap, units
         As in `speed_map`.
 
     Raises
@@ -105,10 +103,10 @@ def comparison_map(
     label = unit.relabel(style.SPEED_LABEL)
     top = max(_LEAST_TOP, style.speed_limits(first["v"].values[where])[1])
     norm = unit.convert_norm(style.plain_norm(np.zeros(1), (0.0, top) if limits is None else limits), limits)
-    cmap = choose_colours(style.SPEED_COLOURS, norm, label, cmap, True).cmap
-    panels = Panels(ax, width_mm, _measure_page(box, 1 + len(maps)), 1, 1 + len(maps), sharex=True, sharey=True)
+    cmap = choose_colours(style.SPEED_COLOURS, norm, label, {"cmap": cmap}).cmap
+    panels = Panels(options, _measure_page(box, 1 + len(maps)), 1, 1 + len(maps), sharex=True, sharey=True)
     axes = panels.axes
-    single.draw_grey(axes[0], image)
+    draw_grey(axes[0], image)
     axes[0].set_title("Image", fontsize=10)
     entries: list[Any] = _draw_stakes(axes[0], stakes)
     speeds: list[NDArray[Any]] = []
@@ -117,17 +115,16 @@ def comparison_map(
         not_asked.warn_of_share("comparison_map", f"the map {name!r}", not_asked.read_cells(maps[name])[where])
         speed = np.where(where, velocity["v"].values * unit.factor, np.nan)
         speeds.append(speed)
-        ground = draw_invalid(ax, box, np.isfinite(speed))
-        picture = single.draw(ax, speed, box, cmap=cmap, norm=norm)
-        ax.set_title(single.title_text(maps[name], None, name), fontsize=10)
+        ground = draw_invalid(ax, box, "no ice, or no valid velocity")
+        picture = draw(ax, speed, box, cmap=cmap, norm=norm)
+        ax.set_title(title_text(maps[name], None, name), fontsize=10)
         if velocity is not first:
             text = f"RMSE to {next(iter(maps))}: {score['rmse'] * unit.factor:.{unit.digits}f} {unit.name}"
             ax.text(0.97, 0.97, text, transform=ax.transAxes, ha="right", va="top", fontsize=8, bbox=_BOX, zorder=8)
-    ground.set_label("no ice, or no valid velocity")
-    single.colour_bar(panels.figure, axes[-1], picture, label, np.stack(speeds))
+    colour_bar(panels.figure, axes[-1], picture, label, np.stack(speeds))
     entries.append(ground)
     if outlines is not None:
-        entries += [single.draw_outlines(ax, box, outlines) for ax in axes][:1]
+        entries += [draw_outlines(ax, box, outlines) for ax in axes][:1]
     for k, ax in enumerate(axes):
         style.decorate(ax, box, None if k else where)
         if k:
@@ -135,9 +132,9 @@ def comparison_map(
             ax.set_xlabel(ax.get_xlabel().partition(",")[0], fontsize=9)
             ax.tick_params(labelleft=False)
     panels.add_legend(entries=entries)
-    if periods := _describe_periods(maps):
-        panels.set_title(periods, 9)
-    return style.save(panels.figure, path, width_mm)
+    if title := panels.choose_title(_describe_periods(maps)):
+        panels.set_title(title, 9)
+    return panels.save()
 
 
 def _describe_periods(maps: Mapping[str, xr.Dataset]) -> str:

@@ -1,8 +1,7 @@
 """Calving fronts and rifts: their lines on a map, and their positions, lengths and openings through time."""
 
 from collections.abc import Sequence
-from pathlib import Path
-from typing import Any
+from typing import Any, Unpack
 
 import geopandas as gpd
 import matplotlib as mpl
@@ -29,6 +28,7 @@ from ._background import read_background
 from ._colours import Colours, choose_colours
 from ._draw import draw_grey, draw_outlines, finish_map
 from ._mosaic import GROUND
+from ._options import PageStyle, spell_out_options
 from ._panels import Panels
 from ._setting import Setting
 from ._tables import choose_names, escape, mark_partial, read_table, to_days
@@ -44,18 +44,16 @@ _DATED_TICKS = 8
 
 
 @standard_input(directions="unused")
+@spell_out_options
 def front_map(
     fronts: Any,
     *,
     centreline: Any = None,
     outlines: Any = None,
     background: Any = None,
-    title: str | None = None,
-    width_mm: float | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
     cmap: Any = None,
     colorbar: Any = True,
+    **options: Unpack[PageStyle],
 ) -> Figure:
     """Map calving fronts, or a rift, coloured by date.
 
@@ -88,9 +86,9 @@ def front_map(
     image = None if background is None or background is False else read_background(background, frame)
     first, last = found["day"].iloc[[0, -1]]
     norm = Normalize(first, last) if last > first else Normalize(first - 1, last + 1)
-    colours = choose_colours(DATE_COLOURS, norm, "", cmap, colorbar)
-    setting = Setting(frame, outlines=outlines, ax=ax)
-    panels = Panels(ax, width_mm, style.measure_page(frame))
+    colours = choose_colours(DATE_COLOURS, norm, "", {"cmap": cmap, "colorbar": colorbar})
+    setting = Setting(frame, outlines=outlines, options=options)
+    panels = Panels.for_map(options, frame)
     (ax,) = panels.axes
     ax.set_facecolor(GROUND)
     if image is not None:
@@ -100,27 +98,19 @@ def front_map(
     if centreline is not None:
         entries.append(draw_outlines(ax, frame, centreline, "white"))
         entries[-1].set(label="centreline", path_effects=[withStroke(linewidth=2.4, foreground=GROUND)])
-    if title is None:
-        count = f"{len(found)} of {len(table)} scenes" if len(found) < len(table) else ""
-        period = " to ".join(dict.fromkeys(format_day(day) for day in found["day"].iloc[[0, -1]]))
-        title = ", ".join(filter(None, ("Rift" if is_rift else "Calving front", period, count)))
+    count = f"{len(found)} of {len(table)} scenes" if len(found) < len(table) else ""
+    period = " to ".join(dict.fromkeys(format_day(day) for day in (first, last)))
+    title = panels.choose_title(", ".join(filter(None, ("Rift" if is_rift else "Calving front", period, count))))
     is_used = np.zeros(frame.shape.yx, bool)
     columns, rows = apply_affine(~frame.affine, *shapely.get_coordinates(found.segmentize(frame.resolution.x)).T)
     is_used[rows.astype(int), columns.astype(int)] = True
-    finish_map(panels, frame, title, entries, is_used, setting)
-    return style.save(panels.figure, path, width_mm)
+    finish_map(panels, title, entries, is_used, setting)
+    return panels.save()
 
 
 @accepts_text
-def plot_fronts(
-    positions: Any,
-    *,
-    names: Sequence[str] | str | None = None,
-    title: str | None = None,
-    width_mm: float | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
-) -> Figure:
+@spell_out_options
+def plot_fronts(positions: Any, *, names: Sequence[str] | str | None = None, **options: Unpack[PageStyle]) -> Figure:
     """Plot the position of a calving front through time with its 1-sigma error, one panel for each glacier.
 
     Scenes without a front are crosses at the foot, and break the line. A point is hollow if the front spans less than
@@ -137,7 +127,7 @@ def plot_fronts(
     """
     table = _read_dated(positions, "positions", ["position"], "structure.front_positions")
     chosen, note = choose_names(list(table["name"].unique()), names, MOST_PLACES, "first")
-    panels = Panels(ax, width_mm, (7.5, 1.2 + 2.1 * len(chosen)), len(chosen), sharex=True)
+    panels = Panels(options, (7.5, 1.2 + 2.1 * len(chosen)), len(chosen), sharex=True)
     for ax, name in zip(panels.axes, chosen, strict=True):
         rows = table[table["name"] == name]
         _draw_series(ax, rows, "position", style.LINES[0], "position")
@@ -146,21 +136,14 @@ def plot_fronts(
         ax.set_title(name, fontsize=9, loc="left", parse_math=False)
         _finish_panel(ax, rows[["day", "position"]], "")
     panels.label_series("Position along the centreline (m)")
-    panels.set_title(f"Calving front{note}" if title is None else title)
+    panels.set_title(panels.choose_title(f"Calving front{note}"))
     panels.add_legend(3)
-    return style.save(panels.figure, path, width_mm)
+    return panels.save()
 
 
 @accepts_text
-def plot_rift(
-    table: Any,
-    *,
-    names: Sequence[str] | str | None = None,
-    title: str | None = None,
-    width_mm: float | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
-) -> Figure:
+@spell_out_options
+def plot_rift(table: Any, *, names: Sequence[str] | str | None = None, **options: Unpack[PageStyle]) -> Figure:
     """Plot the length and the opening of a rift through time, with their 1-sigma errors; gaps as in `plot_fronts`.
 
     Parameters
@@ -174,15 +157,15 @@ def plot_rift(
     """
     rifts = _read_dated(table, "table", ["length", "opening"], "structure.track_rift")
     chosen, note = choose_names(list(rifts["name"].unique()), names, len(style.LINES), "first")
-    panels = Panels(ax, width_mm, (7.5, 5.0), 2, sharex=True)
+    panels = Panels(options, (7.5, 5.0), 2, sharex=True)
     for ax, column in zip(panels.axes, ("length", "opening"), strict=True):
         for name, colour in zip(chosen, style.LINES, strict=False):
             _draw_series(ax, rifts[rifts["name"] == name], column, colour, escape(name) or "rift")
         _finish_panel(ax, rifts.loc[rifts["name"].isin(chosen), ["day", column]], f"{column.capitalize()} (m)")
     style.date_axis(panels.axes[-1])
-    panels.set_title(f"Rift{note}" if title is None else title)
+    panels.set_title(panels.choose_title(f"Rift{note}"))
     panels.add_legend(4)
-    return style.save(panels.figure, path, width_mm)
+    return panels.save()
 
 
 def _read_dated(source: Any, name: str, numbers: list[str], made_by: str) -> Any:

@@ -1,8 +1,7 @@
 """Graphs of the tables of `ogive.elevation`: shifts of DEMs, means by elevation band, discharge."""
 
 from collections.abc import Sequence
-from pathlib import Path
-from typing import Any
+from typing import Any, Unpack
 
 import numpy as np
 import pandas as pd
@@ -16,6 +15,7 @@ from ..core._runtime.words import format_count
 from ..errors import ParameterError
 from . import style
 from ._areas import MOST_PLACES
+from ._options import PageStyle, spell_out_options
 from ._panels import Panels
 from ._quantities import QUANTITIES
 from ._tables import choose_names, escape, mark_partial, read_table, to_days
@@ -28,14 +28,8 @@ _MOST_DATES = 25
 
 
 @accepts_text
-def plot_shifts(
-    aligned: Any,
-    *,
-    title: str | None = None,
-    width_mm: float | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
-) -> Figure:
+@spell_out_options
+def plot_shifts(aligned: Any, **options: Unpack[PageStyle]) -> Figure:
     """Plot the shift of each DEM with its error, and the scatter on stable ground before and after it.
 
     DEMs that could not be aligned are shaded; the column `note` of the table says why.
@@ -49,7 +43,7 @@ def plot_shifts(
     """
     columns = ["time", *_DIRECTIONS, "nmad_before", "nmad_after", "is_aligned"]
     table = read_table(aligned, "aligned", columns, "elevation.coregister", elevation.shift_table)
-    panels = Panels(ax, width_mm, (7.5, 5.0), 2, sharex=True)
+    panels = Panels(options, (7.5, 5.0), 2, sharex=True)
     above, below = panels.axes
     position = np.arange(len(table))
     is_aligned = table["is_aligned"].to_numpy(bool)
@@ -73,23 +67,15 @@ def plot_shifts(
     slant: dict[str, Any] = {"rotation": 45, "ha": "right", "rotation_mode": "anchor"} if len(table) > 7 else {}
     below.set_xticks(position[::step], [str(date)[:10] for date in table["time"][::step]], **slant)
     below.set_xlim(-0.5, len(table) - 0.5)
-    above.set_title(
-        f"{is_aligned.sum()} of {format_count(len(table), 'DEM')} aligned" if title is None else title, fontsize=10
-    )
+    title = f"{is_aligned.sum()} of {format_count(len(table), 'DEM')} aligned"
+    above.set_title(panels.choose_title(title), fontsize=10)
     panels.add_legend(6)
-    return style.save(panels.figure, path, width_mm)
+    return panels.save()
 
 
 @accepts_text
-def plot_bands(
-    table: Any,
-    *,
-    names: Sequence[str] | str | None = None,
-    title: str | None = None,
-    width_mm: float | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
-) -> Figure:
+@spell_out_options
+def plot_bands(table: Any, *, names: Sequence[str] | str | None = None, **options: Unpack[PageStyle]) -> Figure:
     """Plot elevation change or mass balance by elevation band, with its 1-sigma error, beside the area of each band.
 
     Parameters
@@ -113,7 +99,7 @@ def plot_bands(
         raise ParameterError("table", rule="must have means by band", fix=f"pass what {made_by} gives")
     by_size = rows.groupby("name")["area"].sum().sort_values(ascending=False, kind="stable").index
     chosen, note = choose_names(list(by_size), names, len(style.LINES), "largest")
-    panels = Panels(ax, width_mm, (6.5, 4.4), 1, 2, sharey=True, width_ratios=(3, 1))
+    panels = Panels(options, (6.5, 4.4), 1, 2, sharey=True, width_ratios=(3, 1))
     left, right = panels.axes
     for name, colour in zip(chosen, style.LINES, strict=False):
         bands = rows[rows["name"] == name].sort_values("band_low")
@@ -131,21 +117,14 @@ def plot_bands(
     style.graph_axes(left, f"{quantity.name} ({quantity.unit}) ± 1σ", "Elevation (m)")
     style.graph_axes(right, "Area (km²);\nfilled: measured")
     right.xaxis.set_major_locator(MaxNLocator(3))
-    left.set_title(f"{quantity.name} by elevation band{note}" if title is None else title, fontsize=10)
+    left.set_title(panels.choose_title(f"{quantity.name} by elevation band{note}"), fontsize=10)
     panels.add_legend(3)
-    return style.save(panels.figure, path, width_mm)
+    return panels.save()
 
 
 @accepts_text
-def plot_discharge(
-    result: Any,
-    *,
-    names: Sequence[str] | str | None = None,
-    title: str | None = None,
-    width_mm: float | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
-) -> Figure:
+@spell_out_options
+def plot_discharge(result: Any, *, names: Sequence[str] | str | None = None, **options: Unpack[PageStyle]) -> Figure:
     """Plot discharge through time, one panel for each gate; of a single period, one bar for each gate.
 
     The band is the error that all dates share: it moves the whole curve. The bars are the errors of each date, against
@@ -169,7 +148,7 @@ def plot_discharge(
     table = read_table(result, "result", columns, "elevation.discharge", elevation.discharge_table)
     chosen, note = choose_names(list(table["name"].unique()), names, MOST_PLACES, "first")
     if "start" in table and table["start"].nunique() + table["end"].nunique() > 2:
-        panels = Panels(ax, width_mm, (7.5, 1.2 + 2.1 * len(chosen)), len(chosen), sharex=True)
+        panels = Panels(options, (7.5, 1.2 + 2.1 * len(chosen)), len(chosen), sharex=True)
         for ax, name in zip(panels.axes, chosen, strict=True):
             rows = table[table["name"] == name]
             _draw_series(ax, rows)
@@ -178,14 +157,14 @@ def plot_discharge(
             )
         panels.label_series(_DISCHARGE_LABEL)
     else:
-        panels = Panels(ax, width_mm, (6.5, 1.4 + 0.7 * len(chosen)))
+        panels = Panels(options, (6.5, 1.4 + 0.7 * len(chosen)))
         _draw_gates(panels.axes[0], table.drop_duplicates("name").set_index("name").loc[chosen])
         if "start" in table:
             note = f", {str(table['start'].iloc[0])[:10]} to {str(table['end'].iloc[0])[:10]}{note}"
-    if text := (note and f"Discharge{note}") if title is None else title:
+    if text := panels.choose_title(note and f"Discharge{note}"):
         panels.set_title(text)
     panels.add_legend(2)
-    return style.save(panels.figure, path, width_mm)
+    return panels.save()
 
 
 def _draw_series(ax: Axes, rows: pd.DataFrame) -> None:

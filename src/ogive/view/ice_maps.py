@@ -1,33 +1,19 @@
 """Maps of elevation change, ice thickness and mass balance."""
 
-from pathlib import Path
-from typing import Any
+from typing import Unpack
 
 import xarray as xr
 from matplotlib.figure import Figure
 
 from ..core._datasets import standard_input
+from ._options import MapStyle, spell_out_options
 from ._quantities import QUANTITIES
 from ._quantity_map import Show, draw_quantity
 
 
 @standard_input(directions="unused")
-def dhdt_map(
-    rates: xr.Dataset,
-    *,
-    show: Show = "value",
-    limits: tuple[float, float] | None = None,
-    outlines: Any = None,
-    clip: Any = None,
-    background: Any = None,
-    opacity: float | None = None,
-    title: str | None = None,
-    width_mm: float | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
-    cmap: Any = None,
-    colorbar: Any = True,
-) -> Figure:
+@spell_out_options
+def dhdt_map(rates: xr.Dataset, *, show: Show = "value", **options: Unpack[MapStyle]) -> Figure:
     """Map elevation change: red for thinning, blue for thickening, and each gap in the colour of its reason.
 
     The ground around the ice is shown, too: a pattern on it tells of DEMs that are not aligned. Of a map of more than
@@ -50,28 +36,12 @@ def dhdt_map(
     ParameterError
         The dataset has no map `dhdt`, or `show` is unknown.
     """
-    around = {"outlines": outlines, "clip": clip, "background": background, "opacity": opacity}
-    around |= {"ax": ax, "cmap": cmap, "colorbar": colorbar}
-    return draw_quantity(rates, QUANTITIES["dhdt"], show, limits, title, width_mm, path, around, "rates")
+    return draw_quantity(rates, QUANTITIES["dhdt"], show, options, "rates")
 
 
 @standard_input(directions="unused")
-def thickness_map(
-    thickness: xr.Dataset,
-    *,
-    show: Show = "value",
-    limits: tuple[float, float] | None = None,
-    outlines: Any = None,
-    clip: Any = None,
-    background: Any = None,
-    opacity: float | None = None,
-    title: str | None = None,
-    width_mm: float | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
-    cmap: Any = None,
-    colorbar: Any = True,
-) -> Figure:
+@spell_out_options
+def thickness_map(thickness: xr.Dataset, *, show: Show = "value", **options: Unpack[MapStyle]) -> Figure:
     """Map ice thickness.
 
     Parameters
@@ -81,28 +51,12 @@ def thickness_map(
     show, limits, outlines, clip, background, opacity, title, width_mm, path, ax, cmap, colorbar
         As in `dhdt_map`; the colours start at 0 m.
     """
-    around = {"outlines": outlines, "clip": clip, "background": background, "opacity": opacity}
-    around |= {"ax": ax, "cmap": cmap, "colorbar": colorbar}
-    return draw_quantity(thickness, QUANTITIES["thickness"], show, limits, title, width_mm, path, around, "thickness")
+    return draw_quantity(thickness, QUANTITIES["thickness"], show, options, "thickness")
 
 
 @standard_input(directions="unused")
-def balance_map(
-    balance: xr.Dataset,
-    *,
-    show: Show = "value",
-    limits: tuple[float, float] | None = None,
-    outlines: Any = None,
-    clip: Any = None,
-    background: Any = None,
-    opacity: float | None = None,
-    title: str | None = None,
-    width_mm: float | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
-    cmap: Any = None,
-    colorbar: Any = True,
-) -> Figure:
+@spell_out_options
+def balance_map(balance: xr.Dataset, *, show: Show = "value", **options: Unpack[MapStyle]) -> Figure:
     """Map surface mass balance: red for ablation, blue for accumulation, dotted where it is not significant.
 
     Parameters
@@ -112,6 +66,4 @@ def balance_map(
     show, limits, outlines, clip, background, opacity, title, width_mm, path, ax, cmap, colorbar
         As in `dhdt_map`.
     """
-    around = {"outlines": outlines, "clip": clip, "background": background, "opacity": opacity}
-    around |= {"ax": ax, "cmap": cmap, "colorbar": colorbar}
-    return draw_quantity(balance, QUANTITIES["balance"], show, limits, title, width_mm, path, around, "balance")
+    return draw_quantity(balance, QUANTITIES["balance"], show, options, "balance")

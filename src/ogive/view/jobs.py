@@ -2,8 +2,7 @@
 
 import textwrap
 from collections import Counter
-from pathlib import Path
-from typing import Any
+from typing import Any, Unpack
 
 import numpy as np
 import xarray as xr
@@ -17,6 +16,7 @@ from matplotlib.patches import Patch, Rectangle
 from .._advice import advise
 from ..core import grid
 from ..core._datasets import standard_input
+from ..core._inputs.arguments import accepts_text
 from ..core._runtime.words import format_count
 from ..core._storage import open_ledger
 from ..core._storage._ledger import is_done
@@ -25,6 +25,7 @@ from ..core._storage.location import find_latest
 from ..errors import ParameterError
 from ..store import open_velocity
 from . import style
+from ._options import PageStyle, spell_out_options
 from ._panels import Panels
 from .maps import draw, draw_reasons, reason_patches, reasons, time_text
 
@@ -34,13 +35,9 @@ _REASONS = 2
 """Reasons of failed blocks that are printed; the rest is counted."""
 
 
-def block_map(
-    store: Any,
-    *,
-    title: str | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
-) -> Figure:
+@accepts_text
+@spell_out_options
+def block_map(store: Any, **options: Unpack[PageStyle]) -> Figure:
     """Map the progress of a store: the share of done blocks of every tile, and failed ones in orange with the reason.
 
     A tile is done when all its batches of pairs are.
@@ -53,7 +50,7 @@ def block_map(
         Default: how many blocks are done.
     path : path, optional
         Save the figure there.
-    ax
+    width_mm, ax
         As in `speed_map`.
 
     Raises
@@ -74,7 +71,7 @@ def block_map(
     geobox = grid.geobox_of(open_velocity(shown, partial=True))
     left, _, _, top = style.extent(geobox)
     size = abs(geobox.resolution.x)
-    panels = Panels.for_map(ax, geobox)
+    panels = Panels.for_map(options, geobox)
     (ax,) = panels.axes
     patches = []
     shares = []
@@ -91,14 +88,14 @@ def block_map(
     for patch, share, bad in zip(patches, shares, broken, strict=True):
         _share_in(ax, patch, share, bad, len(patches))
     default = f"{len(done)} of {format_count(plan.count, 'block')} done" + (f", {len(failed)} failed" if failed else "")
-    ax.set_title(title or default, fontsize=11)
+    ax.set_title(options.get("title") or default, fontsize=11)
     style.decorate(ax, geobox, np.ones((4, 3), np.bool_))
     kinds: dict[str, Any] = {"done": colormaps[_DONE](0.75), "to do": colormaps[_DONE](0.1)}
     kinds |= {"with failed blocks": FAILED} if failed else {}
     panels.add_legend(entries=[Patch(fc=colour, label=kind) for kind, colour in kinds.items()])
     for k, line in enumerate(reversed(failures(list(failed.values())))):
         ax.annotate(line, (0, 1), (0, 22 + 11 * k), "axes fraction", "offset points", fontsize=7, color=FAILED)
-    return style.save(panels.figure, path)
+    return panels.save()
 
 
 def failures(rows: list[dict[str, Any]]) -> list[str]:
@@ -134,13 +131,8 @@ def _share_in(ax: Axes, patch: Rectangle, share: float, bad: bool, count: int) -
 
 
 @standard_input()
-def tile_map(
-    tile: xr.Dataset,
-    *,
-    title: str | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
-) -> Figure:
+@spell_out_options
+def tile_map(tile: xr.Dataset, **options: Unpack[PageStyle]) -> Figure:
     """Draw a trial of one tile: vectors on image 1, correlation, and why vectors are missing.
 
     Parameters
@@ -151,7 +143,7 @@ def tile_map(
         Default: the dates, the share of valid vectors and their median speed.
     path : path, optional
         Save the figure there.
-    ax
+    width_mm, ax
         As in `speed_map`.
 
     Raises
@@ -167,8 +159,8 @@ def tile_map(
     frame = style.extent(grid.geobox_of(pair))
     speed = pair["v"].values
     valid = np.isfinite(speed)
-    title_height = 1.09 if ax is None else None
-    panels = Panels(ax, None, (7.8, 3.5), 1, 3)
+    title_height = 1.09 if options.get("ax") is None else None
+    panels = Panels(options, (7.8, 3.5), 1, 3)
     figure, axes = panels.figure, panels.axes
     shown, geobox = reasons(tile)
     image = pair["image"].values  # in its own pixels, over the same ground
@@ -189,8 +181,8 @@ def tile_map(
         ax.set_yticks([])
     median = f", median speed {np.median(speed[valid]):.0f} {style.SPEED_UNIT}" if valid.any() else ""
     default = f"{time_text(tile, 0)}: {100 * valid.mean():.0f} % of {valid.size} vectors valid{median}"
-    panels.set_title(default if title is None else title, y=title_height)
-    return style.save(panels.figure, path)
+    panels.set_title(panels.choose_title(default), y=title_height)
+    return panels.save()
 
 
 def _draw_vectors(figure: Figure, ax: Axes, pair: xr.Dataset) -> None:

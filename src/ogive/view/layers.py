@@ -7,8 +7,7 @@ A `Layer` is one map with its colours; the explorer shows the picture of it, `la
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from pathlib import Path
-from typing import Any
+from typing import Any, Unpack
 
 import matplotlib as mpl
 import numpy as np
@@ -28,15 +27,17 @@ from ..errors import ParameterError
 from . import maps, style
 from ._areas import change_limit, change_maps, change_title
 from ._climatology import CLIMATOLOGY, select_climatology
-from ._doubt import DOT, encode_picture
+from ._doubt import DOT, NOT_SIGNIFICANT, encode_picture
+from ._draw import value_figure, visible
 from ._mosaic import SEASONAL_MEAN, find_remarks, find_seasonal, fit_to_page
+from ._options import ClassMapStyle, MapStyle, spell_out_options
 from ._quantities import QUANTITIES, SHOWN, find_quantity
 from ._quantity_map import draw_quantity
 from ._setting import read_setting
 from ._significance import UNCERTAIN, find_uncertain, read_errors
-from ._titles import name_place
+from ._titles import title_text
 from ._units import PER_YEAR, read_unit
-from .maps import reason_entries, visible
+from .maps import reason_entries
 
 LAYERS = {
     "speed": ("v", style.SPEED_COLOURS, style.SPEED_LABEL),
@@ -234,25 +235,16 @@ def difference(first: xr.Dataset, second: xr.Dataset, *, limit: float | None = N
 
 
 @standard_input(directions="unused", of_run="map", all_pairs=True)
+@spell_out_options
 def layer_map(
     dataset: xr.Dataset,
     name: str = "error",
     *,
     when: When = None,
     scale: str = "auto",
-    limits: tuple[float, float] | None = None,
-    outlines: Any = None,
-    clip: Any = None,
-    background: Any = None,
-    opacity: float | None = None,
-    title: str | None = None,
-    width_mm: float | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
-    cmap: Any = None,
-    colorbar: Any = True,
     units: str = "m/yr",
-    **options: Any,
+    arrows: bool = True,
+    **options: Unpack[MapStyle],
 ) -> Figure:
     """Map any layer: what the explorer shows, as a figure.
 
@@ -263,20 +255,14 @@ def layer_map(
         or `ogive.structure`, `name` is "value", "error", "flag" or that of a map, such as "flux_divergence" or "e2".
         A series also has the trend "dv_dt" and the seasonal amplitude "v_amp", which are dotted where they are not
         significant, and the day of the peak "v_phase", which is grey there.
-    outlines, clip, background, opacity, title, width_mm, path, ax, cmap, colorbar, units
+    outlines, clip, background, opacity, title, width_mm, path, ax, cmap, colorbar, units, arrows
         As in `speed_map`.
-    **options
-        `arrows` of `speed_map`.
 
     Raises
     ------
     ParameterError
         As in `layer`.
     """
-    if unknown := sorted(options.keys() - {"arrows"}):
-        raise ParameterError(unknown[0], rule="is no argument of layer_map", fix="see help(ogive.view.layer_map)")
-    around = {"outlines": outlines, "clip": clip, "background": background, "opacity": opacity, "ax": ax}
-    colours = {"cmap": cmap, "colorbar": colorbar}
     if name in CLIMATOLOGY:
         dataset = select_climatology(dataset, name)
     quantity = find_quantity(dataset)
@@ -288,33 +274,31 @@ def layer_map(
         if name not in names:
             raise ParameterError("name", rule=f"must be one of {', '.join(names)}", value=repr(name))
         quantity, show = (quantity, name) if name in SHOWN else (QUANTITIES[name], "value")
-        return draw_quantity(dataset, quantity, show, limits, title, width_mm, path, around | colours, when=when)
-    page: dict[str, Any] = {"when": when, "title": title, "width_mm": width_mm, "path": path, **around}
+        return draw_quantity(dataset, quantity, show, options, when=when)
     if name == "speed":
-        return maps.speed_map(dataset, scale=scale, limits=limits, units=units, **page, **colours, **options)
+        return maps.speed_map(dataset, when=when, scale=scale, arrows=arrows, units=units, **options)
     if name == "flag":
-        return maps.flag_map(dataset, **page)
+        without_bar: Any = {key: value for key, value in options.items() if key in ClassMapStyle.__annotations__}
+        return maps.flag_map(dataset, when=when, **without_bar)
+
     opened = dataset
     dataset = fit_to_page(dataset)
+    limits, title = options.get("limits"), options.get("title")
     shown = layer(dataset, name, when=when, scale=scale, limits=limits)
-    text = maps.title_text(dataset, when, change_title(dataset) if name == "change" and title is None else title)
-    remarks = find_remarks(dataset, when)
-    setting = read_setting(dataset, path=path, width_mm=width_mm, opened=opened, **around, **colours)
+    setting = read_setting(dataset, options, opened=opened)
     norm = (
         style.plain_norm(setting.clip_values(shown.values), limits, high=_HIGH[name]) if name in _HIGH else shown.norm
     )
-    figure = maps.value_figure(
+    return value_figure(
         shown.values * unit.factor,
-        shown.geobox,
         shown.colours,
         unit.convert_norm(norm, limits),
         unit.relabel(shown.label),
-        name_place(text, opened) if title is None and ax is None else text,
-        veiled=shown.veiled,
-        remarks=remarks,
-        setting=setting,
+        title_text(dataset, when, change_title(dataset) if name == "change" and title is None else title),
+        setting,
+        remarks=find_remarks(dataset, when),
+        doubts={NOT_SIGNIFICANT: shown.veiled},
     )
-    return style.save(figure, path, width_mm)
 
 
 def ticks(norm: Normalize) -> Sequence[float]:

@@ -3,8 +3,7 @@
 Speed is always the norm of the components (of their medians over time), never a mean of magnitudes.
 """
 
-from pathlib import Path
-from typing import Any, cast
+from typing import Any, Unpack, cast
 
 import numpy as np
 import xarray as xr
@@ -21,6 +20,7 @@ from ..core import grid, provenance
 from ..core._chunks import slice_along_time
 from ..core._datasets import When, check_directions, standard_input
 from ..core._datasets.lengths import match_lengths
+from ..core._datasets.when import check_position
 from ..core._statistics import nmad, quick_median
 from ..core._velocity.median_map import map_at, time_dimension
 from ..errors import GridError, ParameterError
@@ -28,23 +28,21 @@ from ..invert._apply_map import average_pairs
 from . import style
 from ._areas import change_limit, change_maps, change_title
 from ._arrows import arrows_on as arrows_on
+from ._doubt import NOT_SIGNIFICANT
 from ._draw import colour_bar as colour_bar
 from ._draw import draw as draw
-from ._draw import draw_grey as draw_grey
+from ._draw import draw_grey, finish_map, percent, value_figure
 from ._draw import draw_outlines as draw_outlines
 from ._draw import draw_places as draw_places
-from ._draw import finish_map, percent
-from ._draw import value_figure as value_figure
-from ._draw import visible as visible
 from ._mosaic import describe_cells, find_remarks, find_seasonal, fit_to_page, label_seasonal
+from ._options import ClassMapStyle, MapStyle, spell_out_options
 from ._panels import Panels
-from ._quantities import find_quantity
+from ._quantities import count_states, find_quantity
 from ._quantity_map import draw_quantity
 from ._setting import read_setting
 from ._significance import read_errors
-from ._titles import name_place, period_text
+from ._titles import period_text, title_text
 from ._titles import time_text as time_text
-from ._titles import title_text as title_text
 from ._units import SpeedUnit, read_unit
 
 _REASON_COLOURS = {
@@ -78,24 +76,15 @@ REASON_RGB = np.round(255 * np.array([to_rgba(colour)[:3] for _, colour in REASO
 
 
 @standard_input(directions="unused", of_run="map", all_pairs=True)
+@spell_out_options
 def speed_map(
     velocity: xr.Dataset,
     *,
     when: When = None,
     scale: str = "auto",
-    limits: tuple[float, float] | None = None,
     arrows: bool = True,
-    outlines: Any = None,
-    clip: Any = None,
-    background: Any = None,
-    opacity: float | None = None,
-    title: str | None = None,
-    width_mm: float | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
-    cmap: Any = None,
-    colorbar: Any = True,
     units: str = "m/yr",
+    **options: Unpack[MapStyle],
 ) -> Figure:
     """Map surface speed with flow directions.
 
@@ -175,7 +164,7 @@ def speed_map(
     >>> from ogive import grid
     >>> box = GeoBox((20, 30), Affine(100, 0, 5e5, 0, -100, 5e6), "EPSG:32632")
     >>> field = xr.DataArray(np.full((20, 30), 40.0), dims=("y", "x"))
-    >>> one = xr.Dataset({"vx": field, "vy": field}, {**grid.coordinates(box), "mapping": grid.mapping(box)})
+    >>> one = xr.Dataset({"vx": field, "vy": field}, grid.georeference(box))
     >>> speed_map(one, title="Test").axes[0].get_title()
     'Test'
     """
@@ -185,53 +174,27 @@ def speed_map(
     opened = velocity
     velocity = fit_to_page(average_pairs(velocity, when))
     maps = map_at(velocity, ["vx", "vy", "v"], when=when, adjust_pairs=True)
-    setting = read_setting(
-        velocity,
-        clip=clip,
-        outlines=outlines,
-        background=background,
-        opacity=opacity,
-        path=path,
-        width_mm=width_mm,
-        ax=ax,
-        cmap=cmap,
-        colorbar=colorbar,
-        opened=opened,
-    )
+    setting = read_setting(velocity, options, opened=opened)
     speed = setting.clip_values(maps["v"].values)
     errors = read_errors(velocity, when)
-    text = title_text(velocity, when, title)
-    seasonal = find_seasonal(velocity)
-    figure = value_figure(
+    limits = options.get("limits")
+    return value_figure(
         speed * unit.factor,
-        grid.geobox_of(maps),
         style.SPEED_COLOURS,
         unit.convert_norm(style.speed_norm(speed, scale, limits, errors), limits),
         unit.relabel(style.SPEED_LABEL),
-        name_place(text, opened) if title is None and ax is None else text,
+        title_text(velocity, when, options.get("title")),
+        setting,
         vectors=(maps["vx"].values * unit.factor, maps["vy"].values * unit.factor) if arrows else None,
         errors=None if errors is None else errors * unit.factor,
         remarks=find_remarks(velocity, when),
-        setting=setting,
-        doubts={} if seasonal is None else {label_seasonal(velocity): seasonal},
+        doubts={label_seasonal(velocity): find_seasonal(velocity)},
     )
-    return style.save(figure, path, width_mm)
 
 
 @standard_input(directions="unused", averages=False, of_run="map")
-def flag_map(
-    dataset: xr.Dataset,
-    *,
-    when: When = None,
-    outlines: Any = None,
-    clip: Any = None,
-    background: Any = None,
-    opacity: float | None = None,
-    title: str | None = None,
-    width_mm: float | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
-) -> Figure:
+@spell_out_options
+def flag_map(dataset: xr.Dataset, *, when: When = None, **options: Unpack[ClassMapStyle]) -> Figure:
     """Map why pixels are missing: one colour for each reason, its share of the map in the legend.
 
     A pixel that failed several tests shows the first one. Colours belong to reasons, not to ranks, so that two maps
@@ -252,37 +215,27 @@ def flag_map(
         The dataset has no flags, or `when` is out of range.
     """
     if (quantity := find_quantity(dataset)) is not None:
-        around = {"outlines": outlines, "clip": clip, "background": background, "opacity": opacity, "ax": ax}
-        return draw_quantity(dataset, quantity, "flag", None, title, width_mm, path, around, when=when)
+        return draw_quantity(dataset, quantity, "flag", options, when=when)
     dataset = fit_to_page(dataset)
     shown, geobox = reasons(dataset, when)
-    setting = read_setting(
-        dataset,
-        clip=clip,
-        outlines=outlines,
-        background=background,
-        opacity=opacity,
-        path=path,
-        width_mm=width_mm,
-        ax=ax,
-        of_flags=True,
-    )
-    panel = Panels.for_map(ax, setting.frame)
+    setting = read_setting(dataset, options, of_flags=True)
+    panel = Panels.for_map(options, setting.frame)
     (ax,) = panel.axes
     draw_reasons(ax, setting.clip_values(shown), geobox)
-    ax.images[-1].set_alpha(opacity)
+    ax.images[-1].set_alpha(setting.opacity)
     if setting.background is not None:
         draw_grey(ax, setting.background, zorder=1)
     entries = reason_patches(shown if setting.inside is None else shown[setting.inside], shares=not setting.for_print)
     default = time_text(dataset, when)
     if when is None and time_dimension(dataset) is not None:
         default = default.replace("median", "most frequent state")
-    text = title_text(dataset, when, default if title is None else title)
-    finish_map(panel, geobox, text, entries, np.zeros(shown.shape, bool), setting)
-    return style.save(panel.figure, path, width_mm)
+    text = title_text(dataset, when, panel.choose_title(default))
+    finish_map(panel, text, entries, np.zeros(shown.shape, bool), setting)
+    return panel.save()
 
 
 @standard_input(directions="unused", all_pairs=True)
+@spell_out_options
 def difference_map(
     first: xr.Dataset,
     second: xr.Dataset | None = None,
@@ -291,18 +244,8 @@ def difference_map(
     when: When = None,
     before: Any = None,
     after: Any = None,
-    outlines: Any = None,
-    clip: Any = None,
-    background: Any = None,
-    opacity: float | None = None,
-    title: str | None = None,
-    width_mm: float | None = None,
-    path: str | Path | None = None,
-    limits: tuple[float, float] | None = None,
-    ax: Any = None,
-    cmap: Any = None,
-    colorbar: Any = True,
     units: str = "m/yr",
+    **options: Unpack[MapStyle],
 ) -> Figure:
     """Map the change between two periods with its significance, or `first` minus `second`.
 
@@ -347,19 +290,8 @@ def difference_map(
         raise ParameterError("second", rule="must be an xarray.Dataset", value=second, fix=fix)
     # Means over the cells that each year happens to cover would differ without any change of the ice.
     first = fit_to_page(first, average=False)
-    setting = read_setting(
-        first,
-        clip=clip,
-        outlines=outlines,
-        background=background,
-        opacity=opacity,
-        path=path,
-        width_mm=width_mm,
-        ax=ax,
-        cmap=cmap,
-        colorbar=colorbar,
-        opened=opened,
-    )
+    setting = read_setting(first, options, opened=opened)
+    title = options.get("title")
     if second is None:
         change, veiled = change_maps(first, variable)
         values = setting.clip_values(change[f"d{variable}"].values) * unit.factor
@@ -376,13 +308,10 @@ def difference_map(
         what = "Difference"
         limit = difference_limit(values)
         text = _difference_title(first, second, when, title, None if setting.for_print else values, unit)
-    text = name_place(text, opened) if title is None and ax is None else text
     label = f"{what} of {name} ({unit.name})"
+    limits = options.get("limits")
     norm = style.plain_norm(values, (-limit, limit) if limits is None else limits)
-    figure = value_figure(
-        values, setting.geobox, style.DIFFERENCE_COLOURS, norm, label, text, veiled=veiled, setting=setting
-    )
-    return style.save(figure, path, width_mm)
+    return value_figure(values, style.DIFFERENCE_COLOURS, norm, label, text, setting, doubts={NOT_SIGNIFICANT: veiled})
 
 
 def _difference_title(
@@ -454,9 +383,7 @@ def reason_entries(shown: NDArray[Any]) -> list[tuple[str, str, float]]:
     >>> reason_entries(np.array([[0, 0], [0, 1]]))[1][1:]
     ('outside image', 0.25)
     """
-    share = np.bincount(shown.ravel(), minlength=len(REASONS)) / shown.size
-    order = [i for i in np.argsort(-share, kind="stable") if share[i] > 0]
-    return [(REASONS[i][1], REASONS[i][0], float(share[i])) for i in order]
+    return count_states(shown, REASONS)
 
 
 def reasons(dataset: xr.Dataset, when: int | None = None) -> tuple[NDArray[np.int64], GeoBox]:
@@ -471,9 +398,8 @@ def reasons(dataset: xr.Dataset, when: int | None = None) -> tuple[NDArray[np.in
         raise ParameterError("dataset", rule="needs a variable 'flag'", fix="use the result of track or open_velocity")
     geobox = grid.geobox_of(dataset)
     time = time_dimension(dataset)
-    size = dataset.sizes[time] if time else 1
-    if when is not None and not -size <= when < size:
-        raise ParameterError("when", rule=f"must be a position in -{size} ... {size - 1}", value=when)
+    if when is not None:
+        check_position(when, dataset)
     counts = np.zeros((len(REASONS), geobox.shape.y, geobox.shape.x), np.int32)
     layers = dataset["flag"]
     if time is not None and when is not None:

@@ -1,8 +1,7 @@
 """Graphs: speed through time, speed along a line, the network of pairs."""
 
 from collections.abc import Mapping
-from pathlib import Path
-from typing import Any
+from typing import Any, Unpack
 
 import numpy as np
 import pandas as pd
@@ -31,8 +30,10 @@ from ..errors import ParameterError
 from . import style
 from ._areas import MOST_PLACES, is_area_mean, places_of
 from ._band import draw_band
+from ._options import PageStyle, spell_out_options
 from ._panels import Panels
 from ._profile import speed_profile as speed_profile
+from ._tables import escape
 from ._units import read_unit
 
 _TRUTH, _STAKE = "#D55E00", "black"
@@ -43,6 +44,7 @@ _HEADROOM = 1.08
 
 
 @standard_input(directions="unused", series="times", pairs="dates", all_pairs=True)
+@spell_out_options
 def plot_series(
     series: xr.Dataset | Mapping[str, xr.Dataset],
     points: Any = None,
@@ -51,11 +53,8 @@ def plot_series(
     truth: xr.Dataset | Mapping[str, pd.Series] | None = None,
     stakes: pd.DataFrame | None = None,
     together: bool = False,
-    title: str | None = None,
-    width_mm: float | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
     units: str = "m/yr",
+    **options: Unpack[PageStyle],
 ) -> Figure:
     """Plot speed through time at points or of areas: the series with its 1- and 2-sigma bands, and what lies behind it.
 
@@ -101,8 +100,9 @@ def plot_series(
     _warn_of_areas(places)
     if places and isinstance(truth, xr.Dataset):
         raise ParameterError("truth", rule="of areas must be series by name", fix="pass {'name': pandas.Series}")
+    title = options.get("title")
     groups = {"": list(points)} if together else {name: [name] for name in points}
-    panels = Panels(ax, width_mm, (7.5, 3.4 if together else 0.9 + 2.1 * len(groups)), len(groups), sharex=True)
+    panels = Panels(options, (7.5, 3.4 if together else 0.9 + 2.1 * len(groups)), len(groups), sharex=True)
     for ax, (heading, names) in zip(panels.axes, groups.items()):
         # What the user has drawn before stays in view.
         tops = [ax.get_ylim()[1] / _HEADROOM] if ax.has_data() else []
@@ -133,7 +133,7 @@ def plot_series(
     panels.add_legend(6)
     if title:
         panels.set_title(title)
-    return style.save(panels.figure, path, width_mm)
+    return panels.save()
 
 
 def _warn_of_areas(places: Mapping[str, list[xr.Dataset | None]]) -> None:
@@ -203,15 +203,7 @@ def _draw_sources(
     spans = []
     for i, (source, dataset) in enumerate(sources.items()):
         for j, (name, point) in enumerate(points.items()):
-            words = []
-            if len(sources) > 1:
-                words.append(source)
-            if count > 1:
-                words.append(name)
-            kind = {
-                "colour": style.LINES[(i * count + j) % len(style.LINES)],
-                "label": ", ".join(words) or source,
-            }
+            kind = _style_line(list(sources), i, name, j, count, source)
             place = grid.points_on({name: point}, home, grid.geobox_of(dataset))
             try:
                 (row,), (column,) = locate(dataset, place)
@@ -247,16 +239,7 @@ def _draw_means(
         for i, mean in enumerate(means):
             if mean is None:
                 continue
-            kind: dict[str, Any] = {}
-            if i < len(sources):
-                words = []
-                if len(sources) > 1:
-                    words.append(sources[i])
-                if count > 1:
-                    words.append(name)
-                colour = style.LINES[(i * count + j) % len(style.LINES)]
-                # A dollar sign would start a formula.
-                kind = {"colour": colour, "label": (", ".join(words) or "mean speed").replace("$", r"\$")}
+            kind = _style_line(sources, i, name, j, count, "mean speed") if i < len(sources) else {}
             speed = mean.drop_vars(["vx", "vy"])  # the mean speed is not that of the mean vector
             if "mid_date" in mean.dims:
                 tops.append(_draw_bars(ax, speed, errors=bool(kind), factor=factor, **kind))
@@ -264,6 +247,13 @@ def _draw_means(
             else:
                 tops.append(_draw_series(ax, speed, alone=alone, factor=factor, **kind))
     return tops
+
+
+def _style_line(sources: list[str], i: int, place: str, j: int, count: int, default: str) -> dict[str, Any]:
+    """Return the colour and the label of source `i` at place `j` of `count`. The label names what differs."""
+    words = [word for word, number in ((sources[i], len(sources)), (place, count)) if number > 1]
+    label = ", ".join(words) or default
+    return {"colour": style.LINES[(i * count + j) % len(style.LINES)], "label": escape(label)}
 
 
 def _draw_series(
@@ -375,14 +365,8 @@ def _draw_stakes(ax: Axes, stakes: pd.DataFrame, factor: float) -> float:
 
 
 @standard_input(directions="unused", pairs="dates", all_pairs=True)
-def pair_network(
-    pairs: pd.DataFrame | xr.Dataset,
-    *,
-    title: str | None = None,
-    width_mm: float | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
-) -> Figure:
+@spell_out_options
+def pair_network(pairs: pd.DataFrame | xr.Dataset, **options: Unpack[PageStyle]) -> Figure:
     """Draw the pairs in time: one bar from date 1 to date 2 for each, a tick for each scene.
 
     The number of networks matters for inversion: velocities of two unconnected networks share no image, so only
@@ -417,7 +401,7 @@ def pair_network(
     days = (dates[1] - dates[0]) / np.timedelta64(1, "D")
     row = np.empty(count)
     row[np.lexsort((days, dates[0]))] = np.arange(1, count + 1)
-    panel = Panels(ax, width_mm, (7.5, float(np.clip(1.6 + 0.12 * count, 2.6, 4.0))))
+    panel = Panels(options, (7.5, float(np.clip(1.6 + 0.12 * count, 2.6, 4.0))))
     (ax,) = panel.axes
     x = style.day_number(dates)
     bars = LineCollection(
@@ -437,8 +421,6 @@ def pair_network(
     ax.set_yticks([t for t in MaxNLocator(5, integer=True).tick_values(1, count) if 1 <= t <= count])
     style.add_colour_bar(panel.figure, bars, "Separation (days)", cax=ax.inset_axes((1.02, 0.0, 0.025, 1.0)))
     plural = "network" if networks == 1 else "separate networks"
-    ax.set_title(
-        title if title is not None else f"{scenes.size} scenes, {format_count(count, 'pair')}, {networks} {plural}",
-        fontsize=10,
-    )
-    return style.save(panel.figure, path, width_mm)
+    title = f"{scenes.size} scenes, {format_count(count, 'pair')}, {networks} {plural}"
+    ax.set_title(panel.choose_title(title), fontsize=10)
+    return panel.save()

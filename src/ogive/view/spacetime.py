@@ -1,8 +1,7 @@
 """Speed along a line through time: waves, surges and seasons as slanted, broad or repeated bands."""
 
 from itertools import pairwise
-from pathlib import Path
-from typing import Any
+from typing import Any, Unpack
 
 import numpy as np
 import xarray as xr
@@ -19,15 +18,17 @@ from ..errors import ParameterError
 from ..products.flowline import along
 from . import maps, style
 from ._colours import choose_colours
+from ._options import PageStyle, spell_out_options
 from ._page import is_for_print
 from ._panels import Panels
 from ._profile import read_spacing
-from ._titles import period_text
+from ._titles import period_text, title_text
 from ._units import read_unit
 from .style import edges_of
 
 
 @standard_input(directions="unused", of_run="series")
+@spell_out_options
 def hovmoller(
     velocity: xr.Dataset,
     line: Any,
@@ -36,13 +37,10 @@ def hovmoller(
     scale: str = "auto",
     limits: tuple[float, float] | None = None,
     spacing: float | None = None,
-    title: str | None = None,
-    width_mm: float | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
     cmap: Any = None,
     colorbar: Any = True,
     units: str = "m/yr",
+    **options: Unpack[PageStyle],
 ) -> Figure:
     """Plot distance along a line across, time upwards, speed in colour; grey where nothing valid was measured.
 
@@ -83,8 +81,7 @@ def hovmoller(
         raise ParameterError("line", rule="must cross valid pixels", fix="trace it from a place on valid ice")
     has_data = np.flatnonzero(np.isfinite(speed).any(0))
     if anomaly:
-        measured = np.isfinite(speed).any(0)
-        speed[:, measured] -= np.nanmedian(speed[:, measured], 0)
+        speed[:, has_data] -= np.nanmedian(speed[:, has_data], 0)
         limit = maps.difference_limit(speed)
         norm = style.plain_norm(speed, (-limit, limit) if limits is None else limits)
         colours = style.DIFFERENCE_COLOURS
@@ -93,9 +90,11 @@ def hovmoller(
         colours = style.SPEED_COLOURS
     speed *= unit.factor
     label = f"{'Change of speed' if anomaly else 'Surface speed'} ({unit.name})"
-    cmap, norm, has_bar = choose_colours(colours, unit.convert_norm(norm, limits), label, cmap, colorbar)
-    hint = ", 0 at the place" if start < 0 and not is_for_print(path, width_mm, ax) else ""
-    panel = Panels(ax, width_mm, (7.5, 4.2))
+    cmap, norm, has_bar = choose_colours(
+        colours, unit.convert_norm(norm, limits), label, {"cmap": cmap, "colorbar": colorbar}
+    )
+    hint = ", 0 at the place" if start < 0 and not is_for_print(options) else ""
+    panel = Panels(options, (7.5, 4.2))
     (ax,) = panel.axes
     ax.set_facecolor(style.INVALID)
     across = edges_of(table["distance"].values / 1000)
@@ -122,8 +121,8 @@ def hovmoller(
         maps.colour_bar(panel.figure, ax, mesh, label, speed)
     default = "Speed through time" if not anomaly else "Difference from the median of each place"
     default += f", {period_text(velocity)}"
-    ax.set_title(maps.title_text(velocity, None, default if title is None else title), fontsize=10)
-    return style.save(panel.figure, path, width_mm)
+    ax.set_title(title_text(velocity, None, panel.choose_title(default)), fontsize=10)
+    return panel.save()
 
 
 def _runs(table: xr.Dataset, time: str) -> list[tuple[NDArray[np.float64], NDArray[np.float64], slice]]:

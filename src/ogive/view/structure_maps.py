@@ -1,7 +1,7 @@
 """Maps of strain rates, likely crevassing, fractures, ice cover and motion."""
 
 from pathlib import Path
-from typing import Any
+from typing import Any, Unpack
 
 import numpy as np
 import xarray as xr
@@ -25,6 +25,7 @@ from . import style
 from ._background import read_background
 from ._draw import percent
 from ._one_date import select_date
+from ._options import ClassMapStyle, MapStyle, spell_out_options
 from ._quantities import QUANTITIES, Cells, Quantity, assert_quantity, describe_period
 from ._quantity_map import Marks, Show, draw_quantity
 from ._setting import Setting
@@ -46,6 +47,7 @@ _RIM: Any = [withStroke(linewidth=1.9, foreground="black")], [withStroke(linewid
 
 
 @standard_input(directions="unused")
+@spell_out_options
 def strain_map(
     strain: xr.Dataset,
     *,
@@ -54,17 +56,7 @@ def strain_map(
     fractures: Any = None,
     when: When = None,
     show: Show = "value",
-    limits: tuple[float, float] | None = None,
-    outlines: Any = None,
-    clip: Any = None,
-    background: Any = None,
-    opacity: float | None = None,
-    title: str | None = None,
-    width_mm: float | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
-    cmap: Any = None,
-    colorbar: Any = True,
+    **options: Unpack[MapStyle],
 ) -> Figure:
     """Map a strain rate: red for stretching, blue for compression, dotted where it is not significant.
 
@@ -101,12 +93,11 @@ def strain_map(
         )
     strain = select_date(strain, variable, when)
     marks = _make_marks(strain, fractures, crosses=bool(crosses) and show == "value")
-    around = {"outlines": outlines, "clip": clip, "background": background, "opacity": opacity}
-    around |= {"ax": ax, "cmap": cmap, "colorbar": colorbar}
-    return draw_quantity(strain, quantity, show, limits, title, width_mm, path, around, "strain", marks=marks)
+    return draw_quantity(strain, quantity, show, options, "strain", marks=marks)
 
 
 @standard_input(directions="unused")
+@spell_out_options
 def crevassing_map(
     crevassing: xr.Dataset,
     *,
@@ -114,17 +105,7 @@ def crevassing_map(
     fractures: Any = None,
     when: When = None,
     show: Show = "value",
-    limits: tuple[float, float] | None = None,
-    outlines: Any = None,
-    clip: Any = None,
-    background: Any = None,
-    opacity: float | None = None,
-    title: str | None = None,
-    width_mm: float | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
-    cmap: Any = None,
-    colorbar: Any = True,
+    **options: Unpack[MapStyle],
 ) -> Figure:
     """Map where the ice should break; with `fractures`, also where it does.
 
@@ -141,26 +122,13 @@ def crevassing_map(
     assert_quantity(crevassing, quantity, "crevassing", dated=True)
     crevassing = select_date(crevassing, variable, when)
     marks = _make_marks(crevassing, fractures, crosses=False)
-    around = {"outlines": outlines, "clip": clip, "background": background, "opacity": opacity}
-    around |= {"ax": ax, "cmap": cmap, "colorbar": colorbar}
-    return draw_quantity(crevassing, quantity, show, limits, title, width_mm, path, around, "crevassing", marks=marks)
+    return draw_quantity(crevassing, quantity, show, options, "crevassing", marks=marks)
 
 
 @standard_input(directions="unused")
+@spell_out_options
 def fracture_map(
-    fractures: xr.Dataset,
-    *,
-    when: When = None,
-    show: Show = "value",
-    outlines: Any = None,
-    clip: Any = None,
-    background: Any = None,
-    title: str | None = None,
-    width_mm: float | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
-    cmap: Any = None,
-    colorbar: Any = True,
+    fractures: xr.Dataset, *, when: When = None, show: Show = "value", **options: Unpack[MapStyle]
 ) -> Figure:
     """Map fractures: in red over the image, or without one their probability.
 
@@ -175,15 +143,16 @@ def fracture_map(
         What `structure.fractures` gives.
     background : raster file, xr.DataArray or cube, optional
         The image. Of a cube, the scene of the date shown.
-    when, show, outlines, clip, title, width_mm, path, ax, cmap, colorbar
+    when, show, limits, outlines, clip, opacity, title, width_mm, path, ax, cmap, colorbar
         As in `strain_map`.
     """
     quantity = QUANTITIES["fracture"]
     assert_quantity(fractures, quantity, "fractures", dated=True)
     fractures = select_date(fractures, "fracture", when)
+    background: Any = options.get("background")
     is_dated = isinstance(background, xr.Dataset | xr.DataArray) and "time" in background.dims
     if is_dated and (position := _find_nearest(background, fractures)) is not None:
-        background = background.isel(time=position)
+        options["background"] = background.isel(time=position)
 
     def mark(ax: Axes, cells: Cells, setting: Setting) -> list[Any]:
         values = setting.clip_values(cells.values)
@@ -200,25 +169,12 @@ def fracture_map(
 
     marks = Marks(mark, alone=True) if background is not None and background is not False and show == "value" else None
     quantity = quantity._replace(name="Fractures") if marks else quantity
-    around = {"outlines": outlines, "clip": clip, "background": background, "opacity": None}
-    around |= {"ax": ax, "cmap": cmap, "colorbar": colorbar}
-    return draw_quantity(fractures, quantity, show, None, title, width_mm, path, around, "fractures", marks=marks)
+    return draw_quantity(fractures, quantity, show, options, "fractures", marks=marks)
 
 
 @standard_input(directions="unused")
-def ice_cover_map(
-    classes: xr.Dataset,
-    *,
-    show: Show = "value",
-    outlines: Any = None,
-    clip: Any = None,
-    background: Any = None,
-    opacity: float | None = None,
-    title: str | None = None,
-    width_mm: float | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
-) -> Figure:
+@spell_out_options
+def ice_cover_map(classes: xr.Dataset, *, show: Show = "value", **options: Unpack[ClassMapStyle]) -> Figure:
     """Map the classes of ice cover, or of motion, with each gap in the colour of its reason.
 
     Parameters
@@ -231,9 +187,8 @@ def ice_cover_map(
         As in `speed_map`; the outlines may be those of an inventory or of `structure.draw_outlines`.
     """
     is_motion = isinstance(classes, xr.Dataset) and "motion" in classes and not QUANTITIES["ice"].is_in(classes)
-    around = {"outlines": outlines, "clip": clip, "background": background, "opacity": opacity, "ax": ax}
     quantity = QUANTITIES["motion" if is_motion else "ice"]
-    return draw_quantity(classes, quantity, show, None, title, width_mm, path, around, "classes")
+    return draw_quantity(classes, quantity, show, options, "classes")
 
 
 def _choose_quantity(variable: Any, main: str) -> Quantity:

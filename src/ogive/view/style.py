@@ -351,12 +351,6 @@ def measure_page(geobox: GeoBox) -> tuple[float, float]:
     return across + 1.5, across * aspect + 1.3
 
 
-def map_figure(geobox: GeoBox) -> tuple[Figure, Axes]:
-    """Make a figure whose page has the proportions of the map, and its axes."""
-    figure = new_figure(*measure_page(geobox))
-    return figure, figure.add_subplot()
-
-
 def graph_axes(ax: Axes, x: str = "", y: str = "") -> None:
     """Draw labels, ticks and a light grid, as every graph has them."""
     ax.set_xlabel(x, fontsize=9)
@@ -374,14 +368,6 @@ def legend_below(figure: Figure | SubFigure, entries: Iterable[Any], columns: in
     # Lines that are drawn by the thousand are too faint to be seen alone.
     for line in legend.get_lines():
         line.set_alpha(1.0)
-
-
-def finish_panels(figure: Figure, panels: NDArray[Any], columns: int) -> None:
-    """Draw dates below the last panel, speed beside all of them, and one legend, in which every label is once."""
-    date_axis(panels[-1])
-    figure.supylabel(SPEED_LABEL, fontsize=9)
-    entries = {label: handle for ax in panels for handle, label in zip(*ax.get_legend_handles_labels())}
-    legend_below(figure, entries.values(), columns)
 
 
 def add_colour_bar(figure: Figure, shown: ScalarMappable, label: str, size: int = 9, **place: Any) -> Colorbar:

@@ -1,8 +1,7 @@
 """Figures of velocities against stakes: all of them at once, and each through time."""
 
 from collections.abc import Sequence
-from pathlib import Path
-from typing import Any
+from typing import Unpack
 
 import numpy as np
 import pandas as pd
@@ -17,6 +16,7 @@ from numpy.typing import NDArray
 from .._advice import advise
 from ..core._datasets import standard_input
 from ..core._datasets.lengths import convert_to_ground
+from ..core._inputs.arguments import accepts_text
 from ..core._runtime.words import format_count
 from ..core._velocity import not_asked
 from ..core._velocity.median_map import locate
@@ -24,6 +24,7 @@ from ..errors import ParameterError
 from ..validate import summary
 from ..validate._scores import WIDTH_95
 from . import style
+from ._options import PageStyle, spell_out_options
 from ._panels import Panels
 from ._units import SpeedUnit, read_unit
 from .series import _draw_series
@@ -36,15 +37,9 @@ _MOST_PANELS = 20
 _SPEEDS = ("measured", "measured_error", "modelled", "modelled_error", "difference", "sigma")
 
 
-def stakes_scatter(
-    table: pd.DataFrame,
-    *,
-    title: str | None = None,
-    width_mm: float | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
-    units: str = "m/yr",
-) -> Figure:
+@accepts_text
+@spell_out_options
+def stakes_scatter(table: pd.DataFrame, *, units: str = "m/yr", **options: Unpack[PageStyle]) -> Figure:
     """Plot the speed from images against that of stakes with 95 % error bars, and whether the errors are honest.
 
     The second panel, drawn where errors are known, compares the differences in units of their sigma with the normal
@@ -72,9 +67,9 @@ def stakes_scatter(
         raise ParameterError("table", rule="needs at least one difference", value=0, fix="see its column reason")
     shown = table[np.isfinite(table["difference"])]
     z = (shown["difference"] / shown["sigma"]).to_numpy(np.float64)
-    honest = bool(np.isfinite(z).any()) and not isinstance(ax, Axes)
+    honest = bool(np.isfinite(z).any()) and not isinstance(options.get("ax"), Axes)
     widths = [1.35, 1] if honest else [1]
-    panels = Panels(ax, width_mm, (9.4 if honest else 5.6, 4.9), 1, len(widths), width_ratios=widths)
+    panels = Panels(options, (9.4 if honest else 5.6, 4.9), 1, len(widths), width_ratios=widths)
     axes = panels.axes
     _draw_scatter(axes[0], shown, z, unit)
     lines = [
@@ -91,8 +86,8 @@ def stakes_scatter(
     if honest:
         _draw_honesty(axes[1], z[np.isfinite(z)], score)
     left_out = f", {score['rows'] - score['count']:.0f} without a velocity" if score["count"] < score["rows"] else ""
-    panels.set_title(title if title is not None else f"{format_count(int(score['count']), 'measurement')}{left_out}")
-    return style.save(panels.figure, path, width_mm)
+    panels.set_title(panels.choose_title(f"{format_count(int(score['count']), 'measurement')}{left_out}"))
+    return panels.save()
 
 
 def _read_table(table: pd.DataFrame, unit: SpeedUnit) -> pd.DataFrame:
@@ -175,15 +170,14 @@ def _draw_honesty(ax: Axes, z: NDArray[np.float64], score: dict[str, float]) -> 
 
 
 @standard_input(directions="unused", series="times")
+@spell_out_options
 def stakes_series(
     series: xr.Dataset,
     table: pd.DataFrame,
     *,
     names: Sequence[str] | None = None,
-    width_mm: float | None = None,
-    path: str | Path | None = None,
-    ax: Any = None,
     units: str = "m/yr",
+    **options: Unpack[PageStyle],
 ) -> Figure:
     """Plot speed through time at each stake: the series with error bands, and measurements over their intervals.
 
@@ -198,7 +192,7 @@ def stakes_series(
         is known; the speed from images in the same interval is the coloured bar, with its 95 % box.
     names : sequence of str, optional
         Which stakes, in this order; default all that lie on the grid.
-    width_mm, path, ax, units
+    title, width_mm, path, ax, units
         As in `speed_map`.
 
     Raises
@@ -219,7 +213,7 @@ def stakes_series(
     middle = usable.groupby("name")[["x", "y"]].median()
     points = {name: (float(middle.loc[name, "x"]), float(middle.loc[name, "y"])) for name in wanted}
     not_asked.warn_of_points("stakes_series", series, points)
-    panels = Panels(ax, width_mm, (7.5, 0.9 + 2.2 * len(wanted)), len(wanted), sharex=True)
+    panels = Panels(options, (7.5, 0.9 + 2.2 * len(wanted)), len(wanted), sharex=True)
     for ax, name, row, column in zip(panels.axes, wanted, *locate(series, points)):
         stake = usable[usable["name"] == name]
         cell = series.isel(y=row, x=column).compute()
@@ -233,7 +227,9 @@ def stakes_series(
         ax.set_title(name, fontsize=9, loc="left")
     panels.label_series(unit.relabel(style.SPEED_LABEL))
     panels.add_legend(3)
-    return style.save(panels.figure, path, width_mm)
+    if title := options.get("title"):
+        panels.set_title(title)
+    return panels.save()
 
 
 def _draw_bars(ax: Axes, stake: pd.DataFrame, kind: str, colour: str, width: float, label: str) -> list[float]:
