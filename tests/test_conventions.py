@@ -1,6 +1,7 @@
 """Every public function takes places, areas, times and datasets in the usual forms, and names a wrong argument."""
 
 import inspect
+import re
 import tempfile
 from pathlib import Path
 
@@ -62,7 +63,7 @@ def inputs(tmp_path_factory):
 
 def record_call(name, inputs, folder):
     """The function of this name, and the arguments with which the table calls it."""
-    original, calls = arguments.call_with_diagnosis, []
+    original, calls = arguments.call_checked, []
 
     class Recorded(BaseException):
         pass
@@ -74,14 +75,14 @@ def record_call(name, inputs, folder):
         raise Recorded
 
     with pytest.MonkeyPatch.context() as patch, pytest.raises(Recorded):
-        patch.setattr(arguments, "call_with_diagnosis", record)
+        patch.setattr(arguments, "call_checked", record)
         (CALLS | WITHOUT_DATASETS)[name](inputs, folder)
     return arguments.accepts_text(calls[0][0]), calls[0][1]
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", select_calls(CALLS | WITHOUT_DATASETS, COSTLY))
-def test_a_wrong_argument_is_named_in_an_ogive_error(inputs, tmp_path, monkeypatch, name):
+def test_a_wrong_argument_is_named(inputs, tmp_path, monkeypatch, name):
     raw, refused = [], 0
     monkeypatch.chdir(tmp_path)
     function, given = record_call(name, inputs, tmp_path)
@@ -94,7 +95,11 @@ def test_a_wrong_argument_is_named_in_an_ogive_error(inputs, tmp_path, monkeypat
             except og.OgiveError:
                 refused += 1
             except Exception as error:
-                raw.append(f"{parameter.name}={wrong!r}: {error!r}"[:200])
+                note = rf"^  {parameter.name} takes .+, and got {type(wrong).__name__}$"
+                if re.search(note, "\n".join(getattr(error, "__notes__", [])), re.MULTILINE):
+                    refused += 1
+                else:
+                    raw.append(f"{parameter.name}={wrong!r}: {error!r}"[:200])
             if set(Path().iterdir()) != files:  # else the next call would be refused for a file that exists
                 monkeypatch.chdir(folder := Path(tempfile.mkdtemp(dir=tmp_path)))
                 function, given = record_call(name, inputs, folder)
@@ -123,6 +128,17 @@ def test_a_date_leaves_a_single_map_beside_a_series_alone(inputs):
         plotted(july),
         plotted(og.view.difference_map(og.regrid(inputs.series, inputs.series, when="1990-07"), inputs.mosaic)),
     )
+
+
+@pytest.mark.parametrize("wrong", [None, [3], {}])
+def test_what_is_no_number_is_refused_before_it_can_give_a_result(wrong):
+    @arguments.accepts_text
+    def scale(factor: float = 2, most: int | None = None) -> bool:
+        return bool(factor)
+
+    with pytest.raises(ParameterError, match="factor: must be a number"):
+        scale(wrong)
+    assert all(scale(number, None) for number in (3, "3", np.float32(3), xr.DataArray(3)))
 
 
 def test_a_fault_of_ours_is_not_blamed_on_the_user():

@@ -12,8 +12,8 @@ from .clean._holes import radius_in_cells
 from .clean._registration import add_registration_error
 from .clean._scales import scales_of
 from .core import provenance
+from .core._inputs.arguments import ArgumentError
 from .core._inputs.untrusted import wrap_parse_errors
-from .core._inputs.wrong_types import ArgumentError
 from .errors import ParameterError
 
 FILTERS = (

@@ -4,18 +4,18 @@ Run files, forms, tables and `sys.argv` give `"32"` for 32, and YAML reads `1e3`
 if the parameter's annotation allows no strings, and refused if it spells no value of that type.
 """
 
+import difflib
 import inspect
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import fields
 from functools import wraps
 from types import NoneType, UnionType
-from typing import Any, ParamSpec, TypeVar, Union, cast, get_args, get_origin
+from typing import Any, ParamSpec, SupportsFloat, TypeVar, Union, get_args, get_origin
 
 from ..._advice import advise, advise_caller
-from ...errors import ParameterError
+from ...errors import OgiveError, ParameterError, quote_value
 from .._files import expand_home
-from .wrong_types import call_with_diagnosis
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -32,11 +32,14 @@ _BOOLEANS = {"true": True, "yes": True, "on": True, "false": False, "no": False,
 _SEQUENCE_TYPES = (tuple, list, Sequence)
 
 
+class ArgumentError(ParameterError, TypeError):
+    """An argument is missing, unknown or no number. It is also the TypeError that Python raises for these."""
+
+
 def accepts_text(function: Callable[P, R]) -> Callable[P, R]:
     """Decorate a public function: its arguments pass through `read_argument` and `expand_home`.
 
-    If it fails because an argument has a wrong type, the error names that argument (`wrong_types`). Fixes are
-    fitted to its parameters (`advise_caller`).
+    It is called by `call_checked`, and fixes are fitted to its parameters (`advise_caller`).
     """
     parameters = inspect.signature(function).parameters
     by_position = [name for name, p in parameters.items() if p.kind in (p.POSITIONAL_ONLY, p.POSITIONAL_OR_KEYWORD)]
@@ -55,9 +58,49 @@ def accepts_text(function: Callable[P, R]) -> Callable[P, R]:
             kwargs[by_position[0]] = kwargs.pop(*used)
         keywords: Any = {name: read(name, value) for name, value in kwargs.items()}
         with advise_caller(parameters):
-            return cast(R, call_with_diagnosis(function, positional, keywords))
+            return call_checked(function, positional, keywords)
 
     return call
+
+
+def call_checked(function: Callable[..., R], args: Sequence[Any], kwargs: Mapping[str, Any]) -> R:
+    """Call a function, unless an argument is missing, unknown, or no number where one is needed.
+
+    Other types are not checked, so that duck typing works. An unforeseen exception gets a note that lists them.
+
+    Examples
+    --------
+    >>> def halve(speed: float) -> float:
+    ...     return speed / 2
+    >>> call_checked(halve, [{}], {})
+    Traceback (most recent call last):
+        ...
+    ogive.core._inputs.arguments.ArgumentError: speed: must be a number (found dict {}). Fix: pass a number
+    """
+    signature = inspect.signature(function)
+    names = list(signature.parameters)
+    try:
+        bound = signature.bind(*args, **kwargs).arguments
+    except TypeError as mismatch:
+        close = [match for name in kwargs if name not in names for match in difflib.get_close_matches(name, names, 1)]
+        fix = advise("write {$close=}", close=close[0]) if close else f"its arguments are {', '.join(names)}"
+        raise ArgumentError(function.__name__, rule=str(mismatch), fix=fix) from None
+    named = (p for p in signature.parameters.values() if p.kind not in (p.VAR_POSITIONAL, p.VAR_KEYWORD))
+    given = [(parameter, bound[parameter.name]) for parameter in named if parameter.name in bound]
+    for parameter, value in given:
+        numeric = (int, float) if value is None else (int, float, int | None, float | None)
+        if parameter.annotation in numeric and parameter.name != "when" and not isinstance(value, SupportsFloat):
+            found = "None" if value is None else f"{type(value).__name__} {quote_value(value)}"
+            raise ArgumentError(parameter.name, rule="must be a number", value=found, fix="pass a number")
+    try:
+        return function(*args, **kwargs)
+    except (TypeError, AttributeError, LookupError, ValueError) as error:
+        if not isinstance(error, OgiveError):
+            error.add_note(f"Check the arguments of {function.__name__}:")
+            for parameter, value in given:
+                expected = re.sub(r"\w+\.(?=\w)", "", inspect.formatannotation(parameter.annotation))
+                error.add_note(f"  {parameter.name} takes {expected}, and got {type(value).__name__}")
+        raise
 
 
 def read_fields(options: Any) -> None:
