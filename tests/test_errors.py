@@ -124,9 +124,3 @@ def test_a_reworded_error_keeps_its_other_parts() -> None:
     assert str(error) == "areas.crs: must be known (found 0). Fix: pass crs="
     error.reword(fix="")
     assert str(pickle.loads(pickle.dumps(error))) == error.problem == "areas.crs: must be known (found 0)"
-
-
-def test_an_error_pickled_without_its_parts_has_them_all() -> None:
-    error = pickle.loads(b"cogive.errors\n_again\n(cogive.errors\nGridError\nVgrid: is rotated\ntR.")
-    assert str(error) == error.what == error.problem == "grid: is rotated"
-    assert (error.rule, error.value, error.fix) == ("", None, "")

@@ -142,13 +142,9 @@ def _shorten(text: str, max_chars: int) -> str:
 
 
 def _restore_error(error_class: "type[OgiveError]", message: str) -> "OgiveError":
-    """Unpickle an error with its message unchanged. Pickles that lack the parts get the message as `what`."""
+    """Unpickle an error with its message unchanged. Pickle then restores its parts."""
     error = error_class.__new__(error_class)
     error.args = (message,)
-    error.what = message
-    error.rule = ""
-    error.value = None
-    error.fix = ""
     return error
 
 

@@ -88,7 +88,8 @@ def velocity_of_pairs(first: int, last: int) -> xr.Dataset:
 
 
 def _record_block(block: NDArray[np.float32], block_info: Any = None) -> NDArray[np.float32]:
-    COMPUTED.append(tuple(block_info[0]["chunk-location"]))
+    # Not by its name: the globals that a function names are part of the identity of a computation.
+    globals()["COMPUTED"].append(tuple(block_info[0]["chunk-location"]))
     return block
 
 
