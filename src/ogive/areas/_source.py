@@ -17,6 +17,7 @@ from ..clean._holes import find_filled
 from ..clean._scales import scales_of
 from ..core import grid, ground, provenance
 from ..core._columns import widen_chunks
+from ..core._datasets.variables import DATES
 from ..core._velocity import not_asked
 from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated
 from ..core._velocity.corrections import MEAN_FLOW
@@ -47,11 +48,15 @@ from ._gather import AT_ONCE, TILE
 log = logging.getLogger("ogive")
 
 Float = NDArray[np.float64]
+Layers = dict[str, xr.DataArray]
 
 _SLOWEST = AdaptiveOptions().slowest
 _FLAGS_AT_ONCE = 2**22
 _COMPONENTS = ("vx", "vy")
-_DATES = ("acquisition_date_img1", "acquisition_date_img2")
+_NO_CORRELATION = (
+    "The dataset does not state how its errors are correlated in space, so the errors of areas are cautious "
+    "and may be too large. Pairs get that figure from ogive.correct.stable_ground or add_registration_error."
+)
 
 
 class Vectors(NamedTuple):
@@ -260,7 +265,7 @@ def with_time(dataset: xr.Dataset) -> xr.Dataset:
     scalar = next((name for name in ("mid_date", "time") if name in dataset.coords), None)
     if time is not None or scalar is None:
         return dataset
-    labels = [name for name in (*_DATES, "time_bnds", "date_dt", "stack_count") if name in dataset.coords]
+    labels = [name for name in (*DATES, "time_bnds", "date_dt", "stack_count") if name in dataset.coords]
     prefixes = ("mission_img", "satellite_img", "geometry_img")
     labels += [str(name) for name in dataset.coords if str(name).startswith(prefixes)]
     fixed = [name for name in ("mapping", "spatial_ref") if name in dataset.data_vars]
@@ -280,10 +285,10 @@ def bounds_of(dataset: xr.Dataset) -> NDArray[np.datetime64] | None:
         return None
     if time == "time" and "time_bnds" in dataset.variables:
         bounds = dataset["time_bnds"].transpose("time", ...).values.astype("M8[ns]")
-    elif all(name in dataset.variables for name in _DATES):
-        bounds = np.stack([dataset[name].values.astype("M8[ns]") for name in _DATES], 1)
+    elif all(name in dataset.variables for name in DATES):
+        bounds = np.stack([dataset[name].values.astype("M8[ns]") for name in DATES], 1)
     else:
-        wanted = "time_bnds" if time == "time" else " and ".join(_DATES)
+        wanted = "time_bnds" if time == "time" else " and ".join(DATES)
         raise ParameterError("dataset", rule=f"needs {wanted}", fix="keep them when you select variables")
     if (wrong := ~(bounds[:, 1] > bounds[:, 0])).any():
         rule = "every pair or window must end after it starts"
@@ -299,56 +304,70 @@ def source_of(dataset: xr.Dataset, *, by_cell: bool = False, quiet: bool = False
     geobox = grid.geobox_of(dataset)
     ground.assert_map(geobox)
     time = time_dimension(dataset)
-    bounds = bounds_of(dataset)
     kind = {"mid_date": "pairs", "time": "series", None: "map"}[time]
-    spans = np.zeros((1, 2)) if bounds is None else to_epoch_days(bounds)
+    bounds = bounds_of(dataset)
     dataset = add_geometry_error(dataset) if kind == "pairs" else dataset
     errors, note = _errors(dataset, kind)
+    layers = _select_layers(dataset, kind, errors, by_cell=by_cell)
+    times = _describe_times(dataset, kind, bounds, tuple(layers))
+    if not (times.current or note or by_cell):
+        note = _NO_CORRELATION
+    for sentence in (note, provenance.correction(dataset).sentence):
+        if sentence and not quiet:
+            log.warning("areas: %s", sentence)
+
+    cell = ground.cell_size(geobox)
+    assumed = assume_correlation(scales_of(dataset), cell[1])
+    correlation = read_correlation(dataset.attrs) or assumed
+    arrays = [_order_axes(layer.variable, time) for layer in layers.values()]
+    return AreaInput(arrays, times, geobox, correlation, min(assumed.chip, correlation.chip), cell, note)
+
+
+def _select_layers(dataset: xr.Dataset, kind: str, errors: Layers, *, by_cell: bool) -> Layers:
+    """Return the components, their `errors`, what else a mean can use, and the parts of the errors, in this order."""
     layers = {name: dataset[name] for name in _COMPONENTS} | errors
     if kind == "series" and {"year", "quality"} <= set(dataset.variables) and not by_cell:
         layers |= _describe_region(dataset)
-    optional = ["flag"] if by_cell else ["flag", GLACIER]
-    if kind == "series":
-        optional += PERIODS if PERIODS[0] in dataset else ("d_error", "kappa")
-    if (kind == "map" and "stuck_count" in dataset) or (kind == "series" and "n_pairs" in dataset):
-        optional.append("quality")
-    if kind != "pairs" and SHARE in dataset and OUTLINE in dataset:
-        optional += [OUTLINE, SHARE, "pace_gain"]
-    if kind != "map" and set(MEAN_FLOW) <= set(dataset):
-        optional += MEAN_FLOW
-    layers |= {name: dataset[name] for name in optional if name in dataset and {"y", "x"} <= set(dataset[name].dims)}
+    for name in _list_optional(dataset, kind, by_cell=by_cell):
+        if name in dataset and {"y", "x"} <= set(dataset[name].dims):
+            layers[name] = dataset[name]
     # The registration may be assumed rather than stated, so it travels in `Times`.
     parts = [part for part in find_parts(dataset, kind) if errors and part is not REGISTRATION]
     layers |= {name: dataset[name] for part in parts for name in part.variables}
     if "flag" in layers and layers["flag"].dtype.kind == "f":
         layers["flag"] = layers["flag"].fillna(flags.NOT_COMPUTED)
+    return layers
+
+
+def _list_optional(dataset: xr.Dataset, kind: str, *, by_cell: bool) -> list[str]:
+    """List the maps that a mean uses if the dataset has them."""
+    names = ["flag"] if by_cell else ["flag", GLACIER]
+    if kind == "series":
+        names += PERIODS if PERIODS[0] in dataset else ("d_error", "kappa")
+    if (kind == "map" and "stuck_count" in dataset) or (kind == "series" and "n_pairs" in dataset):
+        names.append("quality")
+    if kind != "pairs" and SHARE in dataset and OUTLINE in dataset:
+        names += [OUTLINE, SHARE, "pace_gain"]
+    if kind != "map" and set(MEAN_FLOW) <= set(dataset):
+        names += MEAN_FLOW
+    return names
+
+
+def _describe_times(dataset: xr.Dataset, kind: str, bounds: NDArray[Any] | None, layers: tuple[str, ...]) -> Times:
+    """Return what each pair or window has one of."""
+    spans = np.zeros((1, 2)) if bounds is None else to_epoch_days(bounds)
     registration = np.zeros((2, len(spans)))
     since = np.zeros(len(spans))
-    if kind == "pairs" and errors:
+    if kind == "pairs" and "vx_error" in layers:
         registration = np.nan_to_num([registration_error(dataset, name).values for name in _COMPONENTS])
     if "reference_date" in dataset.variables:
         since = spans[:, 1] - to_epoch_days(dataset["reference_date"].values)
-    correlation = read_correlation(dataset.attrs)
-    current = correlation is not None and (kind != "pairs" or "vx_registration_error" in dataset)
-    if not (current or note or by_cell):
-        note = (
-            "The dataset does not state how its errors are correlated in space, so the errors of areas are cautious "
-            "and may be too large. Pairs get that figure from ogive.correct.stable_ground or add_registration_error."
-        )
-    for sentence in (note, provenance.correction(dataset).sentence):
-        if sentence and not quiet:
-            log.warning("areas: %s", sentence)
-    unit = ground.metres_per_unit(geobox)
-    cell = (abs(geobox.affine.e) * unit, abs(geobox.affine.a) * unit)
-    assumed = assume_correlation(scales_of(dataset), cell[1])
-    correlation = correlation or assumed
+    current = read_correlation(dataset.attrs) is not None and (kind != "pairs" or "vx_registration_error" in dataset)
     paces = read_paces(dataset.attrs) if kind == "series" else ()
-    times = Times(kind, tuple(layers), spans, registration, since, baselines_of(dataset), current, paces)
-    arrays = [_order_axes(layer.variable, time) for layer in layers.values()]
-    return AreaInput(arrays, times, geobox, correlation, min(assumed.chip, correlation.chip), cell, note)
+    return Times(kind, layers, spans, registration, since, baselines_of(dataset), current, paces)
 
 
-def _describe_region(mosaic: xr.Dataset) -> dict[str, xr.DataArray]:
+def _describe_region(mosaic: xr.Dataset) -> Layers:
     """Return for the years of a region what the data of a run carry: the ice, and the mean map."""
     layers = {GLACIER: mosaic["quality"].fillna(RIM).astype(np.uint8) & RIM == 0}
     if {"vx_error", "vy_error", *COMMON.variables, *SMOOTHING.variables} <= set(mosaic):
@@ -360,7 +379,7 @@ def _describe_region(mosaic: xr.Dataset) -> dict[str, xr.DataArray]:
     return layers
 
 
-def _errors(dataset: xr.Dataset, kind: str) -> tuple[dict[str, xr.DataArray], str]:
+def _errors(dataset: xr.Dataset, kind: str) -> tuple[Layers, str]:
     """The total error of each component, and a note if it is only inferred or missing."""
     if kind == "pairs" and all(f"{name}_error" in dataset or f"{name}_error_px" in dataset for name in _COMPONENTS):
         return {f"{name}_error": total_error(dataset, name) for name in _COMPONENTS}, ""

@@ -192,6 +192,12 @@ def metres_per_unit(geobox: GeoBox, tolerance: float = NOMINAL) -> float:
     return unit if abs(scale / unit - 1) < tolerance else scale
 
 
+def cell_size(geobox: GeoBox, tolerance: float = NOMINAL) -> tuple[float, float]:
+    """Return the height and the width of a cell [m], by `metres_per_unit`."""
+    unit = metres_per_unit(geobox, tolerance)
+    return abs(geobox.affine.e) * unit, abs(geobox.affine.a) * unit
+
+
 def _scale_at_centre(geobox: GeoBox) -> float:
     """Return metres on the ground per map unit at the grid's centre, averaged over all directions."""
     assert_map(geobox)

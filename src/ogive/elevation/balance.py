@@ -127,8 +127,7 @@ def mass_balance(
     inputs = xr.Dataset({"inputs": (("band", "y", "x"), np.stack(layers)), "thickness_flag": flag})
     inputs = not_asked.add_layer(inputs, velocity)
     # 2. Continuity, block by block.
-    unit = ground.metres_per_unit(geobox, ground.TRUE)
-    cell = (abs(geobox.affine.e) * unit, abs(geobox.affine.a) * unit)
+    cell = ground.cell_size(geobox, ground.TRUE)
     settings = Settings(cell, float(smoothing), factor, _count_years(thickness, change), flux_error)
     outputs: dict[str, Any] = {
         name: ("float32", {"units": u, "long_name": text}) for name, (u, text) in OUTPUTS.items()

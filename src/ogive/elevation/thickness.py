@@ -281,9 +281,8 @@ def thickness_from_velocity(
         )
     top = resample(top, geobox, "height")
     speed_error = np.maximum(flow["vx_error"], flow["vy_error"])
-    unit = ground.metres_per_unit(geobox, ground.TRUE)
     constants = {"rate_factor": float(rate_factor), "deformation": float(deformation)}
-    cell = (abs(geobox.affine.e) * unit, abs(geobox.affine.a) * unit)
+    cell = ground.cell_size(geobox, ground.TRUE)
     maps = map_windows(
         flow[["vx", "vy"]].assign(v_error=speed_error, surface=top, ice=is_ice),
         partial(shallow_ice.invert_window, options={"cell": cell, **constants}),

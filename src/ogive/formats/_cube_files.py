@@ -26,6 +26,7 @@ from ._ticoi_layout import NAMES
 
 _MISSIONS = {"Landsat": "L", "Sentinel": "S"}
 _MASKS = {"landice": "ice on land", "floatingice": "floating ice"}
+_MASK_ATTRIBUTES = {"flag_values": [0, 1], "flag_meanings": "other_ground ice", "missing_value": 255}
 
 
 def is_cube(raw: xr.Dataset) -> bool:
@@ -36,69 +37,75 @@ def is_cube(raw: xr.Dataset) -> bool:
 
 def open_cube(raw: xr.Dataset, name: str, given: Given) -> xr.Dataset:
     """Open ITS_LIVE cubes, version 2 (`mid_date`) and 2.2 (`time`), and pair cubes in TICOI's generic layout."""
-    # 1. The names of ITS_LIVE, version 2.
-    generic = "date1" in raw.variables and "acquisition_date_img1" not in raw.variables
-    itslive = not generic and "ITS_LIVE" in str(raw.attrs.get("author", "")) + str(raw.attrs.get("url", ""))
     _assert_whole(raw, name)
-    raw = raw.rename({old: new for old, new in NAMES.items() if generic and old in raw.variables})
+    is_generic = "date1" in raw.variables and "acquisition_date_img1" not in raw.variables
+    # The names of ITS_LIVE, version 2.
+    raw = raw.rename({old: new for old, new in NAMES.items() if is_generic and old in raw.variables})
     raw = raw.rename({"time": "mid_date"} if "time" in raw["vx"].dims else {})
-    # 2. The grid, and what each pair has one of.
     box, raw = on_grid(raw, name, given.crs)
     chunks = blocks(raw["vx"])
+
+    maps, pairs = _read_numbers(raw, name, given, chunks)
+    pairs |= _read_labels(raw, is_generic=is_generic)
+    origin: dict[str, Any] = {"layout": "cube", "path": name, "url": str(raw.attrs.get("url", ""))}
+    # Copies for other programs say what was done before.
+    if earlier := provenance.without_versions(raw.attrs).get("provenance"):
+        origin["sources"] = [earlier]
+    velocity = assemble(maps, pairs, box, _name_source(raw, name, is_generic=is_generic), **origin)
+    for mask, long_name in _MASKS.items():
+        if mask in raw:
+            velocity[mask] = raw[mask].drop_vars(raw[mask].coords).chunk({d: chunks[d] for d in ("y", "x")})
+            velocity[mask].attrs = {"long_name": long_name, **_MASK_ATTRIBUTES, "grid_mapping": "mapping"}
+    return velocity
+
+
+def _read_numbers(
+    raw: xr.Dataset, name: str, given: Given, chunks: dict[str, int]
+) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Return the lazy maps, and the dates and numbers of each pair; all speeds in meter/year."""
     rates = (*MAPS, *RADAR)
     wanted = [n for n in map(str, raw.variables) if n in rates or "date_" in n or PER_PAIR.fullmatch(n)]
-    # At once: each takes a round trip or more, and there are thirty.
+    # At once, and with the codes: each takes a round trip or more, and there are thirty.
     per_pair = [raw.variables[n] for n in {*wanted, *CODES} & set(raw.variables) if raw[n].dims == ("mid_date",)]
     with ThreadPoolExecutor(CONNECTIONS) as pool:
         list(pool.map(xr.Variable.load, per_pair))
     plain = xr.decode_cf(raw[[n for n in wanted if n != "date_dt"]], decode_timedelta=False)
-    # 3. Numbers as meter/year: the maps when they are computed, those of pairs now.
+
     unit = unit_of(raw["vx"].attrs, default="m/yr")
     speeds = [n for n in wanted if n in rates or (n[0] == "v" and PER_PAIR.fullmatch(n))]
     readings = {n: reading_of(n, plain[n].variable, name, given, default=unit) for n in speeds}
-    maps = {
-        n: readings[n].lazily(plain[n].chunk(chunks)) for n in (*rates, *ERRORS) if n in plain and plain[n].ndim == 3
-    }
+    cubes = [n for n in (*rates, *ERRORS) if n in plain and plain[n].ndim == 3]
+    maps = {n: readings[n].lazily(plain[n].chunk(chunks)) for n in cubes}
     maps |= {n: raw[n].chunk(chunks).astype(dtype) for n, (dtype, _) in INTEGERS.items() if n in raw}
-    pairs: dict[str, Any] = {
-        n: plain[n].values for n in map(str, plain.variables) if plain[n].dims == ("mid_date",) and n != "mid_date"
-    }
-    pairs |= {n: readings[n].of(pairs[n]) for n in speeds if n in pairs}
-    if "mid_date" in plain.variables and plain["mid_date"].dtype.kind == "M":
-        pairs["mid_date"] = plain["mid_date"].values
-    # 4. Where the pairs come from.
-    # netCDF may have them as single letters.
+    pairs = {str(n): variable.values for n, variable in plain.variables.items() if variable.dims == ("mid_date",)}
+    if plain["mid_date"].dtype.kind != "M":
+        pairs.pop("mid_date", None)
+    return maps, pairs | {n: readings[n].of(pairs[n]) for n in speeds if n in pairs}
+
+
+def _read_labels(raw: xr.Dataset, *, is_generic: bool) -> dict[str, Any]:
+    """Return the missions, satellites and sensors of each pair, and the lazy ids of its images."""
+    # netCDF may have the codes as single letters.
     texts = xr.decode_cf(xr.Dataset({n: raw[n].variable for n in CODES if n in raw}))
-    pairs |= {str(n): text.values.astype(object) for n, text in texts.items()}
-    if generic and "sensor" in raw:
-        pairs |= _generic_codes(raw["sensor"].values.astype(object))
+    labels = {str(n): text.values.astype(object) for n, text in texts.items()}
+    if is_generic and "sensor" in raw:
+        labels |= _generic_codes(raw["sensor"].values.astype(object))
     if "granule_url" in raw:
         # A URL has 4 kB decoded: read only when somebody asks for the ids.
         # The file may call the dimension otherwise.
         native = [*raw["granule_url"].encoding.get("preferred_chunks", {}).values(), -1]
         urls = raw["granule_url"].chunk({"mid_date": native[0]}).data
-        pairs |= {f"image_id{k}": urls.map_blocks(_image_id, k, dtype=object).rechunk(-1) for k in (1, 2)}
-    if generic and "source" in raw:
-        source = raw["source"].values.astype(object)
-    else:
-        source = np.array("ITS_LIVE" if itslive else str(raw.attrs.get("author", "")) or Path(name).stem)
-    origin = {"path": name, "url": str(raw.attrs.get("url", ""))}
-    # Copies for other programs say what was done before.
-    earlier = provenance.without_versions(raw.attrs).get("provenance")
-    velocity = assemble(
-        maps, pairs, box, source, layout="cube", **origin, **({"sources": [earlier]} if earlier else {})
-    )
-    for mask in _MASKS:
-        if mask in raw:
-            velocity[mask] = raw[mask].drop_vars(raw[mask].coords).chunk({d: chunks[d] for d in ("y", "x")})
-            velocity[mask].attrs = {
-                "long_name": _MASKS[mask],
-                "flag_values": [0, 1],
-                "flag_meanings": "other_ground ice",
-                "missing_value": 255,
-                "grid_mapping": "mapping",
-            }
-    return velocity
+        labels |= {f"image_id{k}": urls.map_blocks(_image_id, k, dtype=object).rechunk(-1) for k in (1, 2)}
+    return labels
+
+
+def _name_source(raw: xr.Dataset, name: str, *, is_generic: bool) -> NDArray[Any]:
+    """Return who made each pair, or all of them."""
+    if is_generic and "source" in raw:
+        return raw["source"].values.astype(object)
+    author = str(raw.attrs.get("author", ""))
+    is_itslive = not is_generic and "ITS_LIVE" in author + str(raw.attrs.get("url", ""))
+    return np.array("ITS_LIVE" if is_itslive else author or Path(name).stem)
 
 
 def _image_id(urls: NDArray[Any], k: int) -> NDArray[Any]:

@@ -13,7 +13,6 @@ from ._strain.history import StressJob, stress_factor
 from ._strain.inputs import StrainInput, check_number, read_source
 from ._strain.job import describe_job
 from ._strain.maps import make_maps, record_step
-from ._strain.window import cell_size
 
 __all__ = ["CREVASSING", "crevassing"]
 
@@ -121,7 +120,7 @@ def crevassing(
 def _make_job(
     source: StrainInput, tile: int | None, *, temperature: float, upstream: float, lifetime: float, strength: float
 ) -> StressJob:
-    cell = min(cell_size(source.geobox))
+    cell = min(ground.cell_size(source.geobox))
     steps = math.ceil(upstream / max(cell, source.width / _STEPS_PER_WIDTH))
     return StressJob(
         *describe_job(source, tile),

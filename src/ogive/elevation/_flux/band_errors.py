@@ -62,8 +62,7 @@ def _sum_outlines(balance: xr.Dataset, shapes: NDArray[Any], band: float | None)
     """Return for each outline the sums over its valid cells, by the number of the band."""
     geobox = grid.geobox_of(balance)
     tree = shapely.STRtree(shapes)
-    unit = ground.metres_per_unit(geobox, ground.TRUE)
-    cell = (abs(geobox.affine.e) * unit, abs(geobox.affine.a) * unit)
+    cell = ground.cell_size(geobox, ground.TRUE)
     parts: dict[int, list[pd.DataFrame]] = {}
     for tile, box in zip(*list_tiles(geobox), strict=True):
         if not len(touching := tree.query(box, "intersects")):

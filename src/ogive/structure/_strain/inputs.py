@@ -22,7 +22,7 @@ from ...cube._masks import as_mask
 from ...errors import GridError, ParameterError
 from ...invert._image_offsets import read_drift_error
 from .model import FitWeights
-from .window import cell_size, make_window
+from .window import make_window
 
 _NO_ERRORS_FIX = register_stored(advise("pass {error=}, 1 sigma of a component in m/yr"))
 _USUAL_CHIP_CELLS = 4.0
@@ -84,7 +84,7 @@ def read_source(velocity: xr.Dataset, *, width: Any, ice: Any, error: Any, debia
         grid.assert_mask(mask, velocity, "ice", true_on="ice", made_by=advise("{ogive.masks.ice}"))
         layers["ice"] = xr.Variable(("y", "x"), mask.values)
     stated = read_correlation(velocity.attrs)
-    cell = max(cell_size(geobox))
+    cell = max(ground.cell_size(geobox))
     chip = stated.chip if stated else _read_chip(velocity)
     # The errors of a mean map are correlated beyond its chips, but precise cells keep the resolution of these.
     width = _choose_width(width, _read_chip(velocity) or chip or _USUAL_CHIP_CELLS * cell, cell)

@@ -16,15 +16,9 @@ _RADIUS_SIGMAS = 3.0
 """The weights end here, at 1 % of their peak."""
 
 
-def cell_size(geobox: GeoBox) -> tuple[float, float]:
-    """Return the height and the width of a cell [m]."""
-    unit = ground.metres_per_unit(geobox)
-    return abs(geobox.resolution.y) * unit, abs(geobox.resolution.x) * unit
-
-
 def make_window(geobox: GeoBox, width: float, correlations: Sequence[Correlation], *, debias: bool) -> FitWeights:
     """Return the window of a width [m], with the largest noise that any of the correlations gives."""
-    height_m, width_m = cell_size(geobox)
+    height_m, width_m = ground.cell_size(geobox)
     along_y, along_x = (_make_weights(width / SIGMAS_PER_WIDTH / cell) for cell in (height_m, width_m))
     gain_y = max(_slope_gain(along_y, along_x, height_m, width_m, model) for model in correlations)
     gain_x = max(_slope_gain(along_x, along_y, width_m, height_m, model) for model in correlations)
