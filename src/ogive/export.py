@@ -70,9 +70,11 @@ def _carry_attributes(dataset: xr.Dataset, when: int | None = None) -> dict[str,
     return attrs
 
 
-def _log_uncorrected(dataset: xr.Dataset, path: str | Path, when: int | None = None) -> None:
+def _finish(dataset: xr.Dataset, path: str | Path, when: int | None = None) -> Path:
+    """Warn if the file holds pairs without a correction, and return its path."""
     if sentence := provenance.correction(dataset, when).sentence:
         log.warning("%s: %s", Path(path).name, sentence)
+    return Path(expand_home(path))
 
 
 @standard_input(directions="unused", dataset="cells", of_run="map", all_pairs=True)
@@ -143,8 +145,7 @@ def to_geotiff(
             if time_dimension(dataset) and ESTIMATOR not in dataset.attrs:
                 tags["composite"] = "median over time" if when is None else f"position {when}"
             write_map(blocks, grid.geobox_of(dataset), names, part, tags, units, cog=cog)
-    _log_uncorrected(dataset, path, when)
-    return Path(expand_home(path))
+    return _finish(dataset, path, when)
 
 
 def _list_variables(variable: object) -> list[str]:
@@ -226,8 +227,7 @@ def to_geopackage(
             dataset = average_pairs(dataset, when)
         tables = (describe_table(rows, dataset) for rows in vector_tables(dataset, when, all_dates, spacing, clip))
         write_points(tables, grid.geobox_of(dataset).crs, part, _tags(dataset, when))
-    _log_uncorrected(dataset, path, when)
-    return Path(expand_home(path))
+    return _finish(dataset, path, when)
 
 
 def _assert_placed(dataset: xr.Dataset, layout: str) -> None:
@@ -267,8 +267,7 @@ def to_netcdf(dataset: xr.Dataset, path: str | Path, *, overwrite: bool | None =
     out, encoding = _netcdf.layout(whole)
     with _saving(dataset, path, overwrite) as part:
         write_netcdf(out, encoding, part)
-    _log_uncorrected(dataset, path)
-    return Path(expand_home(path))
+    return _finish(dataset, path)
 
 
 @standard_input(velocity=("cells", "pairs"), of_run="pairs", all_pairs=True)
@@ -316,8 +315,7 @@ def to_itslive(velocity: xr.Dataset, path: str | Path, *, author: str = "ogive",
         text = "%s: the layout of ITS_LIVE rounds to whole m/yr, which turns %d of %s into 0. Fix: write netCDF"
         level = logging.WARNING if zeroed > _MAX_ZEROED_SHARE * moving else logging.INFO
         log.log(level, text, Path(path).name, zeroed, format_count(moving, "vector"))
-    _log_uncorrected(velocity, path)
-    return Path(expand_home(path))
+    return _finish(velocity, path)
 
 
 @standard_input(dataset=("cells", "times"), of_run="pairs", all_pairs=True)
@@ -361,8 +359,7 @@ def to_ticoi(dataset: xr.Dataset, path: str | Path, *, author: str = "ogive", ov
             write_netcdf(out, encoding, part)
         else:
             _write_zarr(out, encoding, part)
-    _log_uncorrected(dataset, path)
-    return Path(expand_home(path))
+    return _finish(dataset, path)
 
 
 def _suffix(path: str | Path, *known: str) -> str:
@@ -477,5 +474,4 @@ def to_points(
             write_points(tables, grid.geobox_of(dataset).crs, part, _tags(dataset, None))
         else:
             write_parquet(tables, part)
-    _log_uncorrected(dataset, path)
-    return Path(expand_home(path))
+    return _finish(dataset, path)

@@ -9,10 +9,10 @@ from scipy import ndimage
 import ogive as og
 from ogive import elevation
 from ogive.elevation._trend import model
-from ogive.elevation._trend.reference import fit_lines
 from ogive.errors import GridError, ParameterError, StoreError
 from support import programs
 from support.dem_stacks import make_stack
+from support.trend_lines import fit_lines
 
 SIZE = 100
 ROWS, COLUMNS = np.mgrid[:SIZE, :SIZE]

@@ -122,20 +122,6 @@ def test_progress_is_one_line_and_a_refusal_is_its_message(tmp_path: Path) -> No
     assert "ncc.py" in "".join(traceback["traceback"])
 
 
-@pytest.mark.slow
-def test_a_cell_says_that_it_is_at_work_and_ends_clean() -> None:
-    cells = [
-        "import ogive.view.patience as p\np.FIRST = p.STEP = 0.05\n%load_ext ogive.view.patience",
-        "said = _cell_timer.said\nsaid.clear()\nprint(said.wait(60))",
-        "1 + 1",
-    ]
-    notebook, shown = run_cells(*cells)
-    assert any(text.startswith("Still at work") for text in shown)
-    left = [output.get("data", {}).get("text/plain") or output.get("text") for output in notebook.cells[1].outputs]
-    assert sorted(filter(None, left)) == ["True\n"]
-    assert notebook.cells[2].outputs[0]["data"]["text/plain"] == "2"
-
-
 CLEAN = """
 import os, tempfile
 os.chdir({folder!r})

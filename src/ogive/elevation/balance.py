@@ -14,6 +14,7 @@ from ..areas._periods import period_text
 from ..core import grid, ground, provenance
 from ..core._datasets import standard_input
 from ..core._dates import parse_timestamp
+from ..core._inputs.numbers import check_number
 from ..core._velocity import not_asked
 from ..core.kinds import attach_definition
 from ..cube.windows import map_windows
@@ -30,7 +31,7 @@ from ._flux.inputs import (
     require_errors,
     span_of,
 )
-from ._flux.physics import ICE_DENSITY, RATE_YEAR_DAYS, check_number, read_depth_factor
+from ._flux.physics import ICE_DENSITY, RATE_YEAR_DAYS, read_depth_factor
 from ._flux.rasters import find_map
 from ._flux.resampling import read_ice, require_overlap, resample
 from ._flux.smoothing import HALO_CELLS, TILE_CELLS

@@ -12,6 +12,7 @@ from .._advice import advise
 from ..core import grid as grids
 from ..core import ground
 from ..core._datasets import standard_input
+from ..core._inputs.numbers import check_positive
 from ..core._statistics import nmad
 from ..errors import ParameterError
 from ._altimetry.sampling import estimate_relief, read_windows
@@ -90,9 +91,8 @@ def check_trend(
     rates = open_result(rates)
     if not isinstance(rates, xr.Dataset) or not set(_MAPS) <= set(rates) or "reference_time" not in rates.attrs:
         raise ParameterError("rates", rule="must be the result of trend", fix="pass the whole dataset, or its store")
-    for name, value in (("cell", cell), ("min_span", min_span)):
-        if not 0 < value < math.inf:
-            raise ParameterError(name, rule="must be above 0", value=value, fix="leave it out")
+    check_positive("cell", cell)
+    check_positive("min_span", min_span)
     points = convert_points(points, datum_of(rates), geoid)
     if points["time"].isna().all():
         fix = advise("add a column of dates", "read them with {date='2020-08-01'}")

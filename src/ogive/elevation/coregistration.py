@@ -6,10 +6,8 @@
 Only the sample is read at once; `_coregistration` has the steps.
 """
 
-import logging
 import math
 from dataclasses import replace
-from numbers import Integral, Real
 from typing import Any
 
 import numpy as np
@@ -23,6 +21,7 @@ from ..core import ground, provenance
 from ..core._datasets import standard_input
 from ..core._datasets.values import LENGTH, decode
 from ..core._inputs.arguments import accepts_text
+from ..core._inputs.numbers import check_count, check_number
 from ..core._runtime.extras import assert_installed
 from ..errors import ItemError, MaskError, ParameterError, enough_memory
 from ._coregistration import report
@@ -37,8 +36,6 @@ from ._coregistration.references import Reference, read_reference
 from ._coregistration.sample import Layer, Sample
 from .altimetry import open_result
 from .datums import UNKNOWN, datum_of
-
-log = logging.getLogger("ogive")
 
 _LEVELLED_DEMS = 3
 """The map of stable ground leaves out the level surfaces of so many DEMs, those that have the most."""
@@ -126,7 +123,9 @@ def coregister(
     ice, stable, water = (_attach_coordinates(mask, dems) for mask in (ice, stable, water))
     dems, ice, stable, water, reference = _standardise(dems, ice, stable, water, reference)
     dems = _read_stack(dems)
-    _check_arguments(tile, buffer=buffer, max_shift=max_shift, max_offset=max_offset)
+    check_count("tile", tile)
+    for name, length in (("buffer", buffer), ("max_shift", max_shift), ("max_offset", max_offset)):
+        check_number(name, 0 if length is None else length, 0, unit="m")
     assert_installed("coregister", "xdem", extra="elevation")
     geobox = grids.geobox_of(dems)
     ground.assert_map(geobox)
@@ -229,16 +228,6 @@ def _read_stack(dems: Any) -> xr.Dataset:
         raise ParameterError("dems", rule=rule, value=value, fix=fix)
     checked: xr.Dataset = stack.assign(elevation=decode(heights.variable, "dems", LENGTH))
     return checked
-
-
-def _check_arguments(tile: Any, **lengths: Any) -> None:
-    if not isinstance(tile, Integral) or int(tile) < 1:
-        raise ParameterError(
-            "tile", rule="must be a whole number of at least 1", value=repr(tile), fix=advise("{tile=1024}")
-        )
-    for name, length in lengths.items():
-        if length is not None and not (isinstance(length, Real) and 0 <= float(length) < math.inf):
-            raise ParameterError(name, rule="must be a number of metres, at least 0", value=repr(length))
 
 
 def _list_layers(dems: xr.Dataset, heights: xr.Variable, geobox: GeoBox) -> list[Layer]:

@@ -26,13 +26,14 @@ from ..core import grid, provenance
 from ..core._datasets import standard_input
 from ..core._dates import parse_timestamp
 from ..core._inputs.arguments import accepts_text
+from ..core._inputs.numbers import check_number
 from ..core._velocity.median_map import time_dimension
 from ..core.kinds import attach_definition
 from ..errors import MaskError, ParameterError, enough_memory, join_names
 from ._flux import gate_flux
 from ._flux.gate_flux import DISCHARGE, FLAGS, INVALID, Job, measure_gate
 from ._flux.inputs import Rates, check_velocity, lengths_of, read_rates, require_common_span, require_errors, span_of
-from ._flux.physics import ICE_DENSITY, RATE_YEAR_DAYS, check_number, read_depth_factor
+from ._flux.physics import ICE_DENSITY, RATE_YEAR_DAYS, read_depth_factor
 from ._flux.rasters import open_maps
 from ._flux.resampling import require_overlap, sample_maps
 from ._flux.section import cut_gate, find_stencil

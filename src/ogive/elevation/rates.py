@@ -18,6 +18,7 @@ from ..core import grid as grids
 from ..core import ground, provenance
 from ..core._datasets import standard_input
 from ..core._datasets.values import LENGTH, decode
+from ..core._inputs.numbers import check_count, check_number
 from ..core._tables.units import unit_of
 from ..core.kinds import Kind, register_own_kind
 from ..errors import ParameterError, join_names
@@ -146,7 +147,10 @@ def trend(
     ice over about 120 pixels wide needs `max_rate`, or a coarser `resolution` in `open_dems`.
     """
     _check_stack(dems)
-    _check_arguments(min_count, tile, min_span=min_span, max_rate=max_rate, seasonal=seasonal)
+    check_count("min_count", min_count, 2)
+    check_count("tile", 1 if tile is None else tile)
+    for name, value in (("min_span", min_span), ("max_rate", max_rate), ("seasonal", seasonal)):
+        check_number(name, 0 if value is None else value, 0)
     all_dems = dems.sizes["time"]
     dems = _select_usable(dems.assign_coords(dem_error=("time", _read_errors(dems, errors))))
     maps = _select_maps(dems)
@@ -190,15 +194,6 @@ def trend(
     return provenance.record(
         result, "elevation.trend", times=times, errors=np.sqrt(dates.variance).tolist(), **parameters
     )
-
-
-def _check_arguments(min_count: Any, tile: Any, **amounts: Any) -> None:
-    for name, value, minimum in (("min_count", min_count, 2), ("tile", 1 if tile is None else tile, 1)):
-        if not isinstance(value, int | np.integer) or value < minimum:
-            raise ParameterError(name, rule=f"must be an integer of at least {minimum}", value=repr(value))
-    for name, value in amounts.items():
-        if value is not None and not (isinstance(value, int | float | np.number) and 0 <= float(value) < math.inf):
-            raise ParameterError(name, rule="must be a finite number of at least 0", value=repr(value))
 
 
 def _choose_tile(dems: int) -> int:

@@ -16,13 +16,14 @@ from ..core import grid as grids
 from ..core import ground, provenance
 from ..core._datasets import standard_input
 from ..core._dates import parse_span
+from ..core._inputs.numbers import check_number
 from ..core._velocity import not_asked
 from ..cube.windows import map_windows
 from ..errors import MaskError, ParameterError
 from ._flux import shallow_ice
 from ._flux import thickness_maps as bits
 from ._flux.inputs import average_flow, check_velocity, has_errors
-from ._flux.physics import THICKNESS_PER_FREEBOARD, check_number
+from ._flux.physics import THICKNESS_PER_FREEBOARD
 from ._flux.rasters import as_map, find_map, open_maps, select_map, to_metres
 from ._flux.resampling import read_ice, require_overlap, resample
 from ._flux.smoothing import TILE_CELLS

@@ -16,7 +16,7 @@ from ..core._attrs import PAIR_ATTRIBUTES, UTC, flag_attributes
 from ..core._datasets import projection_attribute, restore_variables
 from ..core._datasets.axes import name_mapping
 from ..core._datasets.values import SPEED, SPEED_NAMES, apply_reading, decode_values
-from ..core._datasets.variables import CELL_VARIABLE_PATTERN, restore_labels
+from ..core._datasets.variables import CELL_VARIABLE_PATTERN, DATES, restore_labels
 from ..core._datasets.variables import LABELS as LABELS
 from ..core._storage._ledger import STATUS, WRITING
 from ..core._storage.objects import CONNECTIONS
@@ -32,7 +32,6 @@ from ._readings import Given, periods, read_lengths, reading_of
 _COORDINATES = (*PAIR_ATTRIBUTES, "time", "time_bnds", "reference_date", "mapping", "y", "x")
 FOR_OTHERS = {"author": "ogive", "url": ""}
 """Global attributes that stores have for other programs alone: a loader of ITS_LIVE cubes stops without them."""
-_DATES = ("acquisition_date_img1", "acquisition_date_img2")
 _WHOLE = {"flag", *INTEGERS}
 """Variables of whole numbers."""
 _MICROSECONDS = {"units": "microseconds since 1970-01-01", "calendar": "proleptic_gregorian", "dtype": "int64"}
@@ -107,11 +106,11 @@ def open_saved(raw: xr.Dataset, name: str, given: Given, *, partial: bool = Fals
         box = on_grid(out, name, given.crs)[0]
         projection = projection_attribute(box) | projection_of(out, given.crs)
         out = out.assign_coords(mapping=grid.mapping(box)).assign_attrs(projection)
-    if "mid_date" not in out.dims or _DATES[1] in out.variables:
+    if "mid_date" not in out.dims or DATES[1] in out.variables:
         given.assert_unneeded(name, ("dates",))
     elif given.dates is not None:
         dates = periods(given.dates, out.sizes["mid_date"])
-        out = out.assign_coords({n: ("mid_date", dates[:, k], PAIR_ATTRIBUTES[n]) for k, n in enumerate(_DATES)})
+        out = out.assign_coords({n: ("mid_date", dates[:, k], PAIR_ATTRIBUTES[n]) for k, n in enumerate(DATES)})
     # Others than ogive may have left the unit out where theirs is another one.
     unit = "meter/year" if is_marked(raw) else ""
     out = _in_metres_a_year(out, name, given, unit)
@@ -164,7 +163,7 @@ def _assert_whole(out: xr.Dataset, name: str, given: Given) -> None:
     if lost := [n for n in ("vx", "vy") if n not in out.data_vars]:
         fix = "save vx and vy together, or open it with xarray"
         raise StoreError(name, rule=f"has no {' and no '.join(lost)}", value=_list_variables(out), fix=fix)
-    if "mid_date" in out["vx"].dims and given.dates is None and (lost := [n for n in _DATES if n not in out.variables]):
+    if "mid_date" in out["vx"].dims and given.dates is None and (lost := [n for n in DATES if n not in out.variables]):
         fix = advise(
             "save these variables, too", "give them: {open_velocity(..., dates=[('2018-03-04', '2018-04-05'), ...])}"
         )

@@ -20,6 +20,7 @@ from ..core import grid, ground, provenance
 from ..core._attrs import RATE, TIME
 from ..core._crs import get_transformer
 from ..core._datasets.lengths import lengths_attribute
+from ..core._datasets.variables import DATES
 from ..core._sensor_files import list_radar_codes
 from ..core._tables.table import Table
 from ..errors import StoreError, join_names
@@ -34,10 +35,9 @@ CELL = 120.0
 """Cells of the ITS_LIVE grid [m]."""
 _NEEDED = ("mid_date", "lon", "lat", "vx", "vy", "vx_error", "vy_error", "date_dt", "epsg")
 UNIT = "meter/year"
-_ACQUISITIONS = ("acquisition_date_img1", "acquisition_date_img2")
 _OWN_NEEDED = ("x", "y", "vx", "vy", "velocity_unit", "crs", "cell_width", "cell_height")
 _RATES = (*MAPS, *ERRORS, "v_error")
-_OWN_TEXTS = (*_ACQUISITIONS, *PERIOD, "time", "velocity_unit", "crs", ground.LENGTHS, "correction")
+_OWN_TEXTS = (*DATES, *PERIOD, "time", "velocity_unit", "crs", ground.LENGTHS, "correction")
 _TEXTS = ("mid_date", "mission", "satellite", *_OWN_TEXTS)
 _COLUMNS = frozenset((*_NEEDED, *_OWN_NEEDED, *_TEXTS, *_RATES, "pair_id", "count", "flag"))
 _MAX_SIDE_CELLS = 200_000
@@ -75,7 +75,7 @@ def open_point(name: str, given: Given = NOTHING) -> xr.Dataset:
 def _open_own(table: Table, name: str, given: Given) -> xr.Dataset:
     """Open a table of `export.to_points` as pairs, a series or a map. Cells without a row have no data."""
     given.assert_unneeded(name)
-    dates = _ACQUISITIONS if "mid_date" in table.names else PERIOD if "time" in table.names else ()
+    dates = DATES if "mid_date" in table.names else PERIOD if "time" in table.names else ()
     missing = [column for column in (*_OWN_NEEDED, *dates) if column not in table.names]
     if missing or table.index.empty:
         value = f"no {join_names(missing)}" if missing else "no row"
@@ -104,7 +104,7 @@ def _open_own(table: Table, name: str, given: Given) -> xr.Dataset:
             rule = "has different rows for one cell"
             fix = "write several dates with export.to_points"
         raise StoreError(name, rule=rule, fix=fix)
-    dims = ("mid_date" if dates == _ACQUISITIONS else "time", "y", "x")
+    dims = ("mid_date" if dates == DATES else "time", "y", "x")
     maps = {n: xr.DataArray(_spread(v, cells, shape, np.nan), dims=dims, attrs=RATE) for n, v in values.items()}
     others = {
         column: (dims, _spread(table.numbers(column).astype(dtype), cells, shape, fill), attrs)
@@ -117,7 +117,7 @@ def _open_own(table: Table, name: str, given: Given) -> xr.Dataset:
     # 3. Their dates.
     by_layer = {column: keys[column].to_numpy("M8[ns]")[first_rows] for column in dates}
     origin = {"layout": "table of ogive", "path": name}
-    if dates == _ACQUISITIONS:
+    if dates == DATES:
         for error in values.keys() & ERRORS:
             if np.array_equal(values[error], values[error][first_rows][layers], equal_nan=True):
                 by_layer[error] = values[error][first_rows]

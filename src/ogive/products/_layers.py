@@ -18,6 +18,7 @@ from .._advice import advise
 from ..core import grid, kinds, provenance
 from ..core._attrs import ESTIMATOR, MEAN_OF_WINDOWS
 from ..core._datasets.variables import DATES
+from ..core._datasets.when import check_position
 from ..core._velocity.median_map import Block, compute_map_blocks, time_dimension
 from ..core._velocity.period import drop_borrowed
 from ..cube._masks import as_mask, as_shapes
@@ -196,9 +197,7 @@ def select_layers(dataset: xr.Dataset, names: list[str], when: int | None, clip:
     """
     time = time_dimension(dataset)
     if time is not None and when is not None:
-        if not -dataset.sizes[time] <= when < dataset.sizes[time]:
-            rule = f"must be a position in -{dataset.sizes[time]} ... {dataset.sizes[time] - 1}"
-            raise ParameterError("when", rule=rule, value=when)
+        check_position(when, dataset)
         dataset = dataset.isel({time: [when]})
     bounds = bounds_of(dataset)
     if bounds is None and time == "time" and kinds.kind_of(dataset).growing_dimension == time:

@@ -15,10 +15,10 @@ from ..core import grid, ground, provenance
 from ..core._attrs import UTC
 from ..core._runtime.extras import assert_installed
 from ..errors import StoreError
+from ..formats._itslive import DAYS
 from ..formats._pictures import export_crs
 
 COMPRESSED = {"zlib": True, "complevel": 4, "shuffle": True}
-_DAYS = {"dtype": "float64", "units": "days since 1970-01-01", "calendar": "proleptic_gregorian"}
 _VALUES = ("flag_masks", "flag_values", "missing_value", "valid_min", "valid_max", "valid_range")
 """Attributes that hold values of their variable, and so have its type."""
 _SINCE_DATE = ("dx", "dy", "d_error")
@@ -78,7 +78,7 @@ def _encoding(name: str, variable: xr.Variable) -> dict[str, Any]:
     if variable.dtype.kind == "U":
         code["dtype"] = "S1"
     elif variable.dtype.kind == "M":
-        code |= _DAYS
+        code |= DAYS
     elif variable.dtype.kind == "f" and name not in ("x", "y"):
         code["_FillValue"] = np.array(np.nan, variable.dtype)[()]
     elif name.startswith("chip_size"):

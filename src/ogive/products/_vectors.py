@@ -1,8 +1,6 @@
 """Vectors as points for a GIS: one map, or all dates."""
 
 from collections.abc import Iterator
-from math import isfinite
-from numbers import Real
 from typing import Any
 
 import numpy as np
@@ -18,6 +16,7 @@ from ..formats._velocity_maps import PERIOD
 from ._gis import vector_table
 from ._layers import period_of, read_maps, select_layers
 from ._netcdf import spans
+from .flowline import read_spacing
 
 _COLUMNS = ("vx", "vy", "v", "vx_error", "vy_error", "v_error", "vx_std", "vy_std", "count")
 
@@ -28,7 +27,8 @@ def vector_tables(
     """Yield the rows of `export.to_geopackage`, which documents the parameters, block by block."""
     if missing := [name for name in ("vx", "vy") if name not in dataset]:
         raise ParameterError("dataset", rule=f"needs {' and '.join(missing)}", fix="pass pairs, a series or a mosaic")
-    stride = _stride(dataset, spacing)
+    geobox = grid.geobox_of(dataset)
+    stride = max(1, round(read_spacing(spacing, geobox) / ground.pixel_size(geobox)))
     dataset = _with_errors(dataset)
     names = [n for n in _COLUMNS if n == "v" or (n in dataset and {"y", "x"} <= set(dataset[n].dims))]
     if all_dates:
@@ -43,15 +43,6 @@ def vector_tables(
         dated = maps.assign({name: dataset[name].isel(block, missing_dims="ignore").compute() for name in own_dates})
         points = dated.isel({dim: slice(-cells.start % stride, None, stride) for dim, cells in block.items()})
         yield vector_table(points.expand_dims("date"), None if period is None else period[None])
-
-
-def _stride(dataset: xr.Dataset, spacing: Any) -> int:
-    """Return the cells from one point to the next."""
-    if spacing is None:
-        return 1
-    if not isinstance(spacing, Real) or not isfinite(spacing) or float(spacing) <= 0:
-        raise ParameterError("spacing", rule="must be metres above 0", value=spacing, fix="leave it out for all cells")
-    return max(1, round(float(spacing) / ground.pixel_size(grid.geobox_of(dataset))))
 
 
 def _with_errors(dataset: xr.Dataset) -> xr.Dataset:

@@ -7,6 +7,7 @@ import numpy as np
 import pandas as pd
 import xarray as xr
 from numpy.typing import NDArray
+from odc.geo.geobox import GeoBox
 
 from .. import flags
 from .._advice import advise
@@ -15,6 +16,7 @@ from ..core._affine import apply_affine
 from ..core._attrs import ATTRIBUTES, with_attrs
 from ..core._bilinear import sample_bilinear
 from ..core._datasets import When, standard_input
+from ..core._inputs.numbers import check_positive
 from ..core._inputs.off_map import is_on_grid, suggest_coordinate_fix
 from ..core._jit.cache import njit
 from ..core._statistics import MAD_TO_SIGMA
@@ -294,10 +296,7 @@ def along(
             "velocity", rule="must have a time dimension", fix=advise("use {ogive.view.speed_profile}")
         )
     curve, start = read_line(line, geobox)
-    spacing = ground.pixel_size(geobox) if spacing is None else spacing
-    if spacing <= 0:
-        raise ParameterError("spacing", rule="must be a length above 0", value=spacing, fix="leave it out for one cell")
-    distance, x, y, _ = ground.places_along(curve, spacing, geobox)
+    distance, x, y, _ = ground.places_along(curve, read_spacing(spacing, geobox), geobox)
     if not (on_grid := is_on_grid(geobox, x, y)).any():
         fix = suggest_coordinate_fix(geobox, x, y)
         raise ParameterError("line", rule="must lie on the grid, at least in part", value=curve.bounds, fix=fix)
@@ -325,3 +324,10 @@ def along(
         | {"distance": ("distance", start + distance, along_line)}
         | {"x": ("distance", x, axes["x"].attrs), "y": ("distance", y, axes["y"].attrs)}
     )
+
+
+def read_spacing(spacing: Any, geobox: GeoBox) -> float:
+    """Return the distance between samples [m]: one cell unless it is given."""
+    if spacing is None:
+        return ground.pixel_size(geobox)
+    return check_positive("spacing", spacing, "give metres, or leave it out for one cell")

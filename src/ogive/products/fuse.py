@@ -30,6 +30,7 @@ from ..core._velocity.median_map import map_at, time_dimension
 from ..core._velocity.speed import with_speed_error
 from ..core._velocity.vector_errors import registration_error, split_total, total_error
 from ..errors import ParameterError
+from ..formats._assembly import CODES
 from ..invert._apply_map import average_pairs
 from ..invert._image_offsets import state_registration
 from ..invert._observations import RADARS
@@ -48,7 +49,6 @@ _TOTAL = "{}_error_px"
 _ESTIMATE = "{}_smoothing_estimate"
 _BLOCK_BYTES = 64 * 2**20
 """Largest size of one velocity component in a block."""
-_CODES = tuple(f"{kind}_img{k}" for kind in ("mission", "satellite", "sensor") for k in (1, 2))
 _IDS = ("image_id1", "image_id2")
 
 
@@ -188,10 +188,7 @@ def _place_sources(velocities: Sequence[xr.Dataset], names: Sequence[str] | None
     per_vector = sorted({pattern for velocity in velocities for pattern in _list_vector_errors(velocity)})
     stated = {part for velocity in velocities for part in find_parts(velocity, "pairs")}
     per_pair = [part for part in PARTS if part.is_uniform and (part in stated or part is REGISTRATION)]
-    codes = list(_CODES)
-    for name in OPTIONAL_LABELS:
-        if any(name in velocity.variables for velocity in velocities):
-            codes.append(name)
+    codes = [*CODES, *(name for name in OPTIONAL_LABELS if any(name in velocity.variables for velocity in velocities))]
     sources = []
     for k, velocity in enumerate(velocities):
         count = velocity.sizes["mid_date"]

@@ -121,7 +121,7 @@ def mosaic(
         inputs[0] = inputs[0].where(grid.pair_days(velocity).round() <= dt_max)
     options = {"method": method, "baselines": baselines}
     if method == "weighted":
-        inputs += [vector_errors(velocity, name).transpose(..., "mid_date") for name in ("vx", "vy")]
+        inputs += [total_error(velocity, name).transpose(..., "mid_date") for name in ("vx", "vy")]
     elif baselines is not None:
         errors = read_stated_errors(velocity).values()
         inputs += [error.transpose(..., "mid_date") for error in errors if "mid_date" in error.dims]
@@ -167,19 +167,6 @@ def _has_reruns(history: dict[str, Any]) -> bool:
         if any(map(_has_reruns, step["sources"])):
             return True
     return False
-
-
-def vector_errors(velocity: xr.Dataset, name: str) -> xr.DataArray:
-    """Return the error of the component `name` of every vector, registration included [meter/year, 1 sigma].
-
-    A vector without an error of its own gets that of its pair.
-
-    Raises
-    ------
-    ParameterError
-        The velocity has errors neither of vectors nor of pairs.
-    """
-    return total_error(velocity, name)
 
 
 def _mosaic(

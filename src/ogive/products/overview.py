@@ -138,13 +138,13 @@ def open_overview(
         return None
 
 
-def quick(source: Any, path: str | Path | None = None) -> xr.Dataset | None:
+def quick(source: Any) -> xr.Dataset | None:
     """Return dated maps that can be browsed at once: the overview, or one computed in memory if the source is small.
 
     For a large source without an overview, return None.
     """
     is_open = isinstance(source, xr.Dataset)
-    maps = None if is_open and path is None else open_overview(source, path)
+    maps = None if is_open else open_overview(source)
     if maps is None:
         ds = source if is_open else open_store(source)
         if (first_map := ds[_list_required_maps(ds)[0]]).ndim < 3:

@@ -1,8 +1,9 @@
-"""The optional velocity of rifts and fronts."""
+"""The velocity that rifts, fronts and strain rates take."""
 
 from typing import Any
 
 import xarray as xr
+from odc.geo.geobox import GeoBox
 
 from .._advice import advise
 from ..core import grid, ground
@@ -29,9 +30,14 @@ def read_velocity(velocity: Any) -> xr.Dataset:
         raise ParameterError("velocity", rule="must be an xarray.Dataset", value=type(velocity).__name__, fix=fix)
     if not all(name in velocity and {"y", "x"} <= set(velocity[name].dims) for name in ("vx", "vy")):
         raise ParameterError("velocity", rule="needs maps of vx and vy", value=list(velocity.data_vars), fix=fix)
-    if not ground.is_map(cells := grid.geobox_of(velocity)):
-        rule = "must lie on a map in metres or feet, because degrees are no lengths"
-        raise GridError(
-            "velocity", rule=rule, value=cells.crs, fix=advise("put it on a projected grid with {ogive.regrid}")
-        )
+    read_map_grid(velocity)
     return convert_to_ground(decode_values(reorder(velocity, unusual_axes(velocity)), "velocity"))
+
+
+def read_map_grid(velocity: xr.Dataset) -> GeoBox:
+    """Return the grid of a velocity, and refuse one in degrees."""
+    if not ground.is_map(geobox := grid.geobox_of(velocity)):
+        rule = "must lie on a map in metres or feet, because degrees are no lengths"
+        fix = advise("put it on a projected grid with {ogive.regrid}")
+        raise GridError("velocity", rule=rule, value=geobox.crs, fix=fix)
+    return geobox

@@ -22,10 +22,11 @@ from ..core import grid, ground, provenance
 from ..core._datasets import standard_input
 from ..core._datasets.directions import check_directions
 from ..core._dates import parse_duration, readings
+from ..core._inputs.numbers import check_positive
 from ..errors import ParameterError
 from ._fractures.images import read_scenes
 from ._fronts import advance, beyond, edge
-from ._fronts.box import DEFAULT_WIDTH_M, Box, Floats, bridge_gaps, check_length
+from ._fronts.box import DEFAULT_WIDTH_M, Box, Floats, bridge_gaps
 from ._fronts.flow import Flow
 from ._fronts.pixels import straighten
 from ._fronts.sequence import find_edges
@@ -108,7 +109,7 @@ def find_fronts(
     503000.0
     """
     scenes = read_scenes(image, band)
-    box = Box.along(centreline, check_length("width", width), grid.geobox_of(scenes))
+    box = Box.along(centreline, check_positive("width", width, "give it in metres"), grid.geobox_of(scenes))
     pixel = ground.pixel_size(box.geobox)
     spacing = max(pixel, min(_FINEST_M, box.width / 50))
     _check_box(box, spacing)
@@ -189,7 +190,7 @@ def front_positions(
     3000
     """
     table = read_fronts(fronts, date)
-    error = check_length("error", error)
+    error = check_positive("error", error, "give it in metres")
     width = choose_width(table, width) or DEFAULT_WIDTH_M
     measures = np.tile([np.nan, np.nan, 0.0], (len(table), 1))
     if not table.is_empty.all():

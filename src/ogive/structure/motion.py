@@ -26,6 +26,7 @@ from ..core import grid as grids
 from ..core import ground, provenance
 from ..core._attrs import RATE
 from ..core._datasets import standard_input
+from ..core._inputs.numbers import check_positive
 from ..core._velocity import not_asked
 from ..core._velocity.median_map import median_valid
 from ..core._velocity.period import has_period
@@ -127,10 +128,12 @@ def classify_motion(
     >>> int(classify_motion(velocity)["motion"].median())  # all of it moves
     1
     """
-    common.check_positive(error=error, still_below=still_below, chip=chip)
+    check_positive("still_below", still_below)
+    if error is not None:
+        check_positive("error", error)
     _check_velocity(velocity, needs_errors=error is None and stable is None)
     geobox = grids.geobox_of(velocity)
-    chip = typical.find_chip(velocity) if chip is None else float(chip)
+    chip = typical.find_chip(velocity) if chip is None else check_positive("chip", chip)
     if has_period(velocity):  # slow ice needs the borrowed pairs, and only the mean map tells their years apart
         velocity = average_pairs(velocity)
     maps = xr.Dataset(typical.reduce_to_map(velocity, error), grids.georeference(geobox))

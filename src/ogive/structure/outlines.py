@@ -25,6 +25,7 @@ from ..core import grid as grids
 from ..core import ground, provenance
 from ..core._crs import get_transformer
 from ..core._datasets import Images, standard_input
+from ..core._inputs.numbers import check_count, check_number, check_positive
 from ..core._velocity import not_asked
 from ..core.kinds import Kind, register_own_kind
 from ..cube._bands import PREFIX
@@ -154,7 +155,10 @@ def map_ice(
     * Level 1 of Landsat 4 to 7 holds digital numbers, and is flagged `not_reflectance`: use Level 2.
     """
     assert isinstance(cube, xr.Dataset)
-    _check_arguments(threshold, quantile, min_scenes, tile)
+    check_positive("threshold", threshold)
+    check_number("quantile", quantile, 0, 1)
+    check_count("min_scenes", min_scenes)
+    check_count("tile", 1 if tile is None else tile)
     stack = _select_stack(cube, months)
     days = np.unique(stack.times.astype("datetime64[D]"), return_inverse=True)[1]
     rules = ratio.Rules(
@@ -191,15 +195,6 @@ def map_ice(
         result = result.compute()
     result = result.assign_attrs(attrs, provenance=common.describe_origin(cube, items=stack.ids))
     return provenance.record(result, "structure.map_ice", months=stack.months, **settings)
-
-
-def _check_arguments(threshold: Any, quantile: Any, min_scenes: Any, tile: Any) -> None:
-    common.check_positive(threshold=threshold)
-    if not (isinstance(quantile, int | float | np.floating) and 0 <= quantile <= 1):
-        raise ParameterError("quantile", rule="must be a number from 0 to 1", value=repr(quantile), fix="leave it out")
-    for name, value in (("min_scenes", min_scenes), ("tile", 1 if tile is None else tile)):
-        if not isinstance(value, int | np.integer) or value < 1:
-            raise ParameterError(name, rule="must be an integer of at least 1", value=repr(value), fix="leave it out")
 
 
 def _choose_tile(scenes: int) -> int:
@@ -285,9 +280,8 @@ def draw_outlines(
     a gap counts by the glacier's share of its rim, so a wide sea adds little, but so does a wide cloud over a tongue.
     The error omits lasting snow, debris that was not found, and ice beyond the map's edge.
     """
-    for name, value in (("min_area", min_area), ("max_hole", max_hole)):
-        if not (isinstance(value, int | float | np.floating) and 0 <= value < math.inf):
-            raise ParameterError(name, rule="must be 0 or more [km2]", value=repr(value), fix="leave it out")
+    check_number("min_area", min_area, 0, unit="km2")
+    check_number("max_hole", max_hole, 0, unit="km2")
     cover = common.open_result(ice_cover, "ice_cover")
     if "ice" not in cover or cover["ice"].dims != ("y", "x"):
         fix = "pass the result of structure.map_ice"

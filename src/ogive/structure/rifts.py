@@ -6,7 +6,6 @@ start ──► nearest dark line ──► followed to both ends ──► ends
 """
 
 import logging
-from numbers import Real
 from os import PathLike
 from typing import Any
 
@@ -22,6 +21,7 @@ from .._advice import advise
 from ..core import grid, ground
 from ..core._datasets import standard_input
 from ..core._dates.values import parse_timestamp
+from ..core._inputs.numbers import check_positive
 from ..core._inputs.off_map import is_on_grid, suggest_coordinate_fix
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._runtime.extras import assert_installed
@@ -157,7 +157,9 @@ def track_rift(
     geobox = grid.geobox_of(scenes)
     pixel = ground.pixel_size(geobox)
     tolerance = _TOLERANCE_PX * pixel if tolerance is None else tolerance
-    _check_positive(tolerance=tolerance, max_speed=max_speed, max_opening=max_opening)
+    check_positive("tolerance", tolerance, "give it in metres")
+    check_positive("max_speed", max_speed, "give it in metres a year")
+    check_positive("max_opening", max_opening, "give it in metres")
     is_bright = _is_bright(shade, scenes)
     times, order = _order_times(scenes)
     place = _read_start(start, geobox)
@@ -233,14 +235,6 @@ def _describe(record: Record, geobox: GeoBox) -> dict[str, Any]:
 
 # --- arguments --------------------------------------------------------------------------------------------------------
 # The arguments of `track_rift`, checked, and with places in pixels.
-
-
-def _check_positive(**numbers: Any) -> None:
-    """Refuse what is no positive number."""
-    for name, value in numbers.items():
-        if isinstance(value, bool) or not isinstance(value, Real) or not 0 < float(value) < np.inf:
-            unit = "metres a year" if name == "max_speed" else "metres"
-            raise ParameterError(name, rule="must be a positive number", value=repr(value), fix=f"give it in {unit}")
 
 
 def _is_bright(shade: Any, scenes: xr.Dataset) -> bool:

@@ -7,10 +7,11 @@ import xarray as xr
 
 from .._advice import advise, register_stored
 from ..core._datasets import standard_input
+from ..core._inputs.numbers import check_number
 from ..core.kinds import Kind, register_own_kind
 from ._strain import model
 from ._strain.history import StressJob, stress_factor
-from ._strain.inputs import StrainInput, check_number, read_source
+from ._strain.inputs import StrainInput, read_source
 from ._strain.job import describe_job
 from ._strain.maps import make_maps, record_step
 
@@ -106,11 +107,11 @@ def crevassing(
         source.notes.append(f"the ice is taken to be at -10 degrees Celsius. Fix: {_TEMPERATURE_FIX}")
     upstream = _UPSTREAM_WIDTHS * source.width if upstream is None else upstream
     settings = {
-        "temperature": check_number("temperature", temperature, -70, 0, "degrees Celsius", "use 0 for temperate ice"),
-        "upstream": check_number("upstream", upstream, 0, 1e6, "m", advise("use {upstream=0} for no history")),
-        "lifetime": check_number("lifetime", lifetime, 0, 1e6, "yr", advise("give years, such as {lifetime=10}")),
+        "temperature": check_number("temperature", temperature, -70, 0, "use 0 for temperate ice", "degrees Celsius"),
+        "upstream": check_number("upstream", upstream, 0, 1e6, advise("use {upstream=0} for no history"), "m"),
+        "lifetime": check_number("lifetime", lifetime, 0, 1e6, advise("give years, such as {lifetime=10}"), "yr"),
         "strength": check_number(
-            "strength", strength, 10, 5000, "kPa", advise("give kilopascals, such as {strength=265}")
+            "strength", strength, 10, 5000, advise("give kilopascals, such as {strength=265}"), "kPa"
         ),
     }
     maps = make_maps(velocity, source, _make_job(source, tile, **settings), CREVASSING, _LABELS)

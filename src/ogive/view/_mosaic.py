@@ -102,9 +102,9 @@ def choose_dotted(seasonal: NDArray[np.bool_], valid: NDArray[np.bool_]) -> NDAr
     return seasonal if 0 < seasonal.sum() < valid.sum() else None
 
 
-def to_bytes(colour: str, opacity: float = 1.0) -> NDArray[np.uint8]:
+def to_bytes(colour: str) -> NDArray[np.uint8]:
     """Return red, green, blue and alpha of a colour."""
-    return np.round(255 * np.array(to_rgba(colour, opacity))).astype(np.uint8)
+    return np.round(255 * np.array(to_rgba(colour))).astype(np.uint8)
 
 
 def label_remarks(remarks: Remarks, valid: NDArray[np.bool_]) -> list[str]:

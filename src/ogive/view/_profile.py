@@ -8,7 +8,7 @@ import pandas as pd
 import xarray as xr
 from matplotlib.axes import Axes
 from numpy.typing import NDArray
-from odc.geo.geobox import GeoBox
+from scipy.ndimage import binary_opening
 
 from ..core import grid, ground
 from ..core._affine import apply_affine
@@ -21,12 +21,14 @@ from ..core._velocity.median_map import map_at, time_dimension
 from ..cube.places import read_line
 from ..errors import ParameterError
 from ..invert._apply_map import average_pairs
+from ..products.flowline import read_spacing
 from . import style
-from ._band import draw_band
 from ._options import PageStyle, spell_out_options
 from ._panels import Panels
 from ._titles import period_text, title_text
 from ._units import SpeedUnit, read_unit
+
+_BAR_WIDTH_PT = 4.0
 
 
 class ProfileFigure(style.ShownFigure):
@@ -39,13 +41,6 @@ class ProfileFigure(style.ShownFigure):
 
     def __getitem__(self, index: int | slice) -> Any:
         return (self, self.table)[index]
-
-
-def read_spacing(spacing: Any, geobox: GeoBox) -> float:
-    """Return the distance between samples [m]: one cell unless it is given."""
-    if spacing is not None and not (isinstance(spacing, int | float | np.number) and spacing > 0):
-        raise ParameterError("spacing", rule="must be a length above 0", value=spacing, fix="leave it out for one cell")
-    return ground.pixel_size(geobox) if spacing is None else float(spacing)
 
 
 @standard_input(directions="warn", of_run="map", all_pairs=True)
@@ -166,3 +161,17 @@ def _profile_maps(velocity: xr.Dataset, maps: xr.Dataset, when: int | None) -> d
             error = error.sel(y=maps["y"]) if "y" in error.dims else error
             out[name] = np.broadcast_to(error.values.astype(np.float64), out[component].shape)
     return out
+
+
+def draw_band(
+    ax: Axes, x: NDArray[Any], speed: NDArray[Any], error: NDArray[Any], *, label: str | None, **look: Any
+) -> None:
+    """Shade the speeds within `error` of a line. A value between two gaps gets a bar, since its band has no width."""
+    low = np.maximum(speed - error, 0)
+    high = speed + error
+    ax.fill_between(x, low, high, lw=0, label=label, **look)
+    has_band = np.isfinite(high)
+    has_neighbour = binary_opening(has_band, np.ones(2, np.bool_))
+    is_alone = has_band & ~has_neighbour
+    if is_alone.any():
+        ax.vlines(x[is_alone], low[is_alone], high[is_alone], lw=_BAR_WIDTH_PT, **look)

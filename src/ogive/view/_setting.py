@@ -2,7 +2,6 @@
 
 import math
 from dataclasses import KW_ONLY, dataclass, field
-from numbers import Real
 from typing import Any
 
 import geopandas as gpd
@@ -16,6 +15,7 @@ from rasterio.features import geometry_mask
 
 from .._advice import advise
 from ..core import grid, ground, provenance
+from ..core._inputs.numbers import check_number
 from ..core._velocity import not_asked
 from ..core._velocity.map_variables import GLACIER
 from ..core._velocity.rock_check import STILL_GROUND
@@ -124,8 +124,6 @@ def read_setting(
     ParameterError, MaskError, GridError
     """
     clip, background, opacity = (options.get(name) for name in ("clip", "background", "opacity"))
-    if opacity is not None and not (isinstance(opacity, Real) and 0 <= float(opacity) <= 1):
-        raise ParameterError("opacity", rule="must be a number from 0 to 1", value=opacity, fix="write 0.7")
     geobox = grid.geobox_of(dataset)
     inside = None if clip is None else clip_mask(clip, dataset)
     if isinstance(background, np.ndarray) and background.shape == geobox.shape.yx:
@@ -146,7 +144,7 @@ def read_setting(
         inside=~is_other if is_hidden else inside,
         outlines=shapes,
         background=image,
-        opacity=None if opacity is None else float(opacity),
+        opacity=None if opacity is None else check_number("opacity", opacity, 0, 1, "write 0.7"),
         for_print=is_for_print(options),
         ice=_find_ice(dataset, shapes, geobox),
         not_asked_share=share,

@@ -12,7 +12,7 @@ from typing import Any, Unpack
 import matplotlib as mpl
 import numpy as np
 import xarray as xr
-from matplotlib.colors import LogNorm, Normalize, to_rgba
+from matplotlib.colors import LogNorm, Normalize
 from matplotlib.figure import Figure
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
@@ -29,7 +29,7 @@ from ._areas import change_limit, change_maps, change_title
 from ._climatology import CLIMATOLOGY, select_climatology
 from ._doubt import DOT, NOT_SIGNIFICANT, encode_picture
 from ._draw import value_figure, visible
-from ._mosaic import SEASONAL_MEAN, find_remarks, find_seasonal, fit_to_page
+from ._mosaic import SEASONAL_MEAN, find_remarks, find_seasonal, fit_to_page, to_bytes
 from ._options import ClassMapStyle, MapStyle, spell_out_options
 from ._quantities import QUANTITIES, SHOWN, find_quantity
 from ._quantity_map import draw_quantity
@@ -155,7 +155,7 @@ class Layer:
         scaled = np.clip(np.nan_to_num(np.ma.filled(self.norm(visible(self.values, self.norm)), 0.0)), 0, 1)
         table = np.asarray(mpl.colormaps[self.colours](np.arange(256), bytes=True), np.uint8)[:, :3]
         colours: NDArray[np.uint8] = table[(scaled * 255.999).astype(np.uint8)]
-        colours[~self.valid] = np.round(255 * np.array(to_rgba(style.INVALID)[:3])).astype(np.uint8)
+        colours[~self.valid] = to_bytes(style.INVALID)[:3]
         return colours
 
     def png(self) -> bytes:
@@ -226,10 +226,10 @@ def layer(
     return Layer(name, values, grid.geobox_of(shown_maps), label, colours, norm, arrows, note, **marks)
 
 
-def difference(first: xr.Dataset, second: xr.Dataset, *, limit: float | None = None) -> Layer:
+def difference(first: xr.Dataset, second: xr.Dataset) -> Layer:
     """Return `first` minus `second`, two single maps of speed on one grid, as a layer."""
     values = maps.subtract_maps(first, second, "v")
-    limit = maps.difference_limit(values) if limit is None else limit
+    limit = maps.difference_limit(values)
     label = f"Difference of speed ({style.SPEED_UNIT})"
     return Layer("difference", values, grid.geobox_of(first), label, style.DIFFERENCE_COLOURS, Normalize(-limit, limit))
 

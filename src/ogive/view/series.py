@@ -29,9 +29,9 @@ from ..cube.places import as_point, name_places, read_places
 from ..errors import ParameterError
 from . import style
 from ._areas import MOST_PLACES, is_area_mean, places_of
-from ._band import draw_band
 from ._options import PageStyle, spell_out_options
 from ._panels import Panels
+from ._profile import draw_band
 from ._profile import speed_profile as speed_profile
 from ._tables import escape
 from ._units import read_unit

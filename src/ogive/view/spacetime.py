@@ -21,7 +21,6 @@ from ._colours import choose_colours
 from ._options import PageStyle, spell_out_options
 from ._page import is_for_print
 from ._panels import Panels
-from ._profile import read_spacing
 from ._titles import period_text, title_text
 from ._units import read_unit
 from .style import edges_of
@@ -69,7 +68,7 @@ def hovmoller(
     unit = read_unit(units)
     geobox = grid.geobox_of(velocity)
     curve, start = read_line(line, geobox)
-    table = along(velocity, curve, spacing=read_spacing(spacing, geobox))
+    table = along(velocity, curve, spacing=spacing)
     table = table.assign_coords(distance=table["distance"] + start)
     time = time_dimension(table)
     assert time is not None

@@ -13,10 +13,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core._statistics import nmad
+from .._dems.units import FOOT_M
 from .moving import Move
 from .robust import Float, estimate_covariances, find_main_cluster, find_min_spread, measure_noise, measure_scale
 
-FOOT_M = 0.3048
 _BIWEIGHT = 4.685
 """Differences beyond so many sigma have no weight; on normal noise this keeps 95 % of the efficiency."""
 _START_PX, _REST_PX = 4.0, 0.15

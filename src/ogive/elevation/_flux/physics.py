@@ -1,7 +1,6 @@
 """Constants of ice, and the ratio of its depth-averaged speed to that of its surface."""
 
 import math
-from numbers import Real
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -9,7 +8,7 @@ from numpy.typing import NDArray
 
 from ..._advice import advise
 from ...core._datasets.values import RATE_YEAR_DAYS as RATE_YEAR_DAYS
-from ...errors import ParameterError
+from ...core._inputs.numbers import check_number
 
 Float = NDArray[np.float64]
 
@@ -55,9 +54,3 @@ def read_depth_factor(value: Any, error: Any) -> DepthFactor:
     if error is not None:
         check_number("depth_factor_error", error, 0.0, 0.3, advise("give 1 sigma, such as {depth_factor_error=0.05}"))
     return DepthFactor(*(None if number is None else float(number) for number in (value, error)))
-
-
-def check_number(name: str, value: Any, low: float, high: float, fix: str) -> None:
-    """Refuse anything but a number within these limits."""
-    if isinstance(value, bool) or not isinstance(value, Real) or not low <= float(value) <= high:
-        raise ParameterError(name, rule=f"must be a number from {low:g} to {high:g}", value=repr(value), fix=fix)

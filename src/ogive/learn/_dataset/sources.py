@@ -17,9 +17,9 @@ from ..._advice import advise
 from ...core import grid, ground
 from ...core._datasets.georeference import read_georeference
 from ...core._runtime.interrupts import interruptible_pool
+from ...core._velocity.vector_errors import total_error
 from ...cube._any_array import as_cube
 from ...errors import GridError, MaskError, PairError, ParameterError
-from ...products.mosaic import vector_errors
 from .split import assign
 
 IDS = ("image_id1", "image_id2")
@@ -80,7 +80,7 @@ def step_of(source: TileSource) -> int:
             "velocity", rule="must be of single pairs, not of stacks", fix=advise("track without {stack=}")
         )
     for name in ("vx", "vy"):
-        vector_errors(source.velocity, name)
+        total_error(source.velocity, name)
     return step
 
 
@@ -219,7 +219,7 @@ def _labels(
     dx = right * factor
     # Without their provenance the errors get no registration error: an offset is in the images, and a label shows it.
     part = part.drop_attrs(deep=False)
-    errors = [vector_errors(part, name).broadcast_like(part[name]).transpose(*dims).values for name in ("vy", "vx")]
+    errors = [total_error(part, name).broadcast_like(part[name]).transpose(*dims).values for name in ("vy", "vx")]
     valid = np.isfinite(dy) & np.isfinite(dx)
     if "interp_mask" in part:
         # What the neighbours say teaches nothing about the images.

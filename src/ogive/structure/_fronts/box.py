@@ -22,14 +22,6 @@ _NODES = 2000
 """Points along the centreline at which distances on the map are converted to those on the ground."""
 
 
-def check_length(name: str, value: Any) -> float:
-    """Return a length [m] as a float; refuse anything but a number above 0."""
-    is_number = isinstance(value, int | float | np.integer | np.floating) and not isinstance(value, bool)
-    if not is_number or not 0 < value < np.inf:
-        raise ParameterError(name, rule="must be a length above 0 [m]", value=repr(value))
-    return float(value)
-
-
 class Box(NamedTuple):
     """A centreline on a map, and the width of the band along it [m]."""
 

@@ -17,13 +17,13 @@ from numpy.typing import NDArray
 from ... import flags
 from ...core import grid, ground
 from ...core._affine import apply_affine
+from ...core._datasets.variables import DATES
 from ...errors import ParameterError
 from .advance import measure_speed
 from .beyond import refuse_reversed, spread_layers
 from .box import Box, Floats
 from .tables import to_days
 
-_DATES = ("acquisition_date_img1", "acquisition_date_img2")
 _LOST_COST = 3.0
 """The cost of a front beyond the end of the pattern. A rival is one within about 1, and a place without an edge costs
 8."""
@@ -94,9 +94,9 @@ class Flow:
         self._periods: Floats = np.empty((0, 2))
         if "mid_date" not in velocity.dims and "mid_date" in velocity.coords and velocity["vx"].ndim == 2:
             velocity = velocity.expand_dims("mid_date")
-        if "mid_date" in velocity.dims and all(name in velocity.variables for name in _DATES):
+        if "mid_date" in velocity.dims and all(name in velocity.variables for name in DATES):
             # An update appends its pairs, and must give the fronts of a fresh run.
-            periods = to_days(np.column_stack([velocity[name].values for name in _DATES]))
+            periods = to_days(np.column_stack([velocity[name].values for name in DATES]))
             order = np.lexsort(periods.T)
             velocity = velocity.isel(mid_date=order)
             self._periods = periods[order]

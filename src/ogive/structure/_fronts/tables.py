@@ -12,11 +12,12 @@ from odc.geo.geobox import GeoBox
 
 from ..._advice import advise
 from ...core._dates import Dates
+from ...core._inputs.numbers import check_positive
 from ...core._tables.dates import parse_date_columns
 from ...errors import ParameterError, join_names
 from ...scenes._places.files import LINES, read_vector
 from ...scenes._places.systems import CRS_FIX
-from .box import Floats, check_length
+from .box import Floats
 
 _DATE_NAMES = ("time", "date", "datetime", "timestamp", "datum", "fecha", "dato", "decimalyear", "decyear", "decdate")
 """The column names that are recognised as dates, in lower case and without separators, in order of preference."""
@@ -60,7 +61,7 @@ def choose_width(fronts: gpd.GeoDataFrame, width: float | None) -> float | None:
     """Return the width that was asked for, or else that of the box in which the fronts were found [m]."""
     if width is None and "width" in fronts and fronts["width"].notna().any():
         width = fronts["width"].min()
-    return None if width is None else check_length("width", width)
+    return None if width is None else check_positive("width", width, "give it in metres")
 
 
 def surround(fronts: gpd.GeoDataFrame) -> GeoBox:

@@ -1,7 +1,6 @@
 """What maps of classes share: their labels, their checks, and their way to and from polygons."""
 
 import json
-import math
 from collections.abc import Mapping
 from typing import Any
 
@@ -53,14 +52,6 @@ def describe_origin(dataset: xr.Dataset, **more: Any) -> str:
     settings = {"cube": dataset.attrs} if "image" in dataset else {}
     origin = provenance.without_versions(dataset.attrs).get("provenance", settings)
     return json.dumps({**origin, **more}, sort_keys=True, default=str)
-
-
-def check_positive(**amounts: Any) -> None:
-    """Refuse arguments that are neither None nor finite numbers above 0."""
-    for name, value in amounts.items():
-        is_number = isinstance(value, int | float | np.integer | np.floating) and not isinstance(value, bool)
-        if value is not None and not (is_number and 0 < value < math.inf):
-            raise ParameterError(name, rule="must be a finite number above 0", value=repr(value), fix="leave it out")
 
 
 def open_result(source: Any, name: str) -> xr.Dataset:

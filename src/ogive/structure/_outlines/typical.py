@@ -14,6 +14,7 @@ from ... import flags
 from ...core import grid as grids
 from ...core import provenance
 from ...core._chunks import merge_time_chunks
+from ...core._datasets.variables import DATES
 from ...core._statistics import MAD_TO_SIGMA, compute_weighted_median
 from ...core._velocity.baselines import baselines_of, find_decorrelated_pairs
 from ...core._velocity.error_parts import Sharing, find_parts
@@ -23,7 +24,6 @@ from ...cube._masks import image_pixel
 from ...errors import ParameterError
 
 COMPONENTS = ("vx", "vy")
-DATES = ("acquisition_date_img1", "acquisition_date_img2")
 MEDIAN_EFFICIENCY = 1.2533
 """The error of the median of many values, in errors of their mean."""
 UNRESOLVED_PX = 0.05

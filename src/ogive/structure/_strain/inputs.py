@@ -1,8 +1,6 @@
 """The inputs of the fit: a velocity's components, the noise that does not cancel in a gradient, and the ice."""
 
-import math
 from functools import reduce
-from numbers import Real
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -14,13 +12,15 @@ from ...clean._correlation import Correlation, read_correlation
 from ...clean._scales import scales_of
 from ...core import grid, ground
 from ...core._datasets.lengths import lengths_of
+from ...core._inputs.numbers import check_number
 from ...core._tables.units import unit_of
 from ...core._velocity.error_parts import list_outer_parts
 from ...core._velocity.median_map import time_dimension
 from ...core.kinds import COMPONENTS
 from ...cube._masks import as_mask
-from ...errors import GridError, ParameterError
+from ...errors import ParameterError
 from ...invert._image_offsets import read_drift_error
+from .._velocity import read_map_grid
 from .model import FitWeights
 from .window import make_window
 
@@ -97,14 +97,6 @@ def read_source(velocity: xr.Dataset, *, width: Any, ice: Any, error: Any, debia
     return StrainInput(layers, factors, time, geobox, is_on_map, width, window, [note for note in notes if note])
 
 
-def check_number(name: str, value: Any, low: float, high: float, unit: str, fix: str) -> float:
-    """Return a number within these limits, and refuse anything else."""
-    if isinstance(value, bool) or not isinstance(value, Real) or not low <= float(value) <= high:
-        limits = f"from {low:g} to {high:g}" if high < math.inf else f"of at least {low:g}"
-        raise ParameterError(name, rule=f"must be a number {limits} [{unit}]", value=repr(value), fix=fix)
-    return float(value)
-
-
 def _check_maps(velocity: Any) -> tuple[str | None, GeoBox]:
     """Refuse what is no map of vectors in metres; return its time dimension and its grid."""
     fix = advise("pass pairs, a series or a mosaic, as {ogive.open_velocity} gives them")
@@ -119,13 +111,7 @@ def _check_maps(velocity: Any) -> tuple[str | None, GeoBox]:
         if min(sizes.get("y", 0), sizes.get("x", 0)) < 3 or not velocity[name].size:
             rule = "needs a map of at least 3 x 3 cells"
             raise ParameterError("velocity", rule=rule, value=sizes, fix="select a larger area")
-    geobox = grid.geobox_of(velocity)
-    if not ground.is_map(geobox):
-        rule = "must lie on a map in metres or feet, because degrees are no lengths"
-        raise GridError(
-            "velocity", rule=rule, value=geobox.crs, fix=advise("put it on a projected grid with {ogive.regrid}")
-        )
-    return time if time in velocity["vx"].dims else None, geobox
+    return time if time in velocity["vx"].dims else None, read_map_grid(velocity)
 
 
 def _check_dimensions(layers: dict[str, xr.Variable], time: str | None) -> None:
@@ -138,7 +124,7 @@ def _check_dimensions(layers: dict[str, xr.Variable], time: str | None) -> None:
 def _select_errors(velocity: xr.Dataset, error: Any) -> tuple[dict[str, xr.Variable], str]:
     """Return the layers of the errors, and a note if they are inferred or missing."""
     if error is not None:
-        sigma = check_number("error", error, 0.0, 1e6, "m/yr", advise("give 1 sigma of a component, such as {error=5}"))
+        sigma = check_number("error", error, 0.0, 1e6, advise("give 1 sigma of a component, such as {error=5}"), "m/yr")
         return {f"{name}_error": xr.Variable((), sigma, {"units": "m/yr"}) for name in COMPONENTS}, ""
     variables = velocity.variables
     layers = dict[str, xr.Variable]()
@@ -175,7 +161,7 @@ def _choose_width(width: Any, chip: float, cell: float) -> float:
         "give metres on the ground, such as {width=$cell} for eight cells", "leave it out", cell=f"{8 * cell:.4g}"
     )
     low, high = (float(f"{cells * cell:.4g}") for cells in (_MIN_WIDTH_CELLS, _MAX_WIDTH_CELLS))
-    return check_number("width", width, low, high, "m", fix)
+    return check_number("width", width, low, high, fix, "m")
 
 
 def _list_plausible(chip: float | None, cell: float) -> list[Correlation]:

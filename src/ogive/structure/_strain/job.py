@@ -16,10 +16,10 @@ from odc.geo.geobox import GeoBox
 
 from ... import flags
 from ...core import ground
+from ...core._inputs.numbers import check_count
 from ...core._velocity.error_parts import subtract_parts
 from ...core.blocks import BlockCost, BlockJob, JobContext, pick
 from ...core.kinds import COMPONENTS
-from ...errors import ParameterError
 from .fit import fit_map
 from .halos import Chunks, locate_block, number_blocks, split_layer
 from .inputs import StrainInput
@@ -160,8 +160,8 @@ def describe_job(
     source: StrainInput, tile: Any
 ) -> tuple[tuple[str, ...], dict[str, float], GeoBox, bool, FitWeights, Chunks]:
     """Return the fields of a `StrainJob`. Its blocks follow the chunks of the velocity where they can."""
-    if tile is not None and (isinstance(tile, bool) or not isinstance(tile, int | np.integer) or tile < 1):
-        raise ParameterError("tile", rule="must be an integer of at least 1", value=repr(tile), fix="leave it out")
+    if tile is not None:
+        check_count("tile", tile)
     vx = source.layers["vx"]
     count, *shape = vx.shape if source.time else (1, *vx.shape)
     stored = [max(vx.chunksizes.get(axis, (1,))) for axis in (source.time, "y", "x")]

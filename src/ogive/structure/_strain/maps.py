@@ -12,6 +12,7 @@ import xarray as xr
 from ...core import grid, provenance
 from ...core._velocity import not_asked
 from ...core.kinds import Kind
+from .._outlines.common import flag_attributes
 from .inputs import StrainInput
 from .job import StrainJob, map_blocks
 
@@ -57,12 +58,7 @@ def record_step(maps: xr.Dataset, source: StrainInput, function: str, **paramete
 
 def _describe(name: str, kind: Kind, labels: Mapping[str, tuple[str, str]]) -> dict[str, Any]:
     if name == "flag":
-        return {
-            "long_name": "reason for a gap, or a warning",
-            "units": "1",
-            "flag_masks": np.array(list(kind.flags), np.uint8),
-            "flag_meanings": " ".join(kind.flags.values()),
-        }
+        return flag_attributes(kind)
     long_name, units = labels[name.removesuffix("_error")]
     return {
         "long_name": f"error of the {long_name} (1 sigma)" if name.endswith("_error") else long_name,

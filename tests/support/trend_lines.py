@@ -3,7 +3,7 @@
 import numpy as np
 from numpy.typing import NDArray
 
-from .model import Float
+from ogive.elevation._trend.model import Float
 
 
 def fit_lines(years: Float, heights: NDArray[np.floating], errors: Float, offsets: Float) -> dict[str, Float]:
