@@ -118,9 +118,6 @@ class Meter(progress._StepProgress):
         self.begin("", "")
         self.rows.clear()
 
-    def _write(self, template: str, *values: object) -> None:
-        pass
-
     def begin(self, description: str, details: str) -> None:
         self._book()
         self.step = next((row for words, row in STEPS.items() if description.startswith(words)), "planning")

@@ -1,11 +1,9 @@
 """A run says first how fast the ice flows, in the terminal, a notebook and its report, and writes that for a GIS."""
 
-import io
 import json
 import logging
 import re
 import shutil
-import sys
 
 import geopandas as gpd
 import numpy as np
@@ -230,23 +228,6 @@ def test_the_terminal_shows_warnings_and_progress_and_the_rest_if_verbose(capsys
     for level, text, extra in [(30, "careful", {}), (20, "waiting", progress.IS_PROGRESS), (20, "detail", {})]:
         LOG.handle(logging.makeLogRecord({"levelno": level, "msg": text, **extra}))
     assert capsys.readouterr().err.split() == ["Warning:", "careful", "waiting", *["detail"] * is_verbose]
-
-
-def test_in_a_terminal_a_long_step_takes_one_line(monkeypatch):
-    class Terminal(io.StringIO):
-        def isatty(self):
-            return True
-
-    monkeypatch.setattr(sys, "stderr", terminal := Terminal())
-    monkeypatch.setattr(progress, "INTERVAL_S", 0.01)
-    with progress.show_steps("matching"):
-        advance = progress.count_blocks(7, 2)
-        advance()
-        while terminal.getvalue().count("3 of 7 blocks\r") < 2:
-            progress.Event().wait(0.01)
-    *_, still, last = terminal.getvalue().split("\r")
-    assert terminal.getvalue().count("\n") == 2
-    assert len(last) > len(still)
 
 
 @pytest.mark.slow

@@ -75,7 +75,7 @@ def test_a_long_step_says_how_far_it_is_and_that_it_compiles(monkeypatch):
     lines = Queue()
     threads = set(threading.enumerate())
     monkeypatch.setattr(progress, "INTERVAL_S", 0.01)
-    monkeypatch.setattr(progress, "sys", SimpleNamespace(stderr=SimpleNamespace(write=lines.put)))
+    monkeypatch.setattr("sys.stderr", SimpleNamespace(write=lines.put, flush=bool))
     with progress.show_steps("hidden", show=False):
         assert lines.empty()
     with progress.show_steps("reading"):

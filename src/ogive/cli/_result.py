@@ -62,7 +62,8 @@ def show_rows(rows: Mapping[str, str]) -> None:
         if sys.stdout.isatty() and topic not in _PATHS:
             line = textwrap.fill(line, width, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False)
         lines.append(f"{line}\n")
-    typer.echo("".join(lines), nl=False)  # at once: a reader such as `head` may leave before the report is written
+    # At once: a reader such as `head` may leave before the report is written. `echo` would write into the progress bar.
+    print("".join(lines), end="", flush=True)  # noqa: T201
 
 
 def show_coverage(series: str | Path) -> None:

@@ -380,9 +380,4 @@ def _plain(place: Any) -> Any:
 
 def _as_html(table: pd.DataFrame) -> str:
     """Return an HTML table with a column for each place, since there are few."""
-    cells = zip(headings(table), zip(*rows(table), strict=True), strict=True)
-    lines = (
-        f"<tr><th>{html.escape(heading)}</th>{''.join(f'<td>{html.escape(cell)}</td>' for cell in row)}</tr>"
-        for heading, row in cells
-    )
-    return f'<table class="ogive-table">{"".join(lines)}</table>'
+    return pd.DataFrame(rows(table), columns=headings(table)).T.to_html(header=False, border=0, classes="ogive-table")

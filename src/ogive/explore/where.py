@@ -295,14 +295,11 @@ def _size(area: Any) -> str:
 
 def _describe_area(area: Any, scenes: pd.DataFrame) -> str:
     names = {"landsat": "Landsat path/row", "sentinel-2": "Sentinel-2 tile"}
-    rows = "".join(
-        f"<tr><td>{names[sensor]}</td><td><b>{name}</b></td><td>{inside:.0f} km</td></tr>"
-        for sensor, name, inside in zip(scenes["sensor"], scenes["name"], scenes["inside"], strict=True)
-    )
+    columns = {"Scenes of this place": scenes["sensor"].map(names), "": scenes["name"], "Margin": scenes["inside"]}
+    table = pd.DataFrame(columns).to_html(index=False, border=0, classes="ogive-table", float_format="{:.0f} km".format)
     west, south, east, north = join_at_antimeridian(area).bounds
     return (
-        f"<p><b>{_size(area)}</b>, {west:.3f} … {east:.3f} °E, {south:.3f} … {north:.3f} °N</p>"
-        "<table class='ogive-table'><tr><th colspan=2>Scenes of this place</th><th>Margin</th></tr>" + rows + "</table>"
+        f"<p><b>{_size(area)}</b>, {west:.3f} … {east:.3f} °E, {south:.3f} … {north:.3f} °N</p>{table}"
         "<p class='ogive-help'>The margin is the distance from the middle of your area to the edge of the scene. "
         "Landsat's edges shift by about 5 km between dates.</p>"
     )

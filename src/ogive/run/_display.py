@@ -19,7 +19,8 @@ from ..core._storage.paths import as_path, read_file
 from ..store.explain import Explanation
 
 _MAX_SIDE_PX = 1100
-_LEFT = 'style="text-align:left"'
+_ROW = '<tr><th style="text-align:left">{}</th><td style="text-align:left">{}</td></tr>'
+"""`DataFrame.to_html` cannot style its cells, and a notebook would align their text on the right."""
 
 Receiver = Callable[[Mapping[str, str]], None]
 """A callback that receives the summary of a run, as text by heading."""
@@ -126,7 +127,4 @@ def _shrink(picture: bytes) -> bytes:
 
 
 def _format_table(rows: Mapping[str, str]) -> str:
-    lines = []
-    for name, text in rows.items():
-        lines.append(f"<tr><th {_LEFT}>{html.escape(name)}</th><td {_LEFT}>{html.escape(text)}</td></tr>")
-    return f"<table>{''.join(lines)}</table>"
+    return f"<table>{''.join(_ROW.format(*map(html.escape, row)) for row in rows.items())}</table>"

@@ -1,13 +1,12 @@
-"""Progress as lines of text, at a limited rate.
+"""Progress of long work.
 
-A long loop anywhere logs its counts through `Progress`. A command also shows its steps on standard error: each one when
-it begins, and again while it lasts. The last line gives the time that all have taken. A notebook shows one line,
-which it updates.
+A long loop anywhere logs its counts through `Progress`. A command also shows its steps on standard error: a line when
+each begins, and at the end the time that all have taken. In a terminal, a bar below shows how far the step is; in a
+log, further lines do. A notebook shows one line, which it updates.
 """
 
 import logging
 import math
-import shutil
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator
@@ -25,9 +24,9 @@ IS_PROGRESS = {"is_progress": True}
 INTERVAL_S = 5.0
 """Shortest time between two lines about the same work."""
 _MIN_FRACTION_OF_STEP = 0.2
-"""The interval grows to this fraction of the step's duration, so that a run of hours does not fill the screen."""
-_MIN_BLOCKS_FOR_ESTIMATE = 10
-"""The fewest finished blocks that tell the remaining time of a cluster, whose workers start and compile unseen."""
+"""The interval grows to this fraction of the step's duration, so that a run of hours does not fill its log."""
+_MIN_PARTS_FOR_ESTIMATE = 10
+"""The fewest finished parts that tell the remaining time. The workers of a cluster start and compile unseen."""
 
 
 class Progress:
@@ -50,93 +49,127 @@ class Progress:
 
     def update(self, *values: object) -> None:
         """Report these values if a line is due."""
-        if time.monotonic() - self._last_line_time >= self._interval_s():
+        if time.monotonic() - self._last_line_time >= INTERVAL_S:
             self._last_line_time = time.monotonic()
-            self._write(self._template, *values)
-
-    def _interval_s(self) -> float:
-        return INTERVAL_S
-
-    def _write(self, template: str, *values: object) -> None:
-        log.info(template, *values, extra=IS_PROGRESS)
+            log.info(self._template, *values, extra=IS_PROGRESS)
 
 
-class _StepProgress(Progress):
-    """Reporter of a command's current step, on standard error."""
+class _StepProgress:
+    """The current step of a command. rich counts its parts, estimates the time left, and draws it in a terminal."""
 
     def __init__(self) -> None:
+        import rich.progress
         from numba.core.event import TimingListener
+        from rich.console import Console
 
-        super().__init__("  still %s%s%s")
         self.compile_timer = TimingListener()
-        self._start_time = self._step_start_time = self._last_line_time
-        self._step, self.count = "working", ""
         self.compiling = False
-        self._open_length = 0
-        self.finished = Event()
+        self._console = Console(stderr=True, force_jupyter=False, soft_wrap=True, markup=False, highlight=False)
+        # Blocks take long and differ, so the speed is that of the whole step.
+        self._counts = rich.progress.Progress(get_time=self._read_working_time, speed_estimate_period=math.inf)
+        self._counts.add_task("", total=None)
+        self._task = self._uncounted = self._counts.tasks[0]
+        self._step = "working"
+        self._start_time = self._step_start_time = self._last_line_time = time.monotonic()
 
     def begin(self, description: str, details: str) -> None:
-        self._step, self.count = description, ""
-        self._step_start_time = time.monotonic()
-        self._last_line_time = time.monotonic()
-        self._write("%s", description + details)
+        self._step, self._task, self._step_start_time = description, self._uncounted, time.monotonic()
+        self._write(description + details)
 
-    def begin_count(self, count: str) -> None:
-        self.count = count
+    def count(self, total: int, done: int, unit: str = "", first_round: int | None = None) -> Callable[[], None]:
+        """Return a function to call after each part of the step. The time left shows after the first round."""
+        first_estimate = done + (first_round or _MIN_PARTS_FOR_ESTIMATE)
+        self._counts.add_task("", total=total, completed=done, unit=unit, first_estimate=first_estimate)
+        task = self._counts.tasks[-1]
 
-    def read_working_time(self) -> float:
+        def advance(parts: int = 1) -> None:
+            self._counts.advance(task.id, parts)
+            self._task, self.compiling = task, False
+
+        advance(0)  # the speed counts from now
+        return advance
+
+    @contextmanager
+    def show(self) -> Iterator[None]:
+        """Keep showing how far the step is."""
+        from rich.console import Console
+        from rich.live import Live
+
+        if self._console.is_interactive:
+            to_terminal = Console().is_terminal  # results that are sent to a file must arrive there
+            with Live(self, console=self._console, transient=True, redirect_stdout=to_terminal):
+                yield
+            return
+        # A display of rich writes nothing to a log until it ends, and in a notebook it needs ipywidgets.
+        has_ended = Event()
+        repeater = Thread(target=self._repeat, args=(has_ended,), daemon=True)
+        repeater.start()
+        try:
+            yield
+        finally:
+            has_ended.set()
+            repeater.join()
+
+    def describe(self) -> str:
+        text, task = self._step, self._task
+        if task.total is not None:
+            text += f", {task.completed} of {task.total}{task.fields['unit']}"
+            if (minutes := (task.time_remaining or 0) / 60) >= 1 and task.completed >= task.fields["first_estimate"]:
+                text += f", about {minutes:.0f} min left"
+        return f"{text} (compiling, first run only)" if self.compiling else text
+
+    def print_duration(self) -> None:
+        self._write(f"finished in {self._read_duration():.1f} s")
+
+    def __rich__(self) -> Any:
+        from rich.columns import Columns
+        from rich.progress_bar import ProgressBar
+
+        bar = ProgressBar(self._task.total, self._task.completed, width=10)
+        return Columns([f"{self._read_duration():4.0f} s", bar, self.describe()], padding=(0, 2))
+
+    def _repeat(self, has_ended: Event) -> None:
+        while not has_ended.wait(INTERVAL_S / 10):
+            interval_s = max(INTERVAL_S, _MIN_FRACTION_OF_STEP * (time.monotonic() - self._step_start_time))
+            if time.monotonic() - self._last_line_time >= interval_s:
+                self._write(f"  still {self.describe()}")
+
+    def _write(self, text: str) -> None:
+        self._last_line_time, self.compiling = time.monotonic(), False
+        self._console.out(f"{self._read_duration():4.0f} s  {text}")
+
+    def _read_duration(self) -> float:
+        return time.monotonic() - self._start_time
+
+    def _read_working_time(self) -> float:
         """Return the time of a clock that stands still while code is compiled [s]."""
         compiling_s: float = self.compile_timer.duration if self.compile_timer.done else 0.0
         return time.monotonic() - compiling_s
 
-    def repeat_until_finished(self) -> None:
-        while not self.finished.wait(INTERVAL_S / 10):
-            self.update(self._step, self.count, " (compiling, first run only)" if self.compiling else "")
-
-    def print_duration(self) -> None:
-        self._last_line_time = time.monotonic()
-        self._write("finished in %.1f s", self._last_line_time - self._start_time)
-
-    def _interval_s(self) -> float:
-        return max(INTERVAL_S, _MIN_FRACTION_OF_STEP * (time.monotonic() - self._step_start_time))
-
-    def _write(self, template: str, *values: object) -> None:
-        self.compiling = False
-        line, end = f"{self._last_line_time - self._start_time:4.0f} s  {template % values}", "\n"
-        if template is self._template and _can_rewrite_lines():
-            line, end = line[: shutil.get_terminal_size((120, 0)).columns - 1], "\r"
-        sys.stderr.write(f"{line:{self._open_length}}{end}")
-        self._open_length = len(line) if end == "\r" else 0
-
 
 class _NotebookProgress(_StepProgress):
-    """Reporter of the current step in one line of a notebook's output. Standard error would be red there."""
+    """The current step in one line of a notebook's output. Standard error would be red there."""
 
     def __init__(self) -> None:
         from IPython.display import display
 
         super().__init__()
-        self._template = "%s%s%s"
+        self._console.is_interactive = False  # a kernel passes for a terminal, to get colours
         # Other threads only update the line: a new output of theirs could land in another cell.
         self._line = display({"text/plain": "0 s  working"}, raw=True, display_id=True)  # type: ignore[no-untyped-call]
 
     def begin(self, description: str, details: str) -> None:
         super().begin(description + details, "")
 
-    def begin_count(self, count: str) -> None:
-        self.count = count
-        self._write("%s%s", self._step, count)
-
-    def _interval_s(self) -> float:
-        return INTERVAL_S / 5
-
     def print_duration(self) -> None:
-        self._line.update({"text/plain": f"finished in {time.monotonic() - self._start_time:.1f} s"}, raw=True)
+        self._line.update({"text/plain": f"finished in {self._read_duration():.1f} s"}, raw=True)
 
-    def _write(self, template: str, *values: object) -> None:
-        self.compiling = False
-        line = f"{self._last_line_time - self._start_time:.0f} s  {template % values}"
-        self._line.update({"text/plain": line}, raw=True)
+    def _repeat(self, has_ended: Event) -> None:
+        while not has_ended.wait(INTERVAL_S / 5):
+            self._write(self.describe())
+
+    def _write(self, text: str) -> None:
+        self._line.update({"text/plain": f"{self._read_duration():.0f} s  {text}"}, raw=True)
 
 
 def is_notebook() -> bool:
@@ -147,11 +180,6 @@ def is_notebook() -> bool:
 def print_remark(text: str) -> None:
     """Print a line that is no result: on standard error, except in a notebook, where that looks like a failure."""
     (sys.stdout if is_notebook() else sys.stderr).write(f"{text}\n")
-
-
-def _can_rewrite_lines() -> bool:
-    """Test for a terminal, where the next line can replace one that says "still"."""
-    return bool(getattr(sys.stderr, "isatty", bool)())
 
 
 _step_progress: ContextVar[_StepProgress | None] = ContextVar("ogive_step_progress", default=None)
@@ -167,14 +195,14 @@ def show_steps(first_step: str, show: bool = True) -> Iterator[None]:
     progress = _NotebookProgress() if is_notebook() else _StepProgress()
     token = _step_progress.set(progress)
     begin_step(first_step)
-    repeater = Thread(target=progress.repeat_until_finished, daemon=True)
-    repeater.start()
     try:
-        with on_compiling(lambda: setattr(progress, "compiling", True)), _listen_to_compiler(progress.compile_timer):
+        with (
+            progress.show(),
+            on_compiling(lambda: setattr(progress, "compiling", True)),
+            _listen_to_compiler(progress.compile_timer),
+        ):
             yield
     finally:
-        progress.finished.set()
-        repeater.join()
         _step_progress.reset(token)
     progress.print_duration()
 
@@ -196,40 +224,20 @@ def begin_step(description: str, details: str = "") -> None:
 def count_blocks(total: int, done: int, threads: int | None = None) -> Callable[[], None] | None:
     """Return a function to call after each block, which adds their count and the time left to the current step's lines.
 
-    Local `threads` begin their blocks together, so the time is estimated by rounds of one block for each, from the end
-    of the first round on, and without the time spent compiling. Returns None outside `show_steps`.
+    Local `threads` begin their blocks together, so the time shows from the end of the first round on. It lacks the time
+    spent compiling. Returns None outside `show_steps`.
     """
-    if (progress := _step_progress.get()) is None:
-        return None
-    progress.begin_count(f", {done} of {total} blocks")
-    start_time = progress.read_working_time()
-    numbers = iter(range(done + 1, total + 1))
-    min_blocks = threads or _MIN_BLOCKS_FOR_ESTIMATE
-
-    def count_rounds(number: int) -> int:
-        return max(math.ceil((number - done) / (threads or 1)), 1)
-
-    def advance() -> None:
-        number = next(numbers, total)
-        round_minutes = (progress.read_working_time() - start_time) / 60 / count_rounds(number)
-        minutes = round_minutes * (count_rounds(total) - count_rounds(number))
-        count = f", {number} of {total} blocks"
-        if minutes >= 1 and number - done >= min_blocks:
-            count += f", about {minutes:.0f} min left"
-        progress.count = count
-
-    return advance
+    progress = _step_progress.get()
+    return None if progress is None else progress.count(total, done, " blocks", threads)
 
 
 def count_parts(parts: Iterable[T], total: int, done: int = 0) -> Iterator[T]:
     """Yield the parts of the current step, and add the number of finished parts to its lines."""
     progress = _step_progress.get()
-    if progress is not None:
-        progress.begin_count(f", {done} of {total}")
-    for number, part in enumerate(parts, done + 1):
+    advance = (lambda: None) if progress is None else progress.count(total, done)
+    for part in parts:
         yield part
-        if progress is not None:
-            progress.count = f", {number} of {total}"
+        advance()
 
 
 @contextmanager

@@ -2,8 +2,6 @@
 
 import math
 
-import humanize
-
 
 def format_count(number: object, singular: str, plural: str = "") -> str:
     """Return a number, or the text of one, with the words that agree with it; by default the plural adds an s.
@@ -24,6 +22,8 @@ def format_size(gigabytes: float) -> str:
     >>> [format_size(size) for size in (0, 2e-5, 0.004, 0.9996, 52.34, 83_475)]
     ['0 Bytes', '20 kB', '4 MB', '1 GB', '52.3 GB', '83.5 TB']
     """
+    import humanize  # `ogive --help` need not wait for it
+
     return humanize.naturalsize(gigabytes * 1e9, format="%.3g")
 
 

@@ -104,7 +104,7 @@ class Glaciers:
             speeds = ("" if pd.isna(v := getattr(row, name)) else f"{v:.1f}" for name in _SPEEDS.values())
             cells = (f"{row.year:d}", f"{row.covered:.0%}", *speeds)
             lines.append("".join(f"<td>{cell}</td>" for cell in cells))
-            # In a line of their own: a narrow window would cut off another column.
+            # In a line of their own: a narrow window would cut off another column. `to_html` spans no cells.
             if remarks := html.escape(_describe_row(row)):
                 lines.append(f'<td></td><td colspan="{len(cells) - 1}" class="ogive-help">{remarks}</td>')
         table = f'<table class="ogive-table"><tr>{"</tr><tr>".join(lines)}</tr></table>'
