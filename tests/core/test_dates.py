@@ -66,6 +66,8 @@ def utc(when):
         ("6/25/2021", "2021-06-25"),
         ("2021-6-1", "2021-06-01"),
         ("2021182", "2021-07-01"),
+        ("2021111", "2021-04-21"),
+        ("20210714 1030", "2021-07-14 10:30"),
         (20170601, "2017-06-01"),
         (dt.date(2017, 6, 1), "2017-06-01"),
         ("14.07.2021 08:30", "2021-07-14 08:30"),
@@ -277,6 +279,11 @@ def test_a_table_of_images_keeps_its_times(table, tmp_path):
     assert all(map(_dates.has_time, found))
 
 
+def test_a_table_of_images_may_be_a_workbook(tmp_path):
+    pd.DataFrame({"name": ["a"], "date": [pd.Timestamp("2021-07-14 08:30")]}).to_excel(tmp_path / "a.xlsx", index=False)
+    assert utc(Dates(tmp_path / "a.xlsx", tmp_path).lookup(tmp_path / "a.tif")) == pd.Timestamp("2021-07-14 08:30")
+
+
 def test_names_that_are_dates_do_not_replace_the_dates(tmp_path):
     dates = image_table("20210714,2021-07-14T08:30Z\n20210801,2021-08-01T16:30Z\n", tmp_path)
     assert dates.lookup(tmp_path / "20210714.tif").hour == 8
@@ -292,6 +299,7 @@ def test_names_that_are_dates_do_not_replace_the_dates(tmp_path):
         ("name,date,time (h)\na,2021-07-14,10.50\n", "with their minutes"),
         ("name,date\na,2021-07-14\na,2021-07-15\n", "two dates"),
         ("name,date\na,2021-07-14\nb,2021-07\n", "needs a day"),
+        ('name,date\na,2021-07-14\n"b,2021-07-15\nc,2021-07-16\n', "a quote without its end"),
     ],
 )
 def test_a_table_of_images_that_is_not_clear(table, said, tmp_path):

@@ -55,6 +55,11 @@ def assert_plain(table: Table) -> None:
         PLAIN.replace("1098.25", '"1,098.25"'),
         PLAIN.replace(",", "\t").encode("utf-16"),
         PLAIN.replace(",", "   "),
+        PLAIN.replace(",", " \t"),
+        PLAIN.replace(",", " ").replace("Höhe", '"1" "Höhe"').replace("\n01", '\n"2" "01"'),
+        SEMICOLONS.replace(".", ",").replace("lon;lat", "lon, °E;lat, °N"),
+        PLAIN.replace("Höhe,", '"Höhe" ,').replace(",v\n", ',"v\n[m/yr]"\n'),
+        "Stake lon lat date and v of 2021\n" + PLAIN,
         "Velocities of 2021\n\nObserver,Ann\nExported,2021-10-01\n\n" + PLAIN,
         PLAIN.replace("v\n", "v\n,°E,°N,yyyy-mm-dd,m/yr\n", 1),
         PLAIN + ",,,,\n\nTotal,16.0724,92.9142,,1210.75\n",
@@ -99,6 +104,12 @@ def test_workbooks(tmp_path: Path) -> None:
     book.save(tmp_path / "b.xlsx")
     with pytest.raises(ParameterError, match=r"one sheet .*2021, 2022"):
         read(tmp_path / "b.xlsx")
+
+
+def test_an_error_in_a_workbook_is_no_empty_cell(tmp_path: Path) -> None:
+    pd.DataFrame({"stake": ["A"], "v": ["#DIV/0!"]}).to_excel(tmp_path / "a.xlsx", index=False)
+    with pytest.raises(ParameterError, match=r"must hold numbers.*#DIV/0!"):
+        read(tmp_path / "a.xlsx").numbers("v")
 
 
 @pytest.mark.parametrize(
@@ -203,6 +214,9 @@ def test_dates_and_times_in_two_columns(tmp_path: Path) -> None:
     ("content", "message"),
     [
         (PLAIN.replace("Höhe", "Ледник").encode("cp1251"), "UTF-8.*line 2"),
+        (PLAIN.replace("Höhe", "Łódź").encode("cp1250"), "UTF-8.*line 2"),
+        (PLAIN.replace("Höhe", '"Höhe'), "a quote without its end"),
+        ("stake,v\n1,112,5\n2,98\n", "more cells than there are headings"),
         (PLAIN.replace("112.5", "112,5"), "more cells than there are headings.*decimal commas"),
         (b"\xd0\xcf\x11\xe0" + bytes(100), "Excel 2003"),
         (b"PK\x03\x04" + bytes(100), "cannot be read"),

@@ -1,15 +1,21 @@
-"""The spellings of one date and of its time of day. A text is parsed completely or not at all."""
+"""The formats of one date and of its time of day. A text is parsed completely or not at all.
+
+The formats are matched here because those of `strptime` and `pandas.to_datetime` misread without an error: "2021111",
+day 111, is 1 November to "%Y%m%d"; "1030" is 10:03 to "%H%M%S"; "08:30-09:00" has a zone; "03.06.60" is in 2060.
+"""
 
 import datetime as dt
 import re
 import unicodedata
 from collections.abc import Sequence
-from functools import lru_cache
+from functools import cache, lru_cache
 from typing import NamedTuple
 
 SECOND_NS = 10**9
 DAY_NS = 86400 * SECOND_NS
 _EPOCH = dt.datetime(1970, 1, 1, tzinfo=dt.UTC)
+_LEAP_YEAR = "2000"
+"""The year of a date that names none."""
 
 
 class Day(dt.datetime):
@@ -55,51 +61,60 @@ _WEEKDAYS = (
     "zaterdag zondag mandag tirsdag tisdag onsdag torsdag fredag lørdag lordag søndag sondag"
 )
 
+_DAYS = (
+    "%Y-%-m-%-d%T", "%Y/%-m/%-d%T", "%-d~%b~%y%T", "%b~%-d~%C%T", "%C%m%d%T", "%C%m%d%t", "%Y.%-m.%-d%T",
+    "%Y:%-m:%-d%T", "%Y_%-m_%-d%T", "%Y %-m %-d%T", "%Y~%b~%-d%T", "%b %-d%X %Y", "%C[-]%j%T", "%C_%j%T",
+)  # fmt: skip
+"""Days with one reading: the year comes first, or the month is a word. Common ones are tried first."""
+_PERIODS = ("%Y", "%Y[-]Q%q", "%Y Q%q", "%Y-%-m", "%-m-%Y", "%-m/%Y", "%-m.%Y", "%b~%Y", "%Y~%b")
+"""Years, quarters and months."""
+_DAYS_OF_YEAR = ("%-m-%-d", "%m%d", "%-d.%-m.", "%-d~%b", "%b~%-d", "%b", "%-m")
+_ORDERS_OF_YEAR = (("%-d/%-m", "%-d.%-m"), ("%-m/%-d", "%-m.%-d"))
+"""Days without a year: those with one reading, and those with the day first or the month first."""
+_TIMES = ("%-H:%M[:%S][%p]", "%-H.%M.%S[%p]", "%-H[ ]h[ ]%M[m[in][%S[s]]][%p]", "%-H[.%M]%p", "%H%M[%S]%p")
+"""Times of day that can be nothing else."""
+_TIMES_AFTER_DAY = (*_TIMES, "%-H-%M[-%S][%p]", "%-H_%M[_%S][%p]", "%H%M[%S]")
+_TIMES_BY_JOINT = {"": _TIMES, "T": (*_TIMES_AFTER_DAY, "%-H"), " ": (*_TIMES_AFTER_DAY, "%-H.%M", "%H")}
+"""Times by what separates them from their date. In ISO 8601, T08.50 is half past eight."""
 _OFFSET = r"(?P<sign>[+-])(?P<hours>\d\d?)(?::?(?P<minutes>\d\d))?"
-_ZONE = rf"(?P<zone>(?:Z|UTC?|GMT)?\s?{_OFFSET}|Z|\(?(?:UTC?|GMT)\)?)"
-_AM_PM = r"(?:(?P<half>[ap])\.?\s?m\.?)"
-_CLOCKS = tuple(
-    re.compile(rf"{text}\s?(?:{_AM_PM}|(?P<unit>h|hrs?|uhr))?\s?{_ZONE}?", re.IGNORECASE)
-    for text in (
-        r"(?P<hour>\d\d?)(?P<mark>[:._-])(?P<minute>\d\d)(?:(?P=mark)(?P<second>\d\d(?:[.,]\d+)?))?",
-        r"(?P<hour>\d\d?)(?P<mark> ?h ?)(?P<minute>\d\d)(?:m(?:in)?(?:(?P<second>\d\d(?:[.,]\d+)?)s?)?)?",
-        r"(?P<hour>\d\d)(?P<mark>)(?P<minute>\d\d)(?P<second>\d\d(?:[.,]\d+)?)?",
-        r"(?P<hour>\d\d?)(?P<mark>)(?P<minute>)(?P<second>)",
-    )
-)
+_FIELDS = {
+    "%Y": r"(?P<year>\d{4})",
+    "%C": r"(?P<year>(?:18|19|2\d)\d\d)",  # where other numbers look alike
+    "%y": r"(?P<year>\d{4}|\d\d)",
+    "%q": r"(?P<quarter>[1-4])",
+    "%m": r"(?P<month>\d\d)",
+    "%-m": r" ?(?P<month>\d\d?)",
+    "%b": r"(?P<word>[^\W\d_]{3,})\.?",
+    "%d": r"(?P<day>\d\d)",
+    "%-d": r" ?(?P<day>\d\d?)(?:st|nd|rd|th|er)?",
+    "%j": r"(?P<ordinal>\d{3})(?![^T ])",
+    "%T": r"\.?(?P<rest>(?:[TZ ,_-].*)?)",  # a time, if any
+    "%t": r"(?P<rest>\d{4}(?:\d\d\D?.*|Z)?)",  # a time without a separator
+    "%X": r"(?P<rest> \d\d:\d\d:\d\d(?: UTC| GMT)?)",  # a time before the year
+    "%H": r"(?P<hour>\d\d)",
+    "%-H": r"(?P<hour>\d\d?)",
+    "%M": r"(?P<minute>\d\d)",
+    "%S": r"(?P<second>\d\d(?:[.,]\d+)?)",
+    "%p": r" ?(?:(?P<half>[ap])\.? ?m\.?|h|hrs?|uhr)",
+    "%z": rf" ?(?P<zone>(?:Z|UTC?|GMT)? ?{_OFFSET}|Z|\(?(?:UTC?|GMT)\)?)",
+    "~": r"\.?(?: of | del? |[ /,._-]*)(?!(?<=\d)\d)",  # any separator; beside a word, also none
+    "[": "(?:",
+    "]": ")?",
+}
+"""The parts of a format, as regular expressions. Brackets enclose what may be left out."""
 _HEADING_ZONE = re.compile(rf"(?:UTC|GMT)\s?{_OFFSET}", re.IGNORECASE)
-_REST = r"\.?(?P<rest>(?:[TZ ,_-].*)?)"
 _JOINT = re.compile(r"T|,? (?:at|um|à|alle|a las|kl\.?|-) |[ ,_-]+", re.IGNORECASE)
 """The separator between a date and its time."""
-_WORD = r"(?P<word>[^\W\d_]{3,})\.?"
-_NTH = r"(?P<day>\d\d?)(?:st|nd|rd|th|er|\.)?"
-_GAP = r"(?: of | del? |[ /,._-]*)"
-_UNAMBIGUOUS = tuple(
-    re.compile(text, re.IGNORECASE)
-    for text in (
-        rf"(?P<year>\d{{4}})(?P<mark>[-/.:_ ]) ?(?P<month>\d\d?)(?P=mark) ?(?P<day>\d\d?){_REST}",
-        r"(?P<year>(?:18|19|2\d)\d\d)(?P<month>\d\d)(?P<day>\d\d)(?P<rest>(?:[TZ ,_-].*|\d{4}(?:\d\d\D?.*|Z)?)?)",
-        rf"{_NTH}{_GAP}{_WORD}{_GAP}(?P<year>\d{{4}}|\d\d){_REST}",
-        rf"{_WORD}[ -]*{_NTH}(?:, ?|[ -]+)(?P<year>\d{{4}}){_REST}",
-        rf"{_WORD} {_NTH}(?P<rest> \d\d:\d\d:\d\d(?: UTC| GMT)?) (?P<year>\d{{4}})",
-        rf"(?P<year>\d{{4}}){_GAP}{_WORD}{_GAP}(?P<day>\d\d?){_REST}",
-    )
-)
-"""Spellings with one interpretation: the year comes first, or the month is a word."""
-_ORDINAL = re.compile(r"(?P<year>(?:18|19|20)\d\d)[-_]?(?P<day>\d{3})(?P<rest>(?:[T ].*)?)")
 YEAR_LAST = re.compile(
-    rf"(?P<a>\d\d?)(?P<mark>[-/._ ]) ?(?P<b>\d\d?)(?P=mark) ?(?P<year>\d{{4}}|\d\d){_REST}", re.IGNORECASE
+    rf"(?P<a>\d\d?)(?P<mark>[-/._ ]) ?(?P<b>\d\d?)(?P=mark) ?{_FIELDS['%y']}{_FIELDS['%T']}", re.IGNORECASE
 )
 """Three numbers whose order must be inferred from other dates."""
-_MONTH_ALONE = tuple(
-    re.compile(text)
-    for text in (
-        r"(?P<year>\d{4})-(?P<month>\d\d?)",
-        r"(?P<month>\d\d?)[-/.](?P<year>\d{4})",
-        rf"{_WORD}{_GAP}(?P<year>\d{{4}})",
-        rf"(?P<year>\d{{4}}){_GAP}{_WORD}",
-    )
-)
+
+
+@cache
+def _compile(formats: tuple[str, ...], ending: str = "") -> list[re.Pattern[str]]:
+    parts = (re.findall(r"%-?\w|.", text + ending) for text in formats)
+    return [re.compile("".join(_FIELDS.get(part, re.escape(part)) for part in text), re.IGNORECASE) for text in parts]
 
 
 def tidy(text: str) -> str:
@@ -205,24 +220,15 @@ def read_clock(text: str, joint: str = "", offset: int = 0) -> int | None:
     >>> read_clock("8.30"), read_clock("8:75"), read_clock("08:30-09:00")
     (None, None, None)
     """
-    match = next(filter(None, (clock.fullmatch(text) for clock in _CLOCKS)), None)
+    formats = _TIMES_BY_JOINT.get(joint.upper(), (*_TIMES_AFTER_DAY, "%-H.%M"))
+    match = next(filter(None, (pattern.fullmatch(text) for pattern in _compile(formats, "[%z]"))), None)
     if match is None:
         return None
-    hour = int(match["hour"])
-    minute = int(match["minute"] or 0)
-    second = float((match["second"] or "0").replace(",", "."))
-    iso = joint.upper() == "T"
-    am_pm = (match["half"] or "").lower()
-    if not (am_pm or match["unit"] or ":" in match["mark"] or "h" in match["mark"].lower()):
-        if not match["minute"]:
-            is_time = iso or (joint == " " and len(match["hour"]) == 2)
-        elif match["mark"] == ".":
-            # In ISO 8601, T08.50 is half past eight.
-            is_time = bool(match["second"] or (joint and not iso))
-        else:
-            is_time = bool(joint)
-        if not is_time:
-            return None
+    parts = match.groupdict("")
+    hour = int(parts["hour"])
+    minute = int(parts.get("minute") or 0)
+    second = float(parts.get("second", "").replace(",", ".") or 0)
+    am_pm = parts.get("half", "").lower()
     if am_pm == "a" and hour > 12:
         return None
     hour = hour % 12 + 12 * (am_pm == "p") if am_pm and hour < 24 else hour
@@ -231,20 +237,24 @@ def read_clock(text: str, joint: str = "", offset: int = 0) -> int | None:
     if utc_offset is None or minute > 59 or second >= 61 or clock_ns > DAY_NS + (SECOND_NS if second >= 60 else 0):
         return None
     # 08:30-09:00 may as well be the start and the end of a flight.
-    if (match["zone"] or "").startswith("-") and not iso and not match["second"] and -utc_offset > clock_ns:
+    if parts["zone"].startswith("-") and joint.upper() != "T" and not parts.get("second") and -utc_offset > clock_ns:
         return None
     return clock_ns - utc_offset
 
 
 def span_on_day(start: int | None, rest: str, offset: int = 0) -> Span | None:
     """Return the day that begins at `start`, or the instant on that day which the rest of the text names."""
-    if start is None:
-        return None
+    span = _read_rest(rest, offset)
+    return None if start is None or span is None else Span(start + span.start, start + span.end)
+
+
+@lru_cache(100_000)
+def _read_rest(rest: str, offset: int) -> Span | None:
     if rest.strip().upper() in ("", "Z", "UTC", "GMT"):
-        return Span(start, start + DAY_NS)
+        return Span(0, DAY_NS)
     joint = _JOINT.match(rest)
     clock_ns = read_clock(rest[joint.end() :], joint[0], offset) if joint else read_clock(rest, "T", offset)
-    return None if clock_ns is None else Span(start + clock_ns, start + clock_ns)
+    return None if clock_ns is None else Span(clock_ns, clock_ns)
 
 
 def read_unambiguous(text: str, offset: int = 0) -> Span | None:
@@ -259,23 +269,35 @@ def read_unambiguous(text: str, offset: int = 0) -> Span | None:
     2021-10-03 08:30:00+00:00
     2021-10-03 08:30:00+00:00
     """
-    for pattern in _UNAMBIGUOUS:
-        if match := pattern.fullmatch(text):
-            day = midnight(full_year(match["year"]), _month_of(match), int(match["day"]))
-            if span := span_on_day(day, match["rest"], offset):
-                return span
-    if (match := _ORDINAL.fullmatch(text)) and (year := month_span(int(match["year"]), 1, 12)):
-        day = year.start + (int(match["day"]) - 1) * DAY_NS
-        return span_on_day(day, match["rest"], offset) if year.start <= day < year.end else None
-    return None
+    return _read(text, _DAYS, offset)
 
 
 def read_months(text: str) -> Span | None:
     """Parse a year, a quarter or a month: 2021, 2021-Q3, 2021-07, July 2021."""
-    if match := re.fullmatch(r"(\d{4})(?:[- ]?Q([1-4]))?", text, re.IGNORECASE):
-        return month_span(int(match[1]), *((3 * int(match[2]) - 2, 3) if match[2] else (1, 12)))
-    match = next(filter(None, (pattern.fullmatch(text) for pattern in _MONTH_ALONE)), None)
-    return month_span(int(match["year"]), _month_of(match), 1) if match else None
+    return _read(text, _PERIODS)
+
+
+def _read(text: str, formats: tuple[str, ...], offset: int = 0) -> Span | None:
+    """Parse a text by the first format that makes a date of it."""
+    for pattern in _compile(formats):
+        if (match := pattern.fullmatch(text)) and (span := _to_span(match.groupdict(), offset)):
+            return span
+    return None
+
+
+def _to_span(parts: dict[str, str], offset: int) -> Span | None:
+    year = full_year(parts.get("year", _LEAP_YEAR))
+    month = parse_month(parts["word"]) if "word" in parts else int(parts.get("month", 1))
+    if "day" in parts:
+        return span_on_day(midnight(year, month, int(parts["day"])), parts.get("rest", ""), offset)
+    if "quarter" in parts:
+        return month_span(year, 3 * int(parts["quarter"]) - 2, 3)
+    span = month_span(year, month, 1 if parts.keys() & {"word", "month"} else 12)
+    if span is None or "ordinal" not in parts:
+        return span
+    day = span.start + (int(parts["ordinal"]) - 1) * DAY_NS
+    # Seven digits beyond the year 2099 are a coordinate or a Julian Day.
+    return span_on_day(day, parts["rest"], offset) if span.start <= day < span.end and year < 2100 else None
 
 
 def read_days_of_year(texts: Sequence[str]) -> list[tuple[int, int, int]] | None:
@@ -291,30 +313,13 @@ def read_days_of_year(texts: Sequence[str]) -> list[tuple[int, int, int]] | None
     >>> read_days_of_year(["1/6", "1/10"]), read_days_of_year(["6-31"])
     (None, None)
     """
-    orders = ([_day_of_year(tidy(text), day_first) for text in texts] for day_first in (True, False))
+    orders = ([_day_of_year(tidy(text), order) for text in texts] for order in _ORDERS_OF_YEAR)
     candidates = {tuple(filter(None, days)) for days in orders if all(days)}
     return list(candidates.pop()) if len(candidates) == 1 else None
 
 
-def _day_of_year(text: str, day_first: bool) -> tuple[int, int, int] | None:
-    if re.fullmatch(r"0?[1-9]|1[0-2]", text):
-        return int(text), 1, 0
-    text = re.sub(r"^(\d\d)(\d\d)$", r"\1-\2", text)
-    if match := re.fullmatch(r"(?P<a>\d\d?)(?P<mark>[-/.]) ?(?P<b>\d\d?)(?P<last>\.?)(?P<rest>(?:[T ].*)?)", text):
-        month = int(match["a"])
-        day = int(match["b"])
-        if match["mark"] != "-" and (day_first or match["last"]):
-            month, day = day, month
-    elif match := re.fullmatch(rf"{_NTH}{_GAP}{_WORD}{_REST}", text) or re.fullmatch(
-        rf"{_WORD}{_GAP}{_NTH}{_REST}", text
-    ):
-        month = parse_month(match["word"])
-        day = int(match["day"])
-    else:
-        return (month, 1, 0) if (month := parse_month(text)) else None
-    span = span_on_day(0, match["rest"])
-    return (month, day, span.start) if span and midnight(2000, month, day) is not None else None
-
-
-def _month_of(match: re.Match[str]) -> int:
-    return parse_month(match["word"]) if "word" in match.re.groupindex else int(match["month"])
+def _day_of_year(text: str, order: tuple[str, ...]) -> tuple[int, int, int] | None:
+    date, *time = re.split(r"([T ]\d\d?:.*)", text)
+    day = _read(date, (*_DAYS_OF_YEAR, *order))
+    clock = span_on_day(0, "".join(time))
+    return (day.to_datetime().month, day.to_datetime().day, clock.start) if day and clock else None

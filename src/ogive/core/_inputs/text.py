@@ -1,6 +1,6 @@
-"""Text files from users: detect the encoding, and load YAML safely."""
+"""Text files from users: decode them, and load YAML safely."""
 
-import codecs
+import json
 import re
 from pathlib import Path
 from typing import Any
@@ -10,18 +10,8 @@ import yaml
 from ... import limits
 from ...errors import OgiveError, ParameterError
 
-_BYTE_ORDER_MARKS = {
-    codecs.BOM_UTF8: "utf-8-sig",
-    codecs.BOM_UTF32_LE: "utf-32",
-    codecs.BOM_UTF32_BE: "utf-32",
-    codecs.BOM_UTF16_LE: "utf-16",
-    codecs.BOM_UTF16_BE: "utf-16",
-}
-"""Byte-order marks, longer ones first where one is a prefix of another."""
-_CP1252_SYMBOLS = frozenset("°²³±µ·–—’‘“”„…´§×ØøÆæŒœßªº½¼¾€\xa0«»™®©‰")
-"""Characters of code page 1252 that are plausible in text, in addition to accented letters."""
-_MOJIBAKE = re.compile(r"[^\W\d_a-zA-Z]{3}|[ÃÂ][\x80-\xbf]")
-"""Signs of another encoding: three accented letters in a row, or UTF-8 decoded as code page 1252."""
+_NOT_CP1252 = re.compile(r"[^\x01-\x7fÀ-öø-ž°²³±µ·–—’‘“”„…´§×ªº½¼¾€\xa0«»™®©‰]|[À-ž]{3}|[ÃÂ][\x80-\xbf]")
+"""Signs of another encoding in text read as code page 1252: rare symbols, three accented letters in a row, UTF-8."""
 _BACKSLASH_FIX = (
     "leave out the quotes, or write the path with /; a backslash in double quotes begins a special character"
 )
@@ -41,7 +31,7 @@ class YamlError(ValueError):
 
 
 def decode_text(data: bytes, name: str, error_class: type[OgiveError] = ParameterError) -> str:
-    """Decode a file by its byte-order mark, as UTF-8, or as Windows code page 1252; lines end in a line feed.
+    """Decode a file in UTF-8, UTF-16, UTF-32, or the code page 1252 of Windows; lines end in a line feed.
 
     Raises
     ------
@@ -57,19 +47,13 @@ def decode_text(data: bytes, name: str, error_class: type[OgiveError] = Paramete
         ...
     ogive.errors.ParameterError: a.txt: must be text in UTF-8, or in code page 1252 (found line 1). Fix: ...
     """
-    encoding = next((name for mark, name in _BYTE_ORDER_MARKS.items() if data.startswith(mark)), "")
-    if not encoding and b"\0" in data[:1000]:
-        # UTF-16 without a mark: in western text, either the even or the odd bytes are zero.
-        even, odd = (data[start:1000:2].count(0) for start in (0, 1))
-        encoding = "utf-16-be" if even > 4 * odd + 4 else "utf-16-le" if odd > 4 * even + 4 else ""
     try:
-        text = data.decode(encoding or "utf-8")
+        text = data.decode(json.detect_encoding(data))
     except UnicodeDecodeError as error:
-        text = "" if encoding else data.decode("cp1252", errors="replace")
-        implausible = {
-            c for c in set(text) if ord(c) > 127 and not (c.isalpha() and ord(c) < 384) and c not in _CP1252_SYMBOLS
-        }
-        if not text or implausible or _MOJIBAKE.search(text):
+        # Not charset_normalizer: even within these encodings, it reads Cyrillic or Chinese names as accented letters
+        # without an error, and a short text in UTF-8 as UTF-16.
+        text = data.decode("cp1252", errors="replace")
+        if _NOT_CP1252.search(text.rstrip("\0")):
             rule = "must be text in UTF-8, or in code page 1252"
             line = data[: error.start].count(b"\n") + 1
             raise error_class(name, rule=rule, value=f"line {line}", fix="save it as UTF-8") from None

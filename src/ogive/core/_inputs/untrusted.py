@@ -16,8 +16,6 @@ from urllib.parse import urlsplit
 from ..._advice import advise
 from ...errors import ItemError, OgiveError, StoreError
 from .urls import is_web as is_web
-from .urls import local_path as local_path
-from .urls import redact as redact
 from .urls import scheme_of, strip_secrets
 
 if TYPE_CHECKING:

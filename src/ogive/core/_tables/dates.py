@@ -14,8 +14,6 @@ from .numbers import cell_texts
 
 _ISO_UTC = re.compile(r"(?:1[7-9]|2[01])\d\d-\d\d-\d\d(?:[T ]\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?(?:Z|\+00:00)?)?")
 """ISO 8601 in UTC, which pandas reads faster and with the same result."""
-_NAT = np.iinfo(np.int64).min
-"""The integer that stands for NaT in pandas and NumPy."""
 
 
 def parse_date_columns(
@@ -53,33 +51,27 @@ def parse_date_columns(
         ...
     ogive.errors.OgiveError: date: may be 2021-06-03 or 2021-03-06 (found '03/06/2021'). Fix: write dates as ...
     """
-    typed = [_as_datetimes(column) for column in columns]
-    texts = pd.concat(
-        [_date_texts(c) for c, r in zip(columns, typed, strict=True) if r is None] or [pd.Series([], dtype=str)]
-    )
-    texts = texts.reset_index(drop=True)
-    stamps = pd.Series(np.datetime64("NaT", "ns"), texts.index)
-    heading = " ".join(headings)
-    if not heading_offset(heading):
-        is_iso = np.fromiter((_ISO_UTC.fullmatch(text) is not None for text in texts), bool, len(texts))
-        parsed = pd.to_datetime(texts[is_iso], errors="coerce", format="ISO8601", utc=True)
-        stamps[is_iso] = np.asarray(parsed.dt.tz_localize(None), "M8[ns]")
-    unparsed = texts[stamps.isna() & (texts != "")]
-    if len(unparsed):
-        codes, unique_texts = pd.factorize(unparsed)
-        spans = read_together(unique_texts.tolist(), heading, what, error_class)
-        starts = [span.start if span and EARLIEST_NS <= span.start <= LATEST_NS else _NAT for span in spans]
-        stamps[unparsed.index] = np.array(starts, "i8").view("M8[ns]")[codes]
-    invalid = texts[(texts != "") & stamps.isna()]
-    if len(invalid):
-        first = invalid.iloc[0]
-        raise error_class(what, rule="must hold dates", value=repr(first), fix=FIX_TIME if ":" in first else FIX)
-    results = []
-    position = 0
-    for column, datetimes in zip(columns, typed, strict=True):
-        results.append(stamps.to_numpy("M8[ns]")[position : position + len(column)] if datetimes is None else datetimes)
-        position += len(column) if datetimes is None else 0
-    return results
+    texts = [None if pd.api.types.is_datetime64_any_dtype(column) else _date_texts(column) for column in columns]
+    codes, unique_texts = pd.factorize(np.array([text for cells in texts for text in cells or ()], object))
+    stamps = _parse_texts(unique_texts, " ".join(headings), what, error_class)[codes]
+    parts = np.split(stamps, np.cumsum([len(cells or ()) for cells in texts]))
+    return [
+        np.asarray(pd.to_datetime(column, utc=True).dt.tz_localize(None), "M8[ns]") if cells is None else part
+        for column, cells, part in zip(columns, texts, parts, strict=False)
+    ]
+
+
+def _parse_texts(texts: NDArray[np.object_], heading: str, what: str, error_class: type[OgiveError]) -> Dates:
+    is_iso = np.array([bool(_ISO_UTC.fullmatch(text)) for text in texts], bool) & (not heading_offset(heading))
+    parsed = pd.to_datetime(np.where(is_iso, texts, ""), errors="coerce", format="ISO8601", utc=True)
+    stamps = np.array(parsed.tz_localize(None), "M8[ns]")
+    others = np.isnat(stamps) & (texts != "")
+    spans = read_together(texts[others].tolist(), heading, what, error_class)
+    for text, span in zip(texts[others], spans, strict=True):
+        if span is None or not EARLIEST_NS <= span.start <= LATEST_NS:
+            raise error_class(what, rule="must hold dates", value=repr(text), fix=FIX_TIME if ":" in text else FIX)
+    stamps[others] = np.array([span.start for span in spans if span], "i8").view("M8[ns]")
+    return stamps
 
 
 def parse_times_of_day(column: pd.Series, heading: str = "") -> NDArray[np.timedelta64] | None:
@@ -103,14 +95,7 @@ def parse_times_of_day(column: pd.Series, heading: str = "") -> NDArray[np.timed
     return None
 
 
-def _as_datetimes(column: pd.Series) -> Dates | None:
-    """Return a column of datetime type in UTC; None for any other column."""
-    if not pd.api.types.is_datetime64_any_dtype(column):
-        return None
-    return np.asarray(pd.to_datetime(column, utc=True).dt.tz_localize(None), "M8[ns]")
-
-
-def _date_texts(column: pd.Series) -> pd.Series:
+def _date_texts(column: pd.Series) -> list[str]:
     """Return the cells as text, "" where empty; integers in a column of floats lose their ".0"."""
-    texts = pd.Series(cell_texts(column), dtype=object)
-    return texts.str.replace(r"^(\d{5,})\.0$", r"\1", regex=True) if pd.api.types.is_float_dtype(column) else texts
+    texts = cell_texts(column)
+    return [re.sub(r"^(\d{5,})\.0$", r"\1", text) for text in texts] if pd.api.types.is_float_dtype(column) else texts

@@ -64,10 +64,10 @@ def parse_heading(text: object, column_names: Collection[str]) -> Heading:
     words = re.split(r"[\s_]+", before.strip())
     if name not in column_names:
         for count in range(len(words) - 1, 0, -1):
+            start = _normalize_name(" ".join(words[:count]))
             rest = " ".join(words[count:]).strip(" /:-")
-            unit = next((u for u in (rest, rest.replace(" ", "/")) if _is_unit(u)), None)
-            if unit and _normalize_name(" ".join(words[:count])) in column_names:
-                return Heading(_normalize_name(" ".join(words[:count])), (unit, *notes))
+            if start in column_names and (unit := next(filter(_is_unit, (rest, rest.replace(" ", "/"))), None)):
+                return Heading(start, (unit, *notes))
     return Heading(name, tuple(part.strip() for note in notes for part in re.split("[,;]", note) if part.strip()))
 
 
@@ -107,7 +107,6 @@ class Table:
     ) -> None:
         self._error_class = error_class
         self._separator = ""
-        self._has_commas = True
         self._text_columns = frozenset(text_columns)
         self._number_columns = frozenset(column_names) - frozenset(text_columns)
         if isinstance(source, pd.DataFrame):
@@ -115,7 +114,7 @@ class Table:
             self._cells = source.set_axis(range(source.shape[1]), axis=1)
         else:
             sheet = read_sheet(source, lambda text: parse_heading(text, column_names).name in column_names, error_class)
-            self.raw_headings, self._cells, self._separator, self._has_commas = sheet
+            self.raw_headings, self._cells, self._separator = sheet
         self._headings = [parse_heading(text, column_names) for text in self.raw_headings]
         self._merge_unit_row()
         if not isinstance(source, pd.DataFrame):
@@ -275,14 +274,11 @@ class Table:
     @cached_property
     def _decimal_sign(self) -> str:
         """The decimal sign of the table, where it has commas at all; ",." where columns differ."""
-        if not self._has_commas:
-            return ""
         columns = [self._cells[k] for k, heading in enumerate(self._headings) if heading.name in self._number_columns]
         columns = [column for column in columns if not pd.api.types.is_numeric_dtype(column)]
-        texts = [cell_texts(column) for column in columns]
-        if not any("," in text for column in texts for text in column):
+        if not any("," in "".join(map(str, column.tolist())) for column in columns):
             return ""
-        signs = set().union(*map(find_decimal_signs, texts))
+        signs = set().union(*(find_decimal_signs(cell_texts(column)) for column in columns))
         return "".join(sorted(signs)) or ("," if self._separator == ";" else "")
 
     def _merge_unit_row(self) -> None:
@@ -345,8 +341,7 @@ def _lacks(pattern: str, cells: pd.Series) -> NDArray[np.bool_]:
     if pd.api.types.is_numeric_dtype(cells) or pd.api.types.is_datetime64_any_dtype(cells):
         return np.asarray(cells.isna(), bool)
     search = re.compile(pattern).search
-    texts = ("" if pd.isna(cell) else str(cell) for cell in cells)
-    return np.fromiter((not (text[:1].isdigit() or search(text)) for text in texts), bool, len(cells))
+    return np.array([not search(str(cell)) for cell in cells.to_numpy(object, na_value="")], bool)
 
 
 def _normalize_name(text: str) -> str:
