@@ -12,9 +12,6 @@ from ogive.testing.velocity_cubes import velocity_cube
 CHANGES = {
     "knot_spacing": 15.0,
     "min_pairs": 1000,
-    "huber": 3.0,
-    "tukey": 2.0,
-    "huber_passes": 1,
     "max_passes": 3,
     "tolerance": 0.9,
     "kappas": (0.5, 0.6),
@@ -42,10 +39,10 @@ def invert(velocity, options):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", [field.name for field in fields(AdaptiveOptions)])
-def test_an_adaptive_option_changes_the_series_or_warns(velocity, name, caplog):
+def test_an_adaptive_option_changes_the_series(velocity, name, caplog):
     changed = invert(velocity, AdaptiveOptions(**{name: CHANGES[name]}))
-    has_warned = f"AdaptiveOptions.{name} has no effect" in caplog.text
-    assert changed.equals(invert(velocity, AdaptiveOptions())) == has_warned == (name.startswith(("huber", "tukey")))
+    assert not changed.equals(invert(velocity, AdaptiveOptions()))
+    assert "no effect" not in caplog.text
 
 
 @pytest.mark.slow
@@ -59,7 +56,7 @@ def test_only_the_limits_of_kappas_count(velocity, caplog):
 @pytest.mark.parametrize(
     ("options", "idle", "count"),
     [
-        (AdaptiveOptions(), {"huber": 3.0}, 1),
+        (AdaptiveOptions(), {"kappas": (0.1, 0.2, 0.3)}, 1),
         (Screening(), {"angle": 30.0}, 1),
         (Screening(direction="always"), {"angle": 30.0}, 0),
         (AnnualOptions(), {"inland": True}, 1),

@@ -1,6 +1,5 @@
-"""Stores of every schema that was ever released open in this ogive, with the values that went into them."""
+"""The golden stores of each schema open with the values that went into them."""
 
-import runpy
 import zipfile
 from pathlib import Path
 
@@ -12,7 +11,6 @@ import ogive as og
 from ogive.core import grid
 from ogive.core._attrs import ATTRIBUTES, PAIR_ATTRIBUTES
 from ogive.core._storage import ledger
-from ogive.errors import StoreError
 from ogive.invert import METHODS
 from ogive.store._identity.metadata import find_conflict
 from support import GOLDEN
@@ -62,9 +60,7 @@ def test_its_numbers_mean_what_they_mean_today(folder: Path) -> None:
         today = {**today, **{name: place.attrs for name, place in grid.georeference(grid.geobox_of(found)).items()}}
         for name in today.keys() & found.variables.keys():
             assert find_conflict(today[name], found[name].attrs) == "", name
-    # Schema 2 has a unit that no library knows.
-    is_old = folder.joinpath("series.zarr", "zarr.json").read_text().count('"schema_version": 2')
-    assert (found["v_phase"].attrs["units"] != of_series["v_phase"]["units"]) == bool(is_old)
+    assert found["v_phase"].attrs["units"] == of_series["v_phase"]["units"]
     assert find_conflict({"units": "day"}, {"units": "meter"})
 
 
@@ -79,30 +75,3 @@ def test_others_open_it_without_ogive(folder: Path) -> None:
         with np.load(folder / f"{kind}.npz") as expected, xr.open_zarr(folder / f"{kind}.zarr") as found:
             np.testing.assert_array_equal(found["vx"].values, expected["vx"])
             assert found.attrs["status"] == "complete"
-
-
-@pytest.mark.parametrize(
-    ("left", "lengths", "said"),
-    [
-        ("unfinished-2", "map", "recorded no functions and values"),
-        ("unfinished-2-noted", "ground", "another version of ogive"),
-    ],
-)
-def test_what_an_earlier_release_left_unfinished_is_finished(
-    left: str, lengths: str, said: str, tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
-    with zipfile.ZipFile(GOLDEN / f"{left}.zip") as archive:
-        archive.extractall(tmp_path)
-    path = tmp_path / "velocity.zarr"
-    rows = {row["block"]: row for row in ledger(path)}
-    assert 0 < len(rows) < og.status(path)["blocks"]
-    matches = runpy.run_path(str(GOLDEN / "make.py"))["matches"]
-    if lengths == "map":
-        with pytest.raises(StoreError, match=r"lengths: ground, .*store map.*Fix: track.*lengths=.map"):
-            og.write(matches(), path, progress=False)
-    og.write(matches(lengths=lengths), path, progress=False)
-    count = og.status(path)
-    assert count["done"] == count["blocks"]
-    assert {row["block"]: row for row in ledger(path) if row["block"] in rows} == rows
-    assert og.verify(path).empty
-    assert said in caplog.text

@@ -106,17 +106,10 @@ def test_a_store_defines_its_kind_for_processes_that_have_not_registered_it(tmp_
         assert kinds.kind_of(stored.assign_attrs(kind_definition=damaged)) is kinds.GENERIC
 
 
-@pytest.mark.parametrize(("dim", "label"), [("y", "velocity"), ("time", "series")])
-@pytest.mark.parametrize("finished", [False, True])
-def test_a_store_with_the_label_of_earlier_releases_is_the_same_job(dim, label, finished, tmp_path):
-    ds, path = xr.Dataset({"dhdt": ((dim, "x"), da.ones((8, 4), chunks=(1, 4)))}), tmp_path / "a.zarr"
-    # The attribute gives the store another fingerprint, too, as another release does.
-    (write if finished else write_first_blocks)(ds.assign_attrs(kind=label), path)
-    rows = og.store.ledger(path)
-    write(ds, path)
-    assert all(row in og.store.ledger(path) for row in rows)
-    xr.testing.assert_equal(og.open_store(path), ds)
-    with pytest.raises(StoreError, match=f"kind: test_gate, in the store {label}"):
+def test_a_store_of_another_kind_is_another_job(tmp_path):
+    ds = xr.Dataset({"dhdt": (("y", "x"), da.ones((8, 4), chunks=(1, 4)))})
+    path = write(ds, tmp_path / "a.zarr")
+    with pytest.raises(StoreError, match="kind: test_gate, in the store generic"):
         write(ds.assign_attrs(kind=GATE.name), path)
 
 

@@ -1,6 +1,5 @@
-"""What readers ask of a store, and the layouts that earlier versions gave it."""
+"""What readers ask of a store."""
 
-import json
 from pathlib import Path
 
 import numpy as np
@@ -8,8 +7,6 @@ import pytest
 import xarray as xr
 
 import ogive as og
-from ogive.core import grid
-from ogive.store import _resume
 from support.servers import range_server
 from support.synthetic.stores import lazy_velocity, velocity_of_pairs
 
@@ -17,10 +14,6 @@ pytestmark = pytest.mark.slow
 
 PROBES = {".zgroup", ".zattrs", ".zmetadata"}
 """What zarr asks for to learn whether a store is of version 2."""
-
-
-def schema(path: Path) -> int:
-    return int(json.loads((path / "zarr.json").read_text())["attributes"]["schema_version"])
 
 
 @pytest.mark.parametrize("grown", [False, True])
@@ -50,21 +43,6 @@ def test_every_object_that_xarray_asks_for_is_there(tmp_path: Path) -> None:
         found.load()
         missing = {Path(request.path).name for request in server.requests if request.status != 200}
     assert missing <= PROBES
-
-
-def test_a_store_that_was_begun_earlier_keeps_its_layout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    path = tmp_path / "v.zarr"
-    with monkeypatch.context() as earlier:
-        earlier.setattr(_resume.WriteRequest.__init__, "__defaults__", (2,))
-        og.write(velocity_of_pairs(0, 6), path, progress=False)
-    assert schema(path) == 2
-    og.write(velocity_of_pairs(0, 6), path, progress=False)  # the same: nothing to do
-    og.append(velocity_of_pairs(6, 13), path, progress=False)
-    assert schema(path) == 2 < grid.SCHEMA_VERSION
-    assert og.verify(path).empty
-    xr.testing.assert_equal(og.open_velocity(path), velocity_of_pairs(0, 13).compute())
-    og.write(velocity_of_pairs(0, 4), path, progress=False, overwrite=True)
-    assert schema(path) == grid.SCHEMA_VERSION
 
 
 def test_labels_that_are_missing_or_no_texts_stay_what_they_are(tmp_path: Path) -> None:

@@ -1,8 +1,6 @@
 """Velocities are metres on the ground on every map: against distances on the ellipsoid."""
 
-import runpy
 import shutil
-import zipfile
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -17,12 +15,9 @@ import ogive as og
 from ogive import run
 from ogive.core import ground
 from ogive.core.grid import geobox_of
-from ogive.errors import GridError, ParameterError, StoreError
+from ogive.errors import GridError, ParameterError
 from ogive.kernels import Custom
-from ogive.store._append import pair_names
-from ogive.track._metres import read_lengths
 from ogive.track.tile import try_tile
-from support import GOLDEN
 from support.places import PLACES, box_at, distance
 from support.runs import counted_run, run_file
 
@@ -137,38 +132,13 @@ def test_a_run_goes_on_with_the_metres_it_began_with(tmp_path: Path) -> None:
         assert set(og.verify(matches, repair=True)["variable"]) == {"vx"}
         run.run(config, progress=False)
         found = og.open_velocity(matches)
-        assert "lengths" not in found.attrs
+        assert found.attrs["lengths"] == "map"
         assert og.verify(matches).empty
         assert before.keys() == set(matches.rglob("*"))
         cube, fresh = run.prepare(config.model_copy(update={"output": str(tmp_path / "new")}))
         assert fresh.attrs["lengths"] == "ground"
         asked = og.track(cube, og.make_pairs(cube, run.pair_rules(config.pairs)), config.make_kernel(), lengths="map")
         np.testing.assert_array_equal(found["vx"], asked["vx"])
-
-
-@pytest.mark.slow
-def test_a_golden_store_is_continued_as_it_began(tmp_path: Path) -> None:
-    golden = GOLDEN
-    with zipfile.ZipFile(golden / "schema-2.zip") as archive:
-        archive.extractall(tmp_path)
-    path, made = tmp_path / "velocity.zarr", runpy.run_path(str(golden / "make.py"))
-    old = og.open_velocity(path).compute()
-    items = [made["item"](date) for date in (*made["DATES"], "2021-09-09")]
-    cube = og.open_cube(items, "nir", loader=made["FakeReader"](made["READER"].pixels))
-    pairs = og.make_pairs(cube, days=(5, 16))
-    known = pair_names(old)
-    pairs = pairs[[pair not in known for pair in zip(pairs["id1"], pairs["id2"], strict=True)]].reset_index(drop=True)
-    pairs["pair_id"] += len(known)
-    how = {"kernel": og.NCC(chip=16, search=10, step=8), "tile": 8, "batch": 20, "offset": len(known) % 20}
-    with pytest.raises(StoreError, match=r'lengths: ground, .*store map\).* Fix: track\(..., lengths="map"\)'):
-        og.append(og.track(cube, pairs, **how), path, progress=False)
-    new = og.track(cube, pairs, **how, lengths=read_lengths(path))
-    whole = og.open_velocity(og.append(new, path, progress=False)).compute()
-    assert whole.sizes["mid_date"] == len(known) + len(pairs) > len(known)
-    np.testing.assert_array_equal(whole["vx"][: len(known)], old["vx"])
-    np.testing.assert_array_equal(whole["vx"][len(known) :], new["vx"])
-    assert "lengths" not in whole.attrs
-    assert og.verify(path).empty
 
 
 @pytest.mark.slow

@@ -26,7 +26,7 @@ _SCENE_FIELDS = ("image_id", "mission_img", "sensor_img", "acquisition_date_img"
 def read_geometries(velocity: xr.Dataset, baselines: Mapping[str, str] | None = None) -> NDArray[Any]:
     """Return the elevation model or collection of both images, (2, pairs); "" for third-party products.
 
-    An older store lacks them. They then follow from its ids and dates, and from the processing `baselines` by id.
+    These labels are optional. Without them, they follow from ids and dates, and from the processing `baselines` by id.
     """
     if all(name in velocity.variables for name in GEOMETRIES):
         return np.array([np.ravel(velocity.variables[name].values).tolist() for name in GEOMETRIES], str)
@@ -42,7 +42,7 @@ def read_geometries(velocity: xr.Dataset, baselines: Mapping[str, str] | None = 
 
 
 def label_geometries(velocity: xr.Dataset, baselines: Mapping[str, str] | None = None) -> xr.Dataset:
-    """Add coordinates that name the elevation model or collection of each image, if an older store lacks them."""
+    """Add coordinates that name the elevation model or collection of each image, unless the pairs have them."""
     if all(name in velocity.variables for name in GEOMETRIES):
         return velocity
     labels = zip(GEOMETRIES, read_geometries(velocity, baselines).astype(object), strict=True)

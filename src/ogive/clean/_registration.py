@@ -150,7 +150,7 @@ def add_registration_error(velocity: xr.Dataset) -> xr.Dataset:
     if "vx_registration_error" in velocity:
         return add_geometry_error(velocity)
     velocity = provide(velocity, "velocity", "pairs")
-    # An earlier version may have corrected some, and scaled their errors.
+    # Some may be corrected already, with their errors scaled.
     corrected = is_corrected(velocity).values
     shifts, shift_errors = np.zeros((2, 2, corrected.size))
     if corrected.any():

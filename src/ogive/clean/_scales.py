@@ -72,7 +72,9 @@ def scales_of(velocity: xr.Dataset) -> Scales:
         return Scales(DEFAULT_PIXEL_M, 8 * DEFAULT_PIXEL_M, False, 1.0, 1.0)
     geobox = grid.geobox_of(velocity)
     map_cell = abs(geobox.resolution.x)
-    cell = map_cell if velocity.attrs.get(ground.LENGTHS) == ground.MAP else ground.pixel_size(geobox)
+    # The scales of ogive's own matches are on the ground, whatever the `lengths` of their velocities.
+    is_on_map = velocity.attrs.get(ground.LENGTHS) == ground.MAP and not kernel
+    cell = map_cell if is_on_map else ground.pixel_size(geobox)
     if pixel is None:
         return Scales(min(DEFAULT_PIXEL_M, cell), cell, False, 1.0, DEFAULT_CHIP_CELLS if has_chips else 1.0)
     step = map_cell / pixel

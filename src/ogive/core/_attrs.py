@@ -94,10 +94,9 @@ PAIR_ATTRIBUTES: dict[str, dict[str, Any]] = {
 }
 """Attributes of the coordinates of a velocity along `mid_date`."""
 ORBITS = ("orbit_img1", "orbit_img2")
-"""Coordinates that the first stores of schema 3, and all older ones, lack."""
 GEOMETRIES = ("geometry_img1", "geometry_img2")
 OPTIONAL_LABELS = (*ORBITS, *GEOMETRIES)
-"""Coordinates that older stores and the products of others may lack."""
+"""Coordinates that pairs may lack, as those of other programs do."""
 
 
 def map_attributes(name: str) -> dict[str, Any]:
@@ -141,7 +140,7 @@ def make_variable(values: Any, attrs: Mapping[Any, Any]) -> xr.Variable:
 
 
 def flag_attributes(flag: xr.DataArray | xr.Variable) -> dict[str, Any]:
-    """Return the current attributes of a flag variable. Of those in an older store, only the grid mapping is retained.
+    """Return the attributes of a flag variable. Of those that it has, only the grid mapping is retained.
 
     Examples
     --------

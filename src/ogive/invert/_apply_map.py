@@ -151,7 +151,7 @@ def apply_lazily(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
 def _correct(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
     """Apply the corrections that treat each pair by itself, and give the pairs their map."""
     read_pair_fields(velocity)  # refuses pairs without dates or errors
-    velocity = add_error_parts(velocity)  # raw matches and older stores lack them
+    velocity = add_error_parts(velocity)  # raw matches lack them
     new_corrections = _find_corrections(velocity, mean)
     if OFFSETS.variable in new_corrections:
         velocity = state_registration(velocity)
@@ -197,7 +197,7 @@ def _find_corrections(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
     # Vectors are judged only in the cells where the map has found stuck pairs.
     flow = np.where(maps["stuck_count"] > 0, maps["vx"] + 1j * maps["vy"], 0).astype(np.complex64)
     is_coarse_stuck = maps.get(COARSE_STUCK, np.zeros(flow.shape)) == 1
-    # Earlier releases had one limit for all cells.
+    # A map needs only the variables that `_read_maps` asks for.
     short_days = maps.get("short_days", np.full(flow.shape, _MAX_SHORT_DAYS))
 
     pace_attrs = {PACES: mean.attrs[PACES]} if paces else {}

@@ -27,8 +27,6 @@ FLOW_VARIABLES = {
 }
 _QUALITY = Variable("", np.uint8, {**MAP_VARIABLES["quality"].attrs, "grid_mapping": "mapping"})
 _GLACIER = Variable("", np.uint16, {**MAP_VARIABLES[GLACIER].attrs, "grid_mapping": "mapping"})
-_INPUT_NAMES = {"vx_mean": "flow_x", "vy_mean": "flow_y", "v_mean_noise": "flow_noise", "pace_gain": "gain"}
-"""The layers that have another name among the inputs of a block. Pickled tasks of earlier releases hold these names."""
 
 
 def read_own_error(velocity: xr.Dataset, name: str) -> xr.DataArray:
@@ -59,7 +57,7 @@ def read_map_layers(velocity: xr.Dataset, *, is_paced: bool) -> tuple[tuple[Pace
     for name in names:
         # A selection with `where` leaves NaN.
         layer = velocity.variables[name].transpose("y", "x").fillna(0)  # type: ignore[no-untyped-call]
-        layers[_INPUT_NAMES.get(name, name)] = xr.DataArray(layer.astype(np.uint16 if name == OUTLINE else np.float32))
+        layers[name] = xr.DataArray(layer.astype(np.uint16 if name == OUTLINE else np.float32))
     return paces, layers | _subtract_rock_error(layers, velocity)
 
 
@@ -83,7 +81,7 @@ def list_map_variables(inputs: Mapping[str, Any]) -> dict[str, Variable]:
     variables: dict[str, Variable] = {}
     if OUTLINE in inputs:
         variables |= pace_outputs.VARIABLES
-    if "flow_x" in inputs:
+    if "vx_mean" in inputs:
         variables |= FLOW_VARIABLES | LEVEL_VARIABLES
     if MEAN_QUALITY in inputs:
         variables["quality"] = _QUALITY
@@ -117,7 +115,7 @@ class MappedCells(NamedTuple):
 
 def read_mapped_cells(paces: tuple[Pace, ...], inputs: Outputs, smoothing_error: Float) -> MappedCells | None:
     """Return what the map gives to a block; None if it gives neither pace nor level. See `read_levels`."""
-    if "flow_x" not in inputs:
+    if "vx_mean" not in inputs:
         return None
     return MappedCells(pace_outputs.read_paced_cells(paces, inputs), read_levels(inputs, smoothing_error))
 
@@ -130,7 +128,7 @@ def add_map_outputs(series: Outputs, cells: MappedCells | None, inputs: Outputs,
         out = add_stuck_errors(out, stuck, edges)
     if cells is not None:
         out |= cells.levels.collect_errors(series)
-        out |= {name: inputs[_INPUT_NAMES[name]].ravel() for name in MEAN_FLOW}
+        out |= {name: inputs[name].ravel() for name in MEAN_FLOW}
         if OUTLINE in inputs:
             out |= pace_outputs.collect(series, cells.paced, inputs, edges)
     if MEAN_QUALITY in inputs:

@@ -3,7 +3,7 @@
 `_series_fit` describes the model. Here are its options, and the variables that it fills.
 """
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import partial
 
 import numpy as np
@@ -100,14 +100,9 @@ class AdaptiveOptions(Options):
 
     knot_spacing: float = 10.0
     min_pairs: int = MIN_PAIRS
-    # Options of earlier releases, which have no effect. They and the many default `kappas` are part of the identity
-    # of stored series, so they keep their values.
-    huber: float = field(default=1.5, repr=False)
-    tukey: float = field(default=5.0, repr=False)
-    huber_passes: int = field(default=2, repr=False)
     max_passes: int = 7
     tolerance: float = 0.02
-    kappas: tuple[float, ...] = field(default=tuple(0.25 * 2 ** (k / 2) for k in range(-10, 7)))
+    kappas: tuple[float, ...] = (2.0**-7, 2.0)
     start_kappa: float = 0.25
     slowest: float = 20.0
     min_count: float = 1.5
@@ -116,10 +111,9 @@ class AdaptiveOptions(Options):
 
     def __post_init__(self) -> None:
         read_fields(self)
-        self._must_be_positive("knot_spacing", "min_pairs", "huber", "tukey", "tolerance", "start_kappa", "slowest")
+        self._must_be_positive("knot_spacing", "min_pairs", "tolerance", "start_kappa", "slowest")
         self._must("kappas", not min(self.kappas, default=0) <= 0, "needs positive candidates")
         self._must("max_passes", self.max_passes >= 3, "must be at least 3")
-        self._warn_if_set("huber", "tukey", "huber_passes", reason="now that pairs are classed as good, stuck or wild")
         if len(self.kappas) > 2:
             fix = "give only the lower and the upper limit"
             self._warn_if_set("kappas", reason="between its least and its largest value", fix=fix)

@@ -20,7 +20,7 @@ from ..core import provenance
 from ..core._attrs import OPTIONAL_LABELS
 from ..core._inputs.arguments import accepts_text
 from ..core._storage import open_ledger, storage_of
-from ..core._storage._ledger import LOSS_FIX, NEXT, STATUS, WRITING, Ledger, Plan, attributes_of, schema_of
+from ..core._storage._ledger import LOSS_FIX, NEXT, STATUS, WRITING, Ledger, Plan, attributes_of
 from ..core._storage.drafts import finish_swap, remove_draft
 from ..core._storage.icechunk import Snapshot
 from ..core._storage.lock import only_writer
@@ -50,6 +50,7 @@ from ._schema import add_derived
 from ._tasks import BlockGrid
 from ._template import GROWING_CHUNK_LENGTH, build_template, make_plan, open_template, template_variables
 from .explain import assert_fits
+from .migrations import find_obstacle, has_old_layout
 
 log = logging.getLogger("ogive")
 
@@ -135,8 +136,7 @@ def _extend(ds: xr.Dataset, ledger: Ledger, runner: Runner, check_lock: Callable
     recorded_scenes = read_scene_record(ledger)
     _assert_same_pixels(ds, plan, scenes.describe_moved(recorded_scenes), store)
     warn_of_replaced(store, scenes.find_replaced(recorded_scenes))
-    new = adopt_stored_tiles(plan, ds)
-    new = add_derived(new, schema_of(plan))
+    new = add_derived(adopt_stored_tiles(plan, ds))
     new = _match_variables(new, stored, dim, store)
     grid = BlockGrid(new, even=False)
     grid.tiles = plan.tiles
@@ -240,6 +240,9 @@ def _open_extensible(ledger: Ledger) -> tuple[Plan, xr.Dataset]:
     attrs = attributes_of(ledger.target)
     if attrs.get(STATUS) == WRITING:
         raise StoreError(store, rule="is not finished", fix="run the same write again, then append")
+    if has_old_layout(attrs):
+        fix = advise("append to a copy: {write(open_store(old), new)}")
+        raise StoreError(store, rule="cannot be extended", value=find_obstacle(attrs), fix=fix)
     kind = kind_in(attrs)
     dim = kind.append_dimension
     if plan.dims[0] != dim:
@@ -266,8 +269,7 @@ def _list_fixed_size_arrays(plan: Plan) -> list[str]:
     in_template = template_variables(plan.objects)
 
     def can_grow(name: str, dims: tuple[str, ...]) -> bool:
-        # Early releases omitted chunks of fill values, so a short variable may be missing from the template, too.
-        if name not in in_template and (len(dims) > 1 or dims == plan.dims):
+        if name not in in_template:
             return dims == plan.dims
         lengths = dict(zip(dims, arrays[name]["chunk_grid"]["configuration"]["chunk_shape"], strict=True))
         return bool(lengths.get(plan.dims[0], GROWING_CHUNK_LENGTH) == GROWING_CHUNK_LENGTH)
@@ -297,13 +299,13 @@ def _are_new(new: xr.Dataset, stored: xr.Dataset, dim: str, store: str) -> bool:
 def _match_variables(new: xr.Dataset, stored: xr.Dataset, dim: str, store: str) -> xr.Dataset:
     """Give the new layers the variables of the store.
 
-    Variables that the store lacks, such as those of a later version, are dropped. Orbits that only the store has are
+    Variables that the store lacks are dropped. Orbits that only the store has are
     added as empty text.
     """
     extra = sorted(map(str, set(new.variables) - set(stored.variables)))
     if reported := [name for name in extra if name not in OPTIONAL_LABELS]:
         log.warning("%s: has no %s, which new %s do not get either", store, ", ".join(reported), _noun(dim))
-    # Imported pairs, and those of earlier versions, have no orbits.
+    # Imported pairs have no orbits.
     blank = np.full(new.sizes.get(dim, 0), "", object)
     orbits = {name: (dim, blank) for name in OPTIONAL_LABELS if name in stored.variables and name not in new.variables}
     return new.drop_vars(extra).assign_coords(orbits)
@@ -325,7 +327,7 @@ def _assert_compatible(new: xr.Dataset, stored: xr.Dataset, dim: str, store: str
     """Refuse layers that differ from the store in their grid, units, flags or processing."""
     growing = [name for name, variable in new.variables.items() if dim in variable.dims]
     if difference := find_difference(new, stored, _MAY_DIFFER, growing):
-        if lengths_fix := suggest_lengths(difference.detail, stored.attrs):
+        if lengths_fix := suggest_lengths(difference.detail):
             fix = lengths_fix
         elif difference.aspect == "grid":
             fix = "open the cube on the grid of the store"
@@ -376,7 +378,7 @@ def _plan_extension(
     attrs = {name: value for name, value in stored.attrs.items() if name not in from_template}
     attrs["provenance"] = _extend_provenance(new, stored, dim)
     extended = xr.Dataset(variables, attrs=attrs).set_coords(list(new.coords))
-    objects = build_template(extended, schema_of(plan), like=plan.metadata)
+    objects = build_template(extended, like=plan.metadata)
     extended_plan = make_plan(objects, plan.dims, chunks, fingerprint(extended, origin), plan.job, plan.tiles)
     return extended_plan, objects
 

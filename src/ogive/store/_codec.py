@@ -120,10 +120,8 @@ class FolderArray:
         The folder of its files.
     layout : Layout
     version : OpenedVersion
-        The version of the store that the layout describes; None in the pickled tasks of earlier releases.
+        The version of the store that the layout describes.
     """
-
-    version: OpenedVersion | None = None
 
     def __init__(self, array: xr.Variable, folder: Path, layout: Layout, version: OpenedVersion) -> None:
         self.version = version
@@ -142,8 +140,7 @@ class FolderArray:
             except (OSError, ValueError, RuntimeError):  # the last is the decompressor's
                 pass
             else:
-                if self.version is not None:
-                    self.version.assert_current()
+                self.version.assert_current()
                 return values
         return np.asarray(self.array[key].values)
 

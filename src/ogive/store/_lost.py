@@ -26,16 +26,13 @@ from ..core._storage._ledger import (
     is_store,
     key_of,
     make_loss_error,
-    schema_of,
 )
 from ..core._storage.objects import Bucket, Folder, Storage, map_keys, put_all
 from ._edits import OmittedChunks, is_known_root, list_restructured
 from ._template import mark_unfinished, template_variables
+from .migrations import has_old_layout
 
 log = logging.getLogger("ogive")
-
-_FIRST_FULL_SCHEMA = 3
-"""The first schema whose templates hold chunks of fill values, too."""
 
 
 def list_block_arrays(plan: Plan) -> dict[str, tuple[str, ...]]:
@@ -47,7 +44,7 @@ def list_block_arrays(plan: Plan) -> dict[str, tuple[str, ...]]:
         if name in in_template or "/" in name or metadata["node_type"] != "array" or 0 in metadata["shape"]:
             continue
         dims = tuple(metadata.get("dimension_names") or ())
-        if dims == plan.dims or (schema_of(plan) >= _FIRST_FULL_SCHEMA and set(dims) <= set(plan.dims)):
+        if dims == plan.dims or (set(dims) <= set(plan.dims) and not has_old_layout(plan.metadata["attributes"])):
             arrays[name] = dims
     return arrays
 

@@ -137,8 +137,8 @@ def open_store(
     search range. If `write` warned that the ice has left that range, `search.txt` holds the warning, and
     `ogive.store.search_warning(path)` returns it.
 
-    ogive opens and continues stores with an older `schema_version`, and refuses a newer one. Other programs may fail on
-    a store of version 2, which has variable-length text, shards throughout and no `v_error`. Convert it with
+    ogive opens stores with an older `schema_version`, and refuses a newer one. A store of version 2 cannot be
+    continued, and other programs may fail on its text and its shards. Convert it with
     `og.write(og.open_velocity("old.zarr"), "new.zarr")`.
 
     Readers of CF may show these symptoms:

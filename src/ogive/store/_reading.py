@@ -30,16 +30,13 @@ _downloads: MutableMapping[tuple[Any, ...], bytes] = LRUCache(
 
 
 class _Checked:
-    """Mixin for a store of zarr that raises for an object which is lost or replaced.
-
-    The defaults serve the pickled tasks of earlier releases.
-    """
+    """Mixin for a store of zarr that raises for an object which is lost or replaced."""
 
     preloaded: Mapping[str, Any] = {}
     """The objects that were read already, while the store is being opened."""
-    required: RequiredObjects | None = None
-    omitted: Container[str] = ()
-    version: OpenedVersion | None = None
+    required: RequiredObjects | None
+    omitted: Container[str]
+    version: OpenedVersion
 
     def _check(self, key: str, data: object) -> None:
         """Raise unless a read gave what the opened version holds. For None, zarr would silently return fill values."""
@@ -47,8 +44,7 @@ class _Checked:
             if data is None and self.required is not None and key in self.required and key not in self.omitted:
                 raise make_loss_error(self.required.store, key)
         finally:
-            if self.version is not None:
-                self.version.assert_current()
+            self.version.assert_current()
 
 
 class CheckedFolder(_Checked, SharedStore):
@@ -98,7 +94,7 @@ class CheckedBucket(_Checked, ObjectStore):  # type: ignore[type-arg]
 
     async def _read_checked(self, key: str, start: int, stop: int | None) -> bytes | None:
         """Download and check a part of an object; a busy bucket is waited for."""
-        name = self.version.ledger.target.name if self.version else key
+        name = self.version.ledger.target.name
         retries = Retries(name)
         # All reads of a process share this thread, so whatever waits is done in another.
         while True:
@@ -119,7 +115,7 @@ class CheckedBucket(_Checked, ObjectStore):  # type: ignore[type-arg]
 
     async def _request(self, key: str, start: int, stop: int | None) -> Any:
         client = self.store
-        if self.version is not None and isinstance(bucket := self.version.ledger.target, Bucket):
+        if isinstance(bucket := self.version.ledger.target, Bucket):
             client = bucket.client  # it is logged in already
             key = bucket.prefix + key
         if stop is not None:

@@ -124,7 +124,7 @@ def _rebuild_template(ledger: Ledger, plan: Plan | None, request: WriteRequest) 
 
 
 def _can_decode(ledger: Ledger, plan: Plan, rows: list[dict[str, Any]]) -> bool:
-    """Test whether a plan fits the first block that is still whole. An earlier version may have cut other chunks."""
+    """Test whether a plan fits the first block that is still whole. The store may have other chunks."""
     for row in rows:
         try:
             decode_block(plan.metadata, {key: ledger.target.get(key) for key in row["objects"]}, row["span"])

@@ -2,7 +2,7 @@
 
 The ledger records what the blocks are computed from; names, coordinates, attributes and blocks are in the store itself.
 After an upgrade of ogive or of a library, some of that can no longer be compared. The run then resumes, and a warning
-names what was not compared.
+names what was not compared. It never adds blocks to a store whose values today's code is known to change.
 """
 
 import hashlib
@@ -18,28 +18,26 @@ import xarray as xr
 
 from .._advice import Advice, advise
 from ..core import provenance
-from ..core._attrs import OPTIONAL_LABELS
 from ..core._inputs.untrusted import parse_error_classes
 from ..core._jit.cache import PACKAGE
 from ..core._runtime.words import format_count
 from ..core._storage import open_ledger
-from ..core._storage._ledger import PRESENT, Ledger, LedgerFiles, Plan, attributes_of, is_store, schema_of, seal, unseal
+from ..core._storage._ledger import PRESENT, Ledger, LedgerFiles, Plan, attributes_of, is_store, seal, unseal
 from ..core._storage.icechunk import Snapshot
 from ..core._storage.objects import Storage
 from ..core._storage.replaced import OpenedVersion
-from ..core.grid import SCHEMA_VERSION
 from ..cube import _bands
 from ..errors import StoreError
-from . import _schema
+from . import _schema, migrations
 from ._append_state import APPENDED, pending_plan, publish_if_done, roll_back
 from ._edits import find_edits, make_edit_error
 from ._identity.graph import Computation, identify_computation
 from ._identity.metadata import find_difference, find_pixel_difference, suggest_lengths
 from ._identity.scene_files import Record, SceneFiles, warn_of_replaced
-from ._lost import find_losses
+from ._lost import find_losses, is_intact
 from ._rechunk import adopt_stored_batches, adopt_stored_tiles
 from ._tasks import BlockGrid
-from ._template import build_template, make_plan, open_template
+from ._template import build_template, list_arrays, make_plan, open_template
 
 log = logging.getLogger("ogive")
 
@@ -94,7 +92,7 @@ def unseal_record(data: bytes) -> dict[str, Any]:
 
 
 def read_record(ledger: Ledger, files: LedgerFiles = PRESENT) -> dict[str, Any]:
-    """Read the record of a store's computation; empty if it is damaged, or the store is too old to have one."""
+    """Read the record of a store's computation; empty if it is damaged, or lost."""
     try:
         return unseal_record(ledger.storage.get(files.computation))
     except parse_error_classes(FileNotFoundError):
@@ -142,8 +140,8 @@ def state_token(ledger: Ledger, plan: Plan, is_complete: bool, write_id: str | N
     """Return a token that changes with the values of a store, without reading them: from its job and its run."""
     done = [] if is_complete else sorted(ledger.find_done(plan))
     job = hashlib.sha256(f"{plan.fingerprint} {done}".encode()).hexdigest()
-    # Two runs of one computation may differ in ways that no checksum detects. Up to 0.4.0, the record had their id.
-    write_id = write_id or OpenedVersion(ledger).write_id or read_record(ledger).get("writing", "")
+    # Two runs of one computation may differ in ways that no checksum detects.
+    write_id = write_id or OpenedVersion(ledger).write_id or ""
     return f"{job}.{write_id}"
 
 
@@ -185,7 +183,7 @@ def compare(
             return Comparison(f"origin: another {', '.join(names)}")
         # 2. The record: functions and values.
         if not record:
-            caveats.append("the version of ogive that wrote it recorded no functions and values")
+            caveats.append("its ledger records no functions and values")
         elif record["pairs"]:
             caveats.append("it was extended, and records functions and values of the last append only")
         elif record["steps"] != origin.steps:
@@ -252,21 +250,16 @@ class WriteRequest:
         A store of another computation may be replaced.
     resume : bool
         An unfinished store of this computation is finished.
-    schema : int
-        The layout in which it is written.
     where : (y, x) bool, optional
         Blocks without any of these cells are left out.
     """
 
-    def __init__(
-        self, ds: xr.Dataset, overwrite: bool, resume: bool, schema: int = SCHEMA_VERSION, *, where: Any = None
-    ) -> None:
+    def __init__(self, ds: xr.Dataset, overwrite: bool, resume: bool, *, where: Any = None) -> None:
         self.ds = ds
         self.overwrite = overwrite
         self.resume = resume
-        self.schema = schema
         self.where = where
-        self.grid = BlockGrid(_schema.add_derived(ds, schema))
+        self.grid = BlockGrid(_schema.add_derived(ds))
         if where is not None:
             self.grid.restrict_to(where)
         self.computation = identify_computation(self.grid.ds)
@@ -285,19 +278,14 @@ class WriteRequest:
         return not (replaced and self.overwrite)
 
     def in_layout_of(self, plan: Plan) -> "WriteRequest":
-        """Return the same request in the schema and the blocks of an existing store."""
-        schema = schema_of(plan)
+        """Return the same request in the blocks of an existing store."""
         ds = adopt_stored_batches(plan, adopt_stored_tiles(plan, self.ds))
-        arrays = plan.metadata["consolidated_metadata"]["metadata"]
-        if newer := [name for name in OPTIONAL_LABELS if name in ds.variables and name not in arrays]:
-            ds = ds.drop_vars(newer)  # earlier versions did not record them
-        if schema == self.schema and ds is self.ds:
-            return self
-        return WriteRequest(ds, self.overwrite, self.resume, schema, where=self.where)
+        ds = migrations.drop_newer_labels(ds, list_arrays(plan.metadata))
+        return self if ds is self.ds else WriteRequest(ds, self.overwrite, self.resume, where=self.where)
 
     def build_plan(self, job: str, like: dict[str, Any] | None = None) -> tuple[Plan, dict[str, bytes]]:
         """Build the plan and the template of a store whose fingerprint is `job`; `like` as in `build_template`."""
-        objects = build_template(self.grid.ds, self.schema, like)
+        objects = build_template(self.grid.ds, like)
         return make_plan(objects, self.grid.dims, self.grid.chunks, job, job, self.grid.tiles), objects
 
     def describe_remainder(self, nothing_written: bool) -> str:
@@ -312,15 +300,17 @@ class WriteRequest:
         comparison = self.compare_with(ledger, plan)
         if comparison.difference and not self.overwrite:
             attrs = plan.metadata["attributes"]
-            was_extended = APPENDED in provenance.of(attrs)
+            is_outdated = comparison.difference == migrations.find_obstacle(attrs)
+            was_extended = APPENDED in provenance.of(attrs) and not is_outdated
+            rule = "was extended since" if was_extended else "holds the result of another job"
             fixes = [
                 "append to it (`ogive update run.yaml`)" if was_extended else "",
-                suggest_lengths(comparison.difference, attrs),
+                suggest_lengths(comparison.difference),
             ]
             anew = advise("choose {another path}", "pass {overwrite=True} to recompute everything")
             raise StoreError(
                 ledger.target.name,
-                rule="was extended since" if was_extended else "holds the result of another job",
+                rule="cannot be continued" if is_outdated else rule,
                 value=comparison.difference,
                 fix=advise(Advice(*(fix + ", " for fix in fixes if fix), anew)),
             )
@@ -336,8 +326,20 @@ class WriteRequest:
             )
         return True
 
+    def _find_obstacle(self, ledger: Ledger, plan: Plan) -> str:
+        """Say why a store cannot be completed without mixing the values of two releases; "" if it can."""
+        attrs = plan.metadata["attributes"]
+        obstacle = migrations.find_obstacle(attrs)
+        if not obstacle or migrations.has_old_layout(attrs):
+            return obstacle
+        # A result of today's code may have inherited the provenance of its input.
+        is_current = is_same_release(read_record(ledger), self.computation)
+        return "" if is_current or is_intact(ledger.target) else obstacle
+
     def compare_with(self, ledger: Ledger, plan: Plan) -> Comparison:
         """Compare a store with this dataset."""
+        if obstacle := self._find_obstacle(ledger, plan):
+            return Comparison(obstacle)
         if difference := find_pixel_difference(self.ds, plan.metadata):
             return Comparison(str(difference))
         if moved := self.scenes.describe_moved(read_scene_record(ledger)):
@@ -352,7 +354,7 @@ class WriteRequest:
 
         def open_templates() -> Templates:
             ledger.root()  # raises if the template is damaged
-            templates = build_template(grid.ds, adapted.schema), ledger.template()[1]
+            templates = build_template(grid.ds), ledger.template()[1]
             new, stored = (open_template(objects, plan) for objects in templates)
             in_memory = [name for name in new.data_vars if name in stored and name not in grid.lazy]
             new, stored = (ds.assign({name: ds[name].compute() for name in in_memory}) for ds in (new, stored))

@@ -1,11 +1,7 @@
-"""The layout of a store in each schema: which variables are added to those of the user, and how all are stored.
+"""The layout of a store: which variables are added to those of the user, and how all are stored.
 
-    2    variable-length text; labels of pairs are coordinates of every variable; each block is a shard
-    3    fixed-width text, which Dask can chunk by itself; labels are variables, so that a reader of one pixel requests
-         nothing else; only large blocks are shards; `v_error` and the global attributes that programs for ITS_LIVE
-         cubes expect
-
-A store keeps its schema for good: resuming and appending write it as it was begun.
+Text has a fixed width, so that Dask can chunk it by itself. Labels are variables, so that a reader of one pixel
+requests nothing else. Only large blocks are shards. Programs for ITS_LIVE cubes get `v_error` and global attributes.
 """
 
 from math import ceil
@@ -19,12 +15,9 @@ from numpy.typing import NDArray
 from ..core import grid
 from ..core._columns import choose_side
 from ..core._velocity.speed import with_speed_error
-from ..core.grid import SCHEMA_VERSION
 from ..core.kinds import COMPONENTS, OVERVIEW, PAIR_DIMENSION, VELOCITY, kind_of
 from ..formats._own_exports import FOR_OTHERS, LABELS
 
-_FIRST_ITSLIVE_SCHEMA = 3
-"""The first schema whose stores other programs read like ITS_LIVE cubes."""
 _MIN_TEXT_CHARACTERS = 8
 _MIN_ID_CHARACTERS = {"image_id1": 64, "image_id2": 64}
 """Widths of text variables. Appending a longer text changes the type of its array."""
@@ -34,10 +27,10 @@ _INNER_CHUNK_CELLS = 32
 """Side of the chunks in a shard: a reader of one time series decodes 32 x 32 cells, not a whole block."""
 
 
-def add_derived(ds: xr.Dataset, schema: int = SCHEMA_VERSION) -> xr.Dataset:
-    """Add the derived variable that a store of this schema holds for other programs: `v_error` of pairs."""
+def add_derived(ds: xr.Dataset) -> xr.Dataset:
+    """Add the derived variable that a store holds for other programs: `v_error` of pairs."""
     has_errors = {*COMPONENTS, *(f"{name}_error" for name in COMPONENTS)} <= set(ds.data_vars)
-    if schema < _FIRST_ITSLIVE_SCHEMA or not has_errors or ds[COMPONENTS[0]].dims != (PAIR_DIMENSION, "y", "x"):
+    if not has_errors or ds[COMPONENTS[0]].dims != (PAIR_DIMENSION, "y", "x"):
         return ds
     blocks = ds[COMPONENTS[0]].variable.chunksizes
     if blocks:
@@ -57,24 +50,20 @@ def drop_derived(ds: xr.Dataset) -> xr.Dataset:
     return ds.drop_vars(derived).drop_attrs(deep=False).assign_attrs(attrs)
 
 
-def to_stored_form(ds: xr.Dataset, schema: int) -> xr.Dataset:
+def to_stored_form(ds: xr.Dataset) -> xr.Dataset:
     """Give a dataset the variables, types and attributes of its store, and no encoding."""
     texts = {name: variable for name, variable in ds.variables.items() if _is_text(variable)}
-    if schema < _FIRST_ITSLIVE_SCHEMA:
-        stored = ds.assign({name: text.astype(object) for name, text in texts.items()})
-    else:
-        widths = {name: _MIN_ID_CHARACTERS.get(str(name), _MIN_TEXT_CHARACTERS) for name in texts}
-        stored = ds.assign({name: v.copy(data=to_fixed_width(v.values, widths[name])) for name, v in texts.items()})
-        # The mapping stays a coordinate: without it, a single variable has no coordinate system.
-        labels = sorted(str(name) for name in stored.coords if name not in (*stored.dims, "mapping"))
-        stored = stored.reset_coords(labels).assign_attrs({**itslive_attributes(stored), LABELS: " ".join(labels)})
-        is_georeferenced = "mapping" in stored.variables
-        for name, variable in stored.variables.items():
-            # GDAL needs these for the coordinate system, and decoders for the duration.
-            expected = {"grid_mapping": "mapping"} if is_georeferenced and {"y", "x"} <= set(variable.dims) else {}
-            expected |= {"units": "days"} if name == "date_dt" else {}
-            variable.attrs = {**expected, **variable.attrs}
-    for variable in stored.variables.values():
+    widths = {name: _MIN_ID_CHARACTERS.get(str(name), _MIN_TEXT_CHARACTERS) for name in texts}
+    stored = ds.assign({name: v.copy(data=to_fixed_width(v.values, widths[name])) for name, v in texts.items()})
+    # The mapping stays a coordinate: without it, a single variable has no coordinate system.
+    labels = sorted(str(name) for name in stored.coords if name not in (*stored.dims, "mapping"))
+    stored = stored.reset_coords(labels).assign_attrs({**itslive_attributes(stored), LABELS: " ".join(labels)})
+    is_georeferenced = "mapping" in stored.variables
+    for name, variable in stored.variables.items():
+        # GDAL needs these for the coordinate system, and decoders for the duration.
+        expected = {"grid_mapping": "mapping"} if is_georeferenced and {"y", "x"} <= set(variable.dims) else {}
+        expected |= {"units": "days"} if name == "date_dt" else {}
+        variable.attrs = {**expected, **variable.attrs}
         variable.encoding = {}
     return stored
 
@@ -103,14 +92,14 @@ def to_fixed_width(texts: NDArray[Any], width: int) -> NDArray[np.str_]:
     return values.astype(f"U{width}")
 
 
-def chunk_encoding(variable: xr.Variable, schema: int, one_map_per_chunk: bool) -> dict[str, Any]:
+def chunk_encoding(variable: xr.Variable, one_map_per_chunk: bool) -> dict[str, Any]:
     """Return the chunks and shards of a variable that is computed block by block."""
     block = tuple(sizes[0] for sizes in variable.data.chunks)
     axes = list(zip(variable.dims, block, strict=True))
-    is_small = schema >= _FIRST_ITSLIVE_SCHEMA and 4 * np.prod(block) < _MIN_SHARD_BYTES
+    is_small = 4 * np.prod(block) < _MIN_SHARD_BYTES
     if one_map_per_chunk:
         inner = tuple(size if dim in ("y", "x") else 1 for dim, size in axes)
-    elif variable.dims == (PAIR_DIMENSION, "y", "x") and schema >= _FIRST_ITSLIVE_SCHEMA:
+    elif variable.dims == (PAIR_DIMENSION, "y", "x"):
         inner = _choose_pair_chunks(variable.shape, block, is_small=bool(is_small))
     elif is_small:
         inner = block

@@ -27,6 +27,7 @@ from ._resume import WriteRequest, find_resumable_plan, read_scene_record, write
 from ._runner import Runner, make_failure_error
 from ._template import mark_unfinished
 from ._warning import repeat_warning
+from .migrations import find_obstacle
 
 MIN_SAVE_INTERVAL_S = 60.0
 """Minimum time between two saves of an unfinished run [s]; saving takes at most a twentieth of the run."""
@@ -115,7 +116,8 @@ def write_snapshot(versions: Versions, request: WriteRequest, runner: Runner, ch
     # 1. Compare with main, and with the saved blocks of an unfinished run.
     main = versions.at(MAIN)
     stored = find_resumable_plan(main, request)
-    if stored is not None and (stale := find_blocks_to_redo(Ledger(main).rows(), request.grid.ds, versions.name)):
+    is_repeatable = stored is not None and not find_obstacle(stored.metadata["attributes"])
+    if stored and is_repeatable and (stale := find_blocks_to_redo(Ledger(main).rows(), request.grid.ds, versions.name)):
         reopen(main, stored, stale)
     saved, scenes = _find_saved_run(versions, request)
     if stored is not None and saved is None:

@@ -35,24 +35,20 @@ GROWING_CHUNK_LENGTH = 16384
 """Chunk length of variables in memory along the dimension that `append` extends, for any number of layers."""
 
 
-def build_template(
-    ds: xr.Dataset, schema: int = SCHEMA_VERSION, like: Mapping[str, Any] | None = None
-) -> dict[str, bytes]:
+def build_template(ds: xr.Dataset, like: Mapping[str, Any] | None = None) -> dict[str, bytes]:
     """Build all objects of a store except those of its blocks; the root has the status "complete".
 
     Parameters
     ----------
     ds : xr.Dataset
         Its lazy variables are written block by block, later.
-    schema : int
-        The layout of the store.
     like : dict, optional
         The root object of a store that is continued. Its blocks keep their chunks, whatever a new store would get.
     """
     kind = kind_of(ds)
-    stored = _schema.to_stored_form(ds, schema)
-    stored.attrs = {"kind": kind.name, **stored.attrs, "schema_version": schema, STATUS: COMPLETE}
-    encoding = {str(name): _encoding(str(name), v, schema, kind) for name, v in stored.variables.items()}
+    stored = _schema.to_stored_form(ds)
+    stored.attrs = {"kind": kind.name, **stored.attrs, "schema_version": SCHEMA_VERSION, STATUS: COMPLETE}
+    encoding = {str(name): _encoding(str(name), v, kind) for name, v in stored.variables.items()}
     for name, array in list_arrays(like or {}).items():
         if name in stored.variables and stored.variables[name].chunks is not None:
             begun = open_array(array, {})
@@ -256,7 +252,7 @@ def _with_empty_chunks(array: Any) -> Any:
     return zarr.Array(zarr.AsyncArray(array.metadata, array.store_path, {"write_empty_chunks": True}))
 
 
-def _encoding(name: str, variable: xr.Variable, schema: int, kind: Kind) -> dict[str, Any]:
+def _encoding(name: str, variable: xr.Variable, kind: Kind) -> dict[str, Any]:
     """Return xarray's encoding of a variable."""
     encoding: dict[str, Any] = {"compressors": [ZstdCodec(level=kind.compression_level, checksum=True)]}
     if np.issubdtype(variable.dtype, np.datetime64):
@@ -268,7 +264,7 @@ def _encoding(name: str, variable: xr.Variable, schema: int, kind: Kind) -> dict
         if np.issubdtype(variable.dtype, np.floating):
             encoding["_FillValue"] = encoding["fill_value"]
     if variable.chunks is not None:
-        return encoding | _schema.chunk_encoding(variable, schema, one_map_per_chunk=kind is OVERVIEW)
+        return encoding | _schema.chunk_encoding(variable, one_map_per_chunk=kind is OVERVIEW)
     # A chunk of so many maps would not fit into memory.
     growing = {PAIR_DIMENSION} if {"y", "x"} & set(variable.dims) else {PAIR_DIMENSION, kind.append_dimension}
     chunks = tuple(GROWING_CHUNK_LENGTH if dim in growing else size for dim, size in variable.sizes.items())

@@ -160,7 +160,7 @@ class _Check:
         self.record_fault = self._find_record_fault()
         ledger_faults = {PLAN: self.plan_fault, TEMPLATE: self.template_fault, COMPUTATION: self.record_fault}
         _, problem = _try_read(lambda: unseal(ledger.storage.get(WRITE_ID))["id"], *parse_error_classes())
-        self.has_damaged_id = problem == "checksum"  # older stores have none
+        self.has_damaged_id = problem == "checksum"  # a store works without one
         ledger_faults[WRITE_ID] = problem if self.has_damaged_id else ""
         self.faults += [Fault("", f"ledger/{name}", fault) for name, fault in ledger_faults.items() if fault]
         # 2. The store.
@@ -171,7 +171,7 @@ class _Check:
     def _find_record_fault(self) -> str:
         """Return "checksum" if the ledger's record of the computation is damaged, else ""."""
         _, problem = _try_read(lambda: unseal_record(self.ledger.storage.get(COMPUTATION)), *parse_error_classes())
-        return "" if problem == "missing" else problem  # older stores have no record
+        return "" if problem == "missing" else problem  # a repair deletes a damaged one
 
     def _check_leftovers(self) -> list[tuple[Storage, str]]:
         """Add temporary files that a writer has left to `faults`, and return the storage and key of each."""

@@ -41,6 +41,7 @@ from ._template import mark_unfinished
 from ._warning import WARNING_FILE as SEARCH_NOTE
 from ._warning import repeat_warning
 from .explain import assert_fits
+from .migrations import find_obstacle
 
 if TYPE_CHECKING:
     import icechunk
@@ -118,7 +119,8 @@ def write(
     -----
     Two computations are the same if they have the same scenes, pairs, parameters, coordinates and blocks, and pass the
     same values to the same functions. A warning names what cannot be compared, for instance after the upgrade of a
-    library, and local image files whose contents have changed under their old names.
+    library, and local image files whose contents have changed under their old names. A store that lacks blocks
+    is refused if a release with other results has begun it.
 
     If matching has failed in an area, a few chips there are searched again over a wide range. If they agree on a
     displacement beyond the kernel's range, a warning names a sufficient range. `search_warning` returns that warning
@@ -269,7 +271,8 @@ def _drop_stale_rows(ledger: Ledger, plan: Plan, ds: xr.Dataset) -> list[dict[st
     """Drop the rows of blocks that have lost an object, or lacked a scene which is readable now; return the others."""
     rows = ledger.rows()
     lost = repair_losses(ledger, plan, rows)
-    stale = lost | find_blocks_to_redo(rows, ds, ledger.target.name)
+    is_repeatable = not find_obstacle(plan.metadata["attributes"])
+    stale = lost | find_blocks_to_redo(rows if is_repeatable else [], ds, ledger.target.name)
     if stale:
         # The root first: a store that lacks a block must not look complete for a moment.
         ledger.target.put(ROOT, mark_unfinished(ledger.root()))

@@ -74,8 +74,7 @@ def build_dataset(
     coordinates = {**_build_pair_coordinates(cube, layers), **grids.georeference(cell_grid)}
     attrs = _build_global_attributes(layers, cell_grid)
     attrs["provenance"] = format_provenance(cube, layers, kernel, cell_grid, settings)
-    if lengths == ground.GROUND:
-        attrs[ground.LENGTHS] = lengths
+    attrs[ground.LENGTHS] = lengths
     velocity = xr.Dataset(variables, coords=coordinates, attrs=attrs)
     velocity["flag"].attrs |= flags.attributes()
     if "stack" in settings:

@@ -15,7 +15,7 @@ from odc.geo.geobox import GeoBox
 
 from ..._advice import advise
 from ...errors import ParameterError
-from .. import grid, ground, provenance
+from .. import grid, ground
 from .._affine import apply_affine
 from .values import SPEED_NAMES
 
@@ -30,23 +30,16 @@ def lengths_of(velocity: xr.Dataset) -> str | None:
     ParameterError
         Its attribute has another value.
     """
-    lengths = read_lengths(velocity.attrs)
+    lengths: str | None = velocity.attrs.get(ground.LENGTHS)
     if lengths not in (None, ground.GROUND, ground.MAP):
         fix = advise('correct it, as in {velocity.assign_attrs(lengths="map")}')
         raise ParameterError("attribute lengths", rule='must be "ground" or "map"', value=repr(lengths), fix=fix)
     return lengths
 
 
-def read_lengths(attrs: Mapping[Any, Any]) -> str | None:
-    """Return `lengths` of global attributes. Matches of ogive without it are in metres of the map."""
-    if ground.LENGTHS in attrs:
-        return str(attrs[ground.LENGTHS])
-    return ground.MAP if "kernel" in provenance.without_versions(attrs).get("provenance", {}) else None
-
-
 def lengths_attribute(*velocities: xr.Dataset) -> dict[str, str]:
     """Return the attribute for a result of these velocities; none unless all declare the same."""
-    lengths, *others = {read_lengths(velocity.attrs) for velocity in velocities}
+    lengths, *others = {velocity.attrs.get(ground.LENGTHS) for velocity in velocities}
     return {} if others or lengths is None else {ground.LENGTHS: lengths}
 
 

@@ -239,7 +239,7 @@ class Ledger:
         self.storage = target.sidecar(".ledger")
 
     def read_write_id(self) -> str:
-        """Read the id of the write that made the stored values; "" if there is none, as up to version 0.4.0."""
+        """Read the id of the write that made the stored values; "" if there is none."""
         try:
             return digest(self.storage.get(WRITE_ID))[:32]
         except FileNotFoundError:
@@ -372,15 +372,8 @@ def list_checksums(row: dict[str, Any]) -> dict[str, list[str]]:
     return row.get("kept") or {name: [checksum] for name, checksum in row.get("objects", {}).items()}
 
 
-def schema_of(plan: Plan) -> int:
-    """Return the schema version with which a store was created."""
-    return int(plan.metadata["attributes"]["schema_version"])
-
-
 def _serialize_plan(plan: Plan) -> bytes:
-    # Without `tiles`, earlier releases can read the plan.
-    fields = {name: value for name, value in vars(plan).items() if name != "tiles" or value is not None}
-    return seal({**fields, "schema_version": schema_of(plan)})
+    return seal({**vars(plan), "schema_version": plan.metadata["attributes"]["schema_version"]})
 
 
 _unseal_cached = lru_cache(2)(unseal)
@@ -391,7 +384,7 @@ def _parse_plan(data: bytes, name: str) -> Plan:
     content = dict(_unseal_cached(data))
     check_schema(name, content.pop("schema_version"))
     content |= {"dims": tuple(content["dims"]), "chunks": tuple(map(tuple, content["chunks"]))}
-    if "tiles" in content:
+    if content.get("tiles") is not None:
         content["tiles"] = tuple(map(tuple, content["tiles"]))
     return Plan(**content)
 

@@ -1,4 +1,4 @@
-"""The column `correction` of tables. Programs compare its values, so they stay as they were released."""
+"""The column `correction` of tables. Users' programs compare its values."""
 
 import xarray as xr
 

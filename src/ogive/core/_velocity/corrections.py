@@ -30,7 +30,7 @@ PACES = "paces"
 """Attribute of a mean map, in JSON: the relative speed of each glacier through time."""
 IMAGE_OFFSETS = "image_offsets"
 """Attribute of a mean map, in JSON. `images`: for each the time [day since 1970], the offset along x and y, and 1 sigma
-of what remains [m]. `satellites`: the satellite of each; earlier releases stored none. `velocity_error`: 1 sigma of the
+of what remains [m]. `satellites`: the satellite of each, if known. `velocity_error`: 1 sigma of the
 part that looks like a uniform flow [meter/year]."""
 OFFSET, OFFSET_ERROR, OFFSET_PRIOR = "{}_image_offset", "{}_image_offset_error", "{}_image_offset_prior"
 """On mid_date, for vx and vy: the offset that is subtracted, and its 1 sigma after and before the mean map."""

@@ -1,7 +1,7 @@
 """The variables of a mean map: one table, which maps, corrected pairs and the mosaics of regions all follow.
 
 A new variable takes a row in `MAP_VARIABLES`, and a producer in `invert._mean_fit.passes.estimate_map`. Mark its row
-`is_optional`, because the stores of earlier releases lack it.
+`is_optional`, because stored maps lack it.
 
 The checksum of corrected pairs covers their copies of these variables, in the order of the rows. So if you add or move
 a copied row, pairs that were corrected before count as another computation.

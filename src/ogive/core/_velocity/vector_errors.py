@@ -1,4 +1,4 @@
-"""The total error of a vector, for any pairs: raw matches, corrected ones, older stores, third-party products.
+"""The total error of a vector, for any pairs: raw matches, corrected ones, third-party products.
 
 A kernel estimates only how well a chip matched. The misregistration of the two images is common to all cells of a pair,
 and often ten times as large. Corrections include it in the errors; for other pairs the sensor's typical value is added.

@@ -204,7 +204,7 @@ def tabulate_changes(paces: Sequence[Pace], start: Float, end: Float) -> NDArray
 
 def describe_paces(paces: Sequence[Pace]) -> dict[str, str]:
     """Encode the paces as the JSON attribute `PACES`, in the order of their outline numbers; empty without any."""
-    # Without an empty `other_years`, a run that borrows nothing keeps the checksums of its stores.
+    # Only a run that borrows scenes has `other_years`.
     described = [
         {name: value for name, value in asdict(pace).items() if name != "other_years" or value} for pace in paces
     ]
@@ -212,7 +212,7 @@ def describe_paces(paces: Sequence[Pace]) -> dict[str, str]:
 
 
 def read_paces(attributes: Mapping[Any, Any]) -> tuple[Pace, ...]:
-    """Return the paces in the attributes of a map; maps of earlier releases have none."""
+    """Return the paces in the attributes of a map, if it has any."""
     paces = []
     for fields in json.loads(attributes.get(PACES, "[]")):
         other_years = tuple(OtherYear(*year) for year in fields.pop("other_years", ()))

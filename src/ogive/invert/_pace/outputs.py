@@ -23,8 +23,8 @@ VARIABLES = {
 
 def read_paced_cells(paces: tuple[Pace, ...], inputs: Mapping[str, NDArray[Any]]) -> PacedCells:
     """Return the cells of a block with the paces that they follow, if any."""
-    zeros = np.zeros(inputs["flow_x"].size, np.uint16)
-    names = ("flow_x", "flow_y", "gain", GAIN_ERROR)
+    zeros = np.zeros(inputs["vx_mean"].size, np.uint16)
+    names = ("vx_mean", "vy_mean", "pace_gain", GAIN_ERROR)
     flow_x, flow_y, gain, gain_error = (inputs.get(name, zeros).ravel().astype(np.float64) for name in names)
     return PacedCells(paces, inputs.get(OUTLINE, zeros).ravel(), flow_x + 1j * flow_y, gain, gain_error)
 

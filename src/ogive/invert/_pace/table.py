@@ -37,7 +37,7 @@ def read_pace(mean: xr.Dataset) -> pd.DataFrame:
         A row for each month and `outline`, which is the number that the map's cells have in that variable: `start`,
         `end`, `pace`, its 1 sigma `pace_error`, and `trust`. Where `trust` is 0, the pairs show no clear change: the
         pace is 1, and its error holds the change that they suggest. Outlines with too few pairs or moving cells have no
-        rows, and neither have the maps of earlier releases.
+        rows.
 
     Raises
     ------

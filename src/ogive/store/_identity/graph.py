@@ -15,7 +15,7 @@ from ...core._tokenize.values import VERSION, Tokenizer, hash_parts
 _BUILDS_GRAPHS = ("dask", "numpy", "xarray")
 """Packages whose releases may give the same computation other steps, as Python's give a function other byte code."""
 _CHECKSUMS = "checksums"
-"""The entry of `built_by` with the version of the hash; records of version 1 lack it."""
+"""The entry of `built_by` with the version of the hash."""
 
 
 @dataclass(frozen=True)

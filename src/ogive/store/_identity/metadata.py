@@ -10,6 +10,7 @@ provenance that are named in `may_differ` are not compared.
 
 import inspect
 import json
+import re
 from collections.abc import Collection, Mapping
 from dataclasses import MISSING, fields
 from typing import Any, NamedTuple
@@ -20,9 +21,7 @@ import xarray as xr
 
 from ..._advice import advise
 from ...core import ground, provenance, registry
-from ...core._datasets.lengths import read_lengths
 from ...core._tables.units import same_unit
-from ...core.kinds import GENERIC, SERIES, VELOCITY
 from ...cube import _bands
 from ..migrations import migrate_kernel
 
@@ -31,7 +30,7 @@ Settings = dict[str, Any]
 Changes = dict[str, tuple[Any, Any]]
 """The new and the stored value of each setting that differs."""
 
-_GLOBAL_ATTRIBUTES = ("kind", "method", "year_length_days")
+_GLOBAL_ATTRIBUTES = ("kind", "method", "year_length_days", ground.LENGTHS)
 """Global attributes without which a number cannot be interpreted."""
 _VARIABLE_ATTRIBUTES = ("scale_factor", "add_offset", "positive", "calendar")
 """Attributes that change the meaning of a variable, in addition to unit, flags and coordinate system."""
@@ -118,12 +117,10 @@ def cube_changes(new: Settings, stored: Settings) -> Changes:
     return changes
 
 
-def suggest_lengths(difference: str, stored: Attributes) -> str:
+def suggest_lengths(difference: str) -> str:
     """Suggest how to continue a store if the difference is between metres on the map and on the ground; else ""."""
-    stored_lengths = stored.get(ground.LENGTHS, ground.MAP)
-    return (
-        advise('{track(..., lengths="$stored")}', stored=stored_lengths) if f"{ground.LENGTHS}: " in difference else ""
-    )
+    found = re.search(rf"{ground.LENGTHS}: \w+, in the store (\w+)", difference)
+    return advise('{track(..., lengths="$stored")}', stored=found[1]) if found else ""
 
 
 def find_conflict(new: Attributes, stored: Attributes) -> str:
@@ -140,7 +137,7 @@ def find_conflict(new: Attributes, stored: Attributes) -> str:
     stored_bits = _flag_table(stored)
     if changed := sorted(bit for bit in bits.keys() & stored_bits.keys() if bits[bit] != stored_bits[bit]):
         return f"flag {changed[0]} = {bits[changed[0]]}, in the store {stored_bits[changed[0]]}"
-    # Flags have no unit; some stores name one, because a filter passed on that of its input.
+    # Flags have no unit; xarray's arithmetic may pass on that of an operand.
     for name in _VARIABLE_ATTRIBUTES if bits or stored_bits else ("units", *_VARIABLE_ATTRIBUTES):
         if name in new and name in stored:
             values = new[name], stored[name]
@@ -185,11 +182,6 @@ def _global_changes(new: Attributes, stored: Attributes, may_differ: frozenset[s
         for name in _GLOBAL_ATTRIBUTES
         if name in new and name in stored and str(_as_json(new[name])) != str(_as_json(stored[name]))
     }
-    # Earlier releases called every dataset that named no kind a velocity or a series.
-    if changes.get("kind") in ((GENERIC.name, VELOCITY.name), (GENERIC.name, SERIES.name)):
-        del changes["kind"]
-    lengths = [read_lengths(attrs) for attrs in sides]
-    changes |= {ground.LENGTHS: (lengths[0], lengths[1])} if all(lengths) and lengths[0] != lengths[1] else {}
     kernels = [origin.get("kernel", {}) for origin in origins]
     changes |= kernel_changes(*(kernel if isinstance(kernel, dict) else {"name": kernel} for kernel in kernels))
     changes |= step_changes(*(origin.get("steps", []) for origin in origins))
@@ -260,7 +252,7 @@ def _default_parameters(step: str) -> Settings:
     prefix, _, function_name = step.rpartition(".")
     module = registry.load("steps", prefix) if prefix in registry.ENTRIES["steps"] else None
     function = getattr(module, function_name, None)
-    if not inspect.isfunction(function):  # a step of an earlier or later version
+    if not inspect.isfunction(function):  # a user's own step
         return {}
     parameters = inspect.signature(function).parameters.values()
     return {p.name: p.default for p in parameters if p.default is not inspect.Parameter.empty}

@@ -1,7 +1,7 @@
 """What earlier releases stored, in today's format. Data are migrated in memory as they are opened; no file is changed.
 
     0.1.0          Schema 2: no `v_error` of pairs, no chunks of fill values, and the unit "day of year".
-                   `Multipass` has no `shortcuts`.
+                   `Multipass` has no `shortcuts`. Pairs may lack their orbits and geometries.
     0.3.0          The corrections of a run's pairs lie in a second store beside them.
     up to 0.5.0    `Multipass` has no `half_chips`. The warning in a ledger may be a plain text.
     up to 0.6.0    Matches in metres of the map, and their results, have no attribute `lengths`.
@@ -13,7 +13,7 @@ All of them open, but today's code adds blocks only to those whose values it wou
 import hashlib
 import json
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -21,7 +21,7 @@ from typing import Any
 import xarray as xr
 
 from ...core import grid, ground, provenance
-from ...core._attrs import make_variable
+from ...core._attrs import OPTIONAL_LABELS, make_variable
 from ...core._storage import storage_of
 from ...core._storage._ledger import COMPLETE, STATUS, attributes_of, is_store
 from ...core._velocity.corrections import IS_STUCK, OFFSET, OFFSET_PRIOR, apply_corrections, read_findings
@@ -43,7 +43,7 @@ _SAME_MATCHES_SINCE, _SAME_RESULTS_SINCE = (0, 5, 0), (0, 6, 0)
 def migrate(ds: xr.Dataset) -> xr.Dataset:
     """Give a dataset of any release today's attributes; that of another program stays as it is."""
     ds = ds.copy()
-    if "vx" in ds and "kernel" in provenance.without_versions(ds.attrs).get("provenance", {}):
+    if ("vx" in ds or "v" in ds) and "kernel" in provenance.without_versions(ds.attrs).get("provenance", {}):
         ds.attrs.setdefault(ground.LENGTHS, ground.MAP)
     if ds.attrs.get("method") == "adaptive":
         with suppress(KeyError, TypeError, ValueError, AttributeError):  # its user has replaced them
@@ -77,6 +77,12 @@ def migrate_kernel(kernel: Mapping[str, Any]) -> dict[str, Any]:
 def migrate_warning(record: Mapping[str, Any]) -> dict[str, Any]:
     """Give the warning in a ledger its `parts`."""
     return dict(record) if "parts" in record else {"parts": [record["warning"]]}
+
+
+def drop_newer_labels(ds: xr.Dataset, stored: Container[str]) -> xr.Dataset:
+    """Drop the labels of pairs that a store with these variables lacks, so that the two can be compared."""
+    newer = [name for name in OPTIONAL_LABELS if name in ds.variables and name not in stored]
+    return ds.drop_vars(newer) if newer else ds
 
 
 def has_old_layout(attrs: Attributes) -> bool:

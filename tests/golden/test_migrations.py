@@ -1,0 +1,164 @@
+"""What any release has stored opens whole. It is continued only where today's code gives the same values."""
+
+import json
+import runpy
+import shutil
+from dataclasses import asdict
+from pathlib import Path
+
+import numpy as np
+import pytest
+import xarray as xr
+
+import ogive as og
+from ogive.errors import StoreError
+from ogive.invert import AdaptiveOptions
+from ogive.store._identity.metadata import kernel_changes
+from support import GOLDEN
+
+make = runpy.run_path(str(GOLDEN / "make.py"))
+READINGS = json.loads((GOLDEN / "readings.json").read_bytes())
+NEWEST = "stores-274e04ad.zip.xz"
+
+
+@pytest.fixture(autouse=True)
+def _work_in_a_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+def unpack(name: str) -> None:
+    make["unpack"](GOLDEN / name, Path())
+
+
+def read_files() -> dict[Path, bytes]:
+    return {path: path.read_bytes() for path in Path().rglob("*") if path.is_file() and path.suffix != ".lock"}
+
+
+@pytest.mark.parametrize("name", sorted(path.name for path in GOLDEN.glob("*.zip*")))
+def test_every_store_opens_with_the_values_that_were_read_from_it(name: str) -> None:
+    """Release 0.6.0 has taken the checksums of its own stores and of all earlier ones."""
+    unpack(name)
+    before = read_files()
+    assert make["read_checksums"](Path()) == READINGS[name] != {}
+    assert read_files() == before
+
+
+@pytest.mark.parametrize(
+    ("name", "path", "lengths"),
+    [
+        ("schema-2.zip", "velocity.zarr", "map"),
+        ("schema-2.zip", "series.zarr", "map"),
+        (NEWEST, "on-map.zarr", "map"),
+        (NEWEST, "velocity.zarr", "ground"),
+    ],
+)
+def test_every_velocity_states_its_lengths(name: str, path: str, lengths: str) -> None:
+    unpack(name)
+    assert og.open_store(path).attrs["lengths"] == lengths
+    shutil.copytree(path, "copy.zarr")  # without its ledger
+    assert og.open_velocity("copy.zarr").attrs["lengths"] == lengths
+
+
+def test_a_series_names_the_options_of_today() -> None:
+    unpack(NEWEST)
+    assert "huber" in xr.open_zarr("series.zarr").attrs["parameters"]
+    parameters = json.loads(og.open_store("series.zarr").attrs["parameters"])
+    options = json.loads(json.dumps(asdict(AdaptiveOptions())))
+    assert parameters == options | {name: parameters[name] for name in ("every", "length", "screening", "guided")}
+
+
+def test_the_warning_of_a_store_is_read() -> None:
+    unpack(NEWEST)
+    assert og.store.search_warning("velocity.zarr") == "pass search=20"
+
+
+def test_a_method_that_a_kernel_does_not_name_was_off() -> None:
+    stored = {"name": "multipass", "shortcuts": True}
+    assert kernel_changes(stored | {"half_chips": True}, stored) == {"kernel half_chips": (True, False)}
+    assert kernel_changes(stored | {"half_chips": False}, stored) == {}
+
+
+def assert_same_values(found: str, expected: str) -> None:
+    assert og.verify(found).empty
+    xr.testing.assert_equal(og.open_store(found), og.open_store(expected))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("step", ["on-map", "filtered", "series", "mosaic"])
+def test_an_unfinished_store_of_the_last_release_is_finished_with_its_bits(step: str) -> None:
+    unpack(NEWEST)
+    path = f"{step}-unfinished.zarr"
+    rows = [row for row in og.store.ledger(path) if row["status"] == "done"]
+    assert 0 < len(rows) < og.status(path)["blocks"]
+    og.write(make["plan_stores"](og.open_velocity("velocity.zarr"))[step], path, progress=False)
+    assert all(row in og.store.ledger(path) for row in rows)
+    assert_same_values(path, f"{step}.zarr")
+
+
+@pytest.mark.slow
+def test_an_unfinished_append_of_the_last_release_is_finished_with_its_bits() -> None:
+    unpack(NEWEST)
+    og.append(make["matches"](slice(20, None)), "extension-unfinished.zarr", progress=False)
+    assert_same_values("extension-unfinished.zarr", "extended.zarr")
+
+
+@pytest.mark.slow
+def test_other_lengths_are_refused_with_those_of_the_store() -> None:
+    unpack(NEWEST)
+    with pytest.raises(StoreError, match=r"lengths: ground, .*store map.*Fix: track.*lengths=.map"):
+        og.write(make["matches"](), "on-map-unfinished.zarr", progress=False)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "step", "cause"),
+    [
+        *(("release-3.zip", step, "ogive 0.1.0") for step in ("matches", "filtered", "series", "mosaic")),
+        *((name, "velocity", "schema 2") for name in ("unfinished-2.zip", "unfinished-2-noted.zip")),
+    ],
+)
+def test_an_unfinished_store_with_other_values_is_refused_or_computed_anew(name: str, step: str, cause: str) -> None:
+    unpack(name)
+    path = f"{step}.zarr"
+    lazy = make["plan_stores"](og.open_velocity("velocity.zarr", partial=True)).get(step, make["matches"]())
+    before = read_files()
+    with pytest.raises(StoreError, match=f"cannot be continued .*{cause}.*overwrite=True"):
+        og.write(lazy, path, progress=False)
+    assert read_files() == before
+    og.write(lazy, path, overwrite=True, resume=True, progress=False)
+    np.testing.assert_array_equal(og.open_store(path)["vx"], lazy["vx"])
+
+
+@pytest.mark.slow
+def test_a_finished_store_with_other_values_stays_but_is_not_repaired() -> None:
+    unpack("release-3.zip")
+    before = read_files()
+    og.write(make["matches"](), "velocity.zarr", progress=False)
+    assert read_files() == before
+    Path("velocity.zarr/vx/c/0/0/0").unlink()
+    with pytest.raises(StoreError, match="cannot be continued"):
+        og.write(make["matches"](), "velocity.zarr", progress=False)
+
+
+@pytest.mark.slow
+def test_a_result_of_today_resumes_whatever_provenance_it_has_inherited() -> None:
+    unpack("release-3.zip")
+    lazy = og.open_velocity("velocity.zarr")[["vx", "vy"]]
+    with make["stop_in_second_block"]():
+        og.write(lazy, "copy.zarr", progress=False, workers=1)
+    assert og.status("copy.zarr")["done"] == 1
+    xr.testing.assert_equal(og.open_store(og.write(lazy, "copy.zarr", progress=False)), lazy)
+
+
+@pytest.mark.slow
+def test_a_store_of_schema_2_is_extended_as_a_copy() -> None:
+    unpack("schema-2.zip")
+    old = og.open_velocity("velocity.zarr").compute()
+    count = old.sizes["mid_date"]
+    new = make["matches"](slice(2), lengths="map", offset=count % 20)
+    new = new.assign_coords(image_id1=new["image_id1"] + "b", pair_id=new["pair_id"] + count)
+    with pytest.raises(StoreError, match=r"cannot be extended .*schema 2.*write\(open_store"):
+        og.append(new, "velocity.zarr", progress=False)
+    og.write(og.open_store("velocity.zarr"), "copy.zarr", progress=False)
+    whole = og.open_velocity(og.append(new, "copy.zarr", progress=False))
+    np.testing.assert_array_equal(whole["vx"], np.concatenate([old["vx"], new["vx"]]))
