@@ -199,12 +199,7 @@ def test_a_run_matches_the_tiles_of_its_survey_and_previews_once(scenes, tmp_pat
 
 def test_a_resumed_run_knows_all_readable_scenes() -> None:
     shares = pd.Series({"clear": 0.812, "almost hidden": 0.001, "hidden": 0.0, "unreadable": np.nan})
-    assert Choices().keep_previews(shares).recall_previews() == {"clear": 0.81, "almost hidden": 0.001, "hidden": 0.0}
-
-
-def test_a_share_that_an_earlier_version_rounded_to_zero_is_previewed_again() -> None:
-    choices = Choices(usable={"clear": 0.8, "almost hidden": 0.0})
-    assert choices.recall_previews() == {"clear": 0.8}
+    assert Choices().keep_previews(shares).usable == {"clear": 0.81, "almost hidden": 0.001, "hidden": 0.0}
 
 
 @pytest.mark.slow

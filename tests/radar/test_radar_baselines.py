@@ -42,10 +42,3 @@ def test_slow_crevassed_ice_is_measured(tmp_path):
     ice = run.open_map().isel(y=slice(7, 13), x=slice(1, -1)).compute()
     assert ice["vx"].median() == pytest.approx(40, abs=6)
     assert ice["vx_error"].median() < 12
-
-
-def test_a_run_that_began_with_12_days_keeps_them(tmp_path):
-    arguments = write_glacier(tmp_path, 3, 0)
-    with answer_only():
-        og.measure(**arguments, pairs={"days": [5, 12]}, invert=None)
-        assert og.measure(**arguments, invert=None).open_velocity()["date_dt"].max() == 12

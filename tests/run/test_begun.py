@@ -1,6 +1,5 @@
 """A run that was begun keeps its pixels: settings of the cube, shifts of own images, and the files themselves."""
 
-import json
 import shutil
 from importlib import import_module
 
@@ -14,7 +13,7 @@ import ogive as og
 from ogive import run
 from ogive.cube import _bands, _open
 from ogive.errors import OgiveError, ParameterError
-from ogive.run._steps.alignment import ALIGNMENT
+from ogive.run._steps.alignment import ALIGNMENT, load_alignment
 from support.own_scenes import save, sentinel, texture
 
 pytestmark = pytest.mark.slow
@@ -182,18 +181,19 @@ def stream_centres(folder):
 
 
 @pytest.mark.long
-def test_a_run_that_saved_no_alignment_keeps_even_a_reference_that_is_in_no_pair(tmp_path):
+def test_a_run_that_has_lost_its_alignment_takes_the_shifts_of_its_matches(tmp_path):
     fly(tmp_path, 2000)
     fly(tmp_path, 2001)
     fly(tmp_path, 2010, -16.0)
     start(on_outlines(tmp_path))
+    shifts = load_alignment(tmp_path / "result").shifts
     (tmp_path / "result" / ALIGNMENT).unlink()
     fly(tmp_path, 2011, 16.0)
     update(on_outlines(tmp_path))
     assert stream_centres(tmp_path) == pytest.approx([84, 84], abs=4.5)
     assert np.ptp(stream_centres(tmp_path)) < 1
-    alignment = json.loads((tmp_path / "result" / ALIGNMENT).read_text())
-    assert alignment["reference"] == "ortho_20100801"
+    renewed = load_alignment(tmp_path / "result").shifts
+    assert all(renewed[name].east == shifts[name].east != 0 for name in ("ortho_20000801", "ortho_20010801"))
 
 
 @pytest.mark.long

@@ -144,18 +144,6 @@ def test_an_update_borrows_no_further_scene_that_is_only_a_little_better(tmp_pat
     assert borrowing.choose_scenes(pairs, cube, kept=[second], count=1) == {second}
 
 
-def test_a_run_of_an_earlier_version_borrows_nothing(tmp_path):
-    arguments = write_images(tmp_path, list_summers(2020))
-    with answer_only():
-        og.measure(None, "2020", invert=None, **arguments)
-        path = arguments["output"] / "choices.json"
-        choices = json.loads(path.read_text())
-        del choices["borrowed"], choices["search"]
-        path.write_text(json.dumps(choices))
-        write_images(tmp_path, list_summers(2019, 2021))
-        assert not list_borrowed(update(arguments["output"], progress=False).open_velocity())
-
-
 def test_items_in_memory_lend_scenes_too(tmp_path):
     arguments = write_images(tmp_path, list_summers(2019, 2020))
     items = iter(og.search(None, source=arguments["source"]))

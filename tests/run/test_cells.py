@@ -2,7 +2,6 @@
 
 import json
 import re
-from dataclasses import replace
 
 import geopandas as gpd
 import numpy as np
@@ -15,7 +14,7 @@ from ogive import flags, run
 from ogive.core import provenance
 from ogive.errors import ParameterError
 from ogive.run import summary
-from ogive.run._defaults.choices import Choices, infer_methods
+from ogive.run._defaults.choices import Choices
 from ogive.run._defaults.thinning import thin_run_pairs
 from ogive.run._steps.cells import ROCK_CELLS, choose_cells
 from ogive.track.ladder import ladder_pairs
@@ -117,20 +116,18 @@ def test_only_an_outline_limits_the_cells(valley):
     assert choose(stable={"ice": str(valley.folder / "cap.gpkg")}) is None, "there is no rock to sample"
 
 
-def test_a_run_that_an_earlier_version_began_keeps_its_method():
-    config = run.RunConfig()
-    assert not Choices().kernel(config).shortcuts
-    assert Choices(begun_since_0_2=True).kernel(config) == og.Multipass(half_chips=False)
-    assert Choices(begun_since_0_2=True).keep_chips(og.Multipass(48)) == og.Multipass(48, half_chips=False)
-    assert infer_methods(Choices(), {"kernel": {"shortcuts": True}}).kernel(config) == og.Multipass(half_chips=False)
-    assert infer_methods(Choices(), {}).kernel(config) == og.Multipass()
+def test_a_begun_run_takes_from_its_matches_what_its_file_leaves_open():
+    history = {"kernel": {"name": "multipass", "step": 4, "max_shift": 256, "shortcuts": True}}
+    assert Choices().kernel(run.RunConfig()) == og.Multipass()
+    assert Choices().kernel(run.RunConfig(), history) == og.Multipass(step=4, max_shift=256, half_chips=False)
+    assert Choices().kernel(run.RunConfig(kernel={"step": 8}), history).step == 8
 
 
 @pytest.mark.slow
 def test_a_dense_run_is_thinned_in_each_orbit_and_a_new_image_adds_pairs():
     dates = pd.date_range("2023-01-02", "2024-12-25", freq="10D")
     items = [*lattice.tile_items("32TLR", dates, orbit=65), *lattice.tile_items("32TLR", dates.shift(3, "D"), orbit=8)]
-    cube, choices = og.open_cube(items, aoi=(6.9, 45.9, 6.92, 45.92)), Choices(begun_since_0_2=True)
+    cube, choices = og.open_cube(items, aoi=(6.9, 45.9, 6.92, 45.92)), Choices()
 
     def choose(scenes, matched=()):
         pairs = run.pairs_of(run.RunConfig(), scenes, choices=choices, matched=matched)
@@ -138,7 +135,6 @@ def test_a_dense_run_is_thinned_in_each_orbit_and_a_new_image_adds_pairs():
 
     chosen, ladder = choose(cube), ladder_pairs(cube)
     assert len(chosen) < 0.45 * len(ladder)
-    assert len(run.pairs_of(run.RunConfig(), cube, choices=replace(choices, begun_since_0_2=False))) == len(ladder)
     assert set(np.ravel(list(chosen))) == set(cube["scene_id"].values)
     earlier = choose(cube.isel(time=slice(-1)))
     new = choose(cube, earlier) - earlier

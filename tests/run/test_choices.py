@@ -1,4 +1,4 @@
-"""Runs that are given nothing but images: what they choose and keep; earlier runs stay as they were."""
+"""Runs that are given nothing but images: what they choose and keep."""
 
 import json
 import logging
@@ -357,29 +357,6 @@ def test_a_cluster_and_the_program_of_a_session_give_the_same_stores(finished: P
     for name in (run.MATCHES, run.VELOCITY, run.SERIES):
         assert contents(tmp_path / "result" / name) == contents(finished / "result" / name)
         assert contents(tmp_path / "again" / name) == contents(finished / "result" / name)
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("kernel", [{}, {"chip": 24}])
-def test_a_run_of_the_version_that_chose_nothing_continues_as_it_began(tmp_path: Path, kernel: dict[str, int]) -> None:
-    """That version left matches of NCC alone in the folder until they were finished."""
-    days, output = [0, 10, 12, 40, 370], tmp_path / "result"
-    cube = og.open_cube(og.search(None, source=write_images(tmp_path / "images", days, valley(300.0), offset=0.5)))
-    output.mkdir()
-    og.write(og.track(cube, og.make_pairs(cube), og.NCC(**kernel)), output / run.MATCHES, progress=False)
-    before = contents(output / run.MATCHES)
-    (output / f"{run.MATCHES}.ledger" / "0.0.0.json").unlink()
-    result = run.run(config_of(tmp_path, kernel=kernel), progress=False)
-    assert contents(result.matches) == before
-    old = {"search": {"source": str(tmp_path / "images")}, "kernel": kernel or {"name": "ncc"}, "pairs": {}}
-    (output / "run.json").write_text(json.dumps(old | {"output": str(output), "stable": {"buffer": 320.0}}))
-    for day, config in ((50, output), (60, config_of(tmp_path, kernel=kernel))):
-        days.append(day)
-        write_images(tmp_path / "images", [day], valley(300.0), offset=0.5)
-        velocity = og.update(config, progress=False).open_velocity()
-        assert sorted(velocity["date_dt"].values) == sorted(b - a for a in days for b in days if 5 <= b - a <= 100)
-        assert "stable_shift_flag" not in velocity
-    assert not (output / "choices.json").exists()
 
 
 @pytest.mark.slow

@@ -1,6 +1,5 @@
 """Pairs are chosen by their common ground, and a begun run keeps its rule."""
 
-import json
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -13,9 +12,7 @@ import xarray as xr
 import ogive as og
 from ogive.errors import ParameterError
 from ogive.run import summary
-from ogive.run._defaults import choices
 from ogive.track.ladder import DEFAULT_BASELINES, ladder_pairs
-from support import long
 from support.images import valley, write_images
 from support.runs import plain_report
 
@@ -74,18 +71,12 @@ def test_ground_without_annual_pairs_gets_other_long_ones(tmp_path: Path) -> Non
     assert pair_days(cube, DEFAULT_BASELINES) - pair_days(cube, DEFAULT_BASELINES, None) == {(0, 600), (10, 600)}
 
 
-@pytest.mark.parametrize("is_earlier", [False, *long(True)])
-def test_a_begun_run_keeps_its_pairs(tmp_path: Path, is_earlier: bool) -> None:
+def test_a_begun_run_keeps_its_pairs(tmp_path: Path) -> None:
     images = write_strips(tmp_path / "images", {0: ALL, 13: WEST, 19: WEST, 25: ALL})
     area = rasterio.warp.transform_bounds(32632, 4326, *AREA)
     settings = {"source": images, "output": tmp_path / "result", "cube": {"buffer": 0}, "invert": None}
     with mock.patch.object(summary, "write", plain_report):
-        with mock.patch.object(choices, "bounds_of", (lambda _: None) if is_earlier else choices.bounds_of):
-            days = og.measure(area, progress=False, **settings).open_velocity()["date_dt"].values.tolist()
-        if is_earlier:
-            saved = json.loads((path := tmp_path / "result" / "choices.json").read_text())
-            del saved["area"], saved["survey"]["is_bound"]
-            path.write_text(json.dumps(saved))
-        assert (25 in days) != is_earlier
+        days = og.measure(area, progress=False, **settings).open_velocity()["date_dt"].values.tolist()
+        assert 25 in days
         for result in (og.measure(area, progress=False, **settings), og.update(tmp_path / "result", progress=False)):
             assert result.open_velocity()["date_dt"].values.tolist() == days

@@ -1,6 +1,5 @@
 """Runs match with the outlines of the ice, keep those that they began with, and say what is too narrow."""
 
-import json
 from unittest import mock
 
 import geopandas as gpd
@@ -15,7 +14,7 @@ from ogive.core import provenance
 from ogive.errors import StoreError
 from ogive.run import summary
 from ogive.run._steps.checks import RunCheck
-from ogive.run.config import CHOICES, ICE
+from ogive.run.config import ICE
 from ogive.run.script import script
 from ogive.validate._why import coverage
 from support.own_scenes import GRID, save, sentinel, texture
@@ -177,37 +176,3 @@ def test_the_script_matches_as_the_run_does_and_can_be_continued(folder):
     assert contents(run.run(edited, progress=False).matches) == contents(result.matches)
     acquire(folder, 2)
     assert og.update(edited, progress=False).open_velocity().sizes["mid_date"] == 2
-
-
-def match_by_hand(folder, *, has_ice, shortcuts=True):
-    """Match as the scripts of earlier releases do, which save no choices."""
-    (output := folder / "result").mkdir()
-    cube = og.open_cube(og.search(None, source=folder / "images"))
-    ice = run.keep_ice(og.masks.ice(folder / "ice.gpkg", cube).values, output) if has_ice else None
-    methods = {"shortcuts": shortcuts, "half_chips": shortcuts}  # no release had half chips without shortcuts
-    kernel = og.Multipass(max_shift=32, step=run.choose_step(ice) if has_ice else 8, **methods)
-    og.write(og.track(cube, og.make_pairs(cube, days=(5, 25)), kernel, ice=ice), output / run.MATCHES, progress=False)
-
-
-@pytest.mark.long
-def test_matches_of_an_earlier_script_keep_their_ice(folder):
-    expected = plan(settings(folder, NARROW))
-    match_by_hand(folder, has_ice=True)
-    assert plan(edited := settings(folder, WIDE)) == expected
-    acquire(folder, 2)
-    assert og.update(edited, progress=False).open_velocity().sizes["mid_date"] == 2
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("has_choices", [False, True])
-def test_matches_begun_with_square_chips_keep_them(folder, has_choices):
-    config = settings(folder, NARROW)
-    match_by_hand(folder, has_ice=False, shortcuts=not has_choices)  # a run that saved such choices took none
-    if has_choices:
-        (folder / "result" / CHOICES).write_text(json.dumps({"max_shift": None}))
-    assert plan(config) == (None, 8)
-    execute(script(config))
-    acquire(folder, 2)
-    result = og.update(config, progress=False)
-    assert "ice" not in provenance.read(result.open_velocity())
-    assert "Only square chips" in result.notes["Narrow ice"]

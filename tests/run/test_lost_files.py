@@ -89,7 +89,7 @@ def test_an_update_of_a_missing_folder_does_not_ask_for_yaml(tmp_path):
         og.update(tmp_path / "out")
 
 
-def test_a_run_with_its_own_kernel_and_baselines_is_not_taken_for_one_of_the_first_version(tmp_path):
+def test_a_run_with_its_own_kernel_and_baselines_needs_its_images_for_lost_choices(tmp_path):
     sections = {"kernel": {"name": "ncc"}, "pairs": {"days": [20, 120]}, "invert": None}
     life.run(tmp_path / "before", Settings(), **sections)
     output = shutil.copytree(tmp_path / "before", tmp_path / "out")

@@ -53,7 +53,7 @@ def test_pairs_stay_in_order_of_time_if_another_order_saves_little(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("earlier_key", [compute_mid_dates, lambda pairs: pairs["i1"].to_numpy()])
-def test_a_begun_run_keeps_the_order_of_an_earlier_version(tmp_path, monkeypatch, earlier_key):
+def test_a_begun_run_keeps_the_order_of_its_store(tmp_path, monkeypatch, earlier_key):
     config = make_config(tmp_path, days=200)
     _, new_order = list_pairs(config)
     with monkeypatch.context() as patch:

@@ -128,16 +128,6 @@ def test_outlines_in_memory_are_saved_for_updates_but_not_by_a_refused_run(valle
     assert len(list((valley.folder / "out/inputs").iterdir())) == 1
 
 
-@pytest.mark.long
-def test_a_run_that_an_earlier_version_began_assumes_no_outlines(valley):
-    area = valley.folder / "ice.gpkg"
-    with mock.patch("ogive.run._prepare._choose_outlines", lambda config, *_, **__: (config, None)):
-        before = contents(measure(valley, area).velocity)
-    result = measure(valley, area)
-    assert contents(result.velocity) == before
-    assert not {"Ice", "Outlines"} & set(result.notes)
-
-
 def test_an_unlisted_neighbour_is_not_subtracted_and_the_doubt_comes_first(tmp_path, caplog):
     valley = Valley(tmp_path, [(20, 40, 40.0), (130, 170, 20.0)], (144, 380), power=20)
     valley.images(0, 15, 30, 45)

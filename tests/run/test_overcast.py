@@ -1,6 +1,5 @@
 """Overcast scenes without a cloud mask take no pairs, and no clear scene is taken for one."""
 
-import json
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -125,18 +124,6 @@ def test_a_run_says_why_it_left_a_scene_out_and_never_decides_again(tmp_path, ca
     ((scene, reason),) = load_left_out(config.output).items()
     assert scene == name_of(10)
     assert reason.startswith("overcast")
-
-
-@pytest.mark.slow
-def test_a_run_of_an_earlier_release_keeps_its_overcast_scenes(tmp_path):
-    config = make_config(tmp_path)
-    with answer_only(), mock.patch("ogive.run._prepare.find_overcast", return_value=[]):
-        n_pairs = run.run(config, progress=False).open_velocity().sizes["mid_date"]
-    path = tmp_path / "result" / "choices.json"
-    choices = json.loads(path.read_text("utf-8"))
-    del choices["overcast"]
-    path.write_text(json.dumps(choices), "utf-8")
-    assert count_pairs(config) == n_pairs > 3
 
 
 @pytest.mark.slow

@@ -2,10 +2,8 @@
 
 from pathlib import Path
 from shutil import copyfile
-from unittest import mock
 
 import geopandas as gpd
-import numpy as np
 import pytest
 
 import ogive as og
@@ -105,17 +103,6 @@ def test_a_copy_of_a_left_out_product_stays_out(items):
     begin(configure([*others, best], leave_out=[best.id]))
     run.run(configure([*items, best], leave_out=[best.id]), progress=False)
     assert list_matched_scenes("out") == list_ids(others)
-
-
-def test_matches_that_were_begun_on_another_elevation_model_are_finished(items, caplog):
-    for item in items[:2]:
-        item.datetime = item.datetime.replace(year=2020)
-    config = configure(items).model_copy(update={"pairs": {"days": [1, 400]}})
-    with mock.patch("ogive.scenes.sensors._geometry._FIRST_CHANGE", np.datetime64("2015-01-01")):
-        begin(config)
-    run.run(config, progress=False)
-    assert og.open_velocity("out/matches.zarr")["vx"].notnull().any(["y", "x"]).values.tolist() == [True] * 6
-    assert f"another elevation model for {items[0].id}, {items[1].id}, so" in caplog.text
 
 
 @pytest.mark.long

@@ -1,7 +1,5 @@
 """A run of Landsat and Sentinel-2 is as good as either alone."""
 
-from unittest import mock
-
 import numpy as np
 import pytest
 
@@ -10,7 +8,6 @@ from ogive.core import provenance
 from ogive.run.update import update
 from ogive.scenes.local import write_items
 from support.runs import answer_only
-from support.synthetic.stores import contents
 from support.valley import Valley
 
 pytestmark = pytest.mark.slow
@@ -55,16 +52,3 @@ def test_an_update_adds_a_coarser_sensor_on_its_own_pixels(valley):
     middle = valley.speed(velocity["x"]) > 50
     assert abs(np.nanmean((-velocity["vy"][0] - valley.speed(velocity["x"])).values[:, middle])) < 5
     assert not update(valley.folder / "out", progress=False).tables
-
-
-@pytest.mark.long
-def test_a_run_that_was_begun_with_enlarged_pixels_keeps_them_and_says_so(valley, caplog):
-    items = valley.landsat(0, 64) + valley.sentinel(20, 50)
-    with mock.patch("ogive.cube._open.mark_own_pixels", lambda cube, *_, **__: cube):
-        before = contents(measure(valley, items, invert=None).matches)
-    assert contents(measure(valley, items, invert=None).matches) == before
-    assert "was begun with pixels of 30 m enlarged to 10 m" in caplog.text
-    publish(valley, items + valley.landsat(96))
-    assert set(provenance.list_pair_pixels(update(valley.folder / "out", progress=False).open_velocity())) == {10}
-    renewed = measure(valley, items, invert=None, overwrite=True).open_velocity()
-    assert sorted(provenance.list_pair_pixels(renewed)) == [10, 30]

@@ -21,6 +21,7 @@ from ogive.run._trunk import measure_trunk
 from ogive.run.config import RunConfig
 from ogive.run.update import update
 from ogive.scenes._places.known import find_known, find_outlet
+from ogive.store.migrations.runs import upgrade_area
 from support.runs import answer_only
 from support.valley import TEXTURE, write
 
@@ -140,7 +141,7 @@ def test_a_new_run_holds_the_front_and_an_old_one_keeps_its_box(name, front, tmp
     assert shapely.box(*RunConfig(**settings).search.aoi).contains(shapely.Point(front))
     (tmp_path / "run.json").write_text(json.dumps({"search": {"aoi": FORMER_BOXES[name]}}))
     assert RunConfig(**settings).search.aoi == FORMER_BOXES[name]
-    assert find_outlet(FORMER_BOXES[name]).name == name
+    assert find_outlet(upgrade_area(FORMER_BOXES[name])).name == name
 
 
 @pytest.mark.long

@@ -1,7 +1,5 @@
 """Pairs keep to one elevation model, and the errors of those that do not allow for a jump that all of them share."""
 
-from unittest import mock
-
 import numpy as np
 import pandas as pd
 import pystac
@@ -11,10 +9,7 @@ from odc.geo.geobox import GeoBox
 from scipy import ndimage
 
 import ogive as og
-from ogive import run
-from ogive.core._attrs import GEOMETRIES
 from ogive.scenes._acquisitions import select_best_versions
-from ogive.scenes.local import write_items
 from ogive.scenes.sensors._geometry import COPERNICUS_DEM, DURING_CHANGE, PLANET_DEM, UNKNOWN_MODEL, name_geometry
 from ogive.track import pairs as pairing
 from ogive.track.ladder import ladder_pairs
@@ -129,21 +124,3 @@ def test_nor_over_an_area_and_it_counts_once(forced):
         assert_covered(og.areas.mean(dataset, INNER_ICE, every="YS"))
     fused = og.correct.add_registration_error(og.fuse([mixed]))
     np.testing.assert_array_equal(fused["vx_error"], mixed["vx_error"])
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("go_on", [run.run, og.update])
-def test_an_older_store_keeps_its_pairs_and_gets_their_error(tmp_path, caplog, go_on):
-    dates = pd.date_range("2020-07-01T10:30", periods=3, freq="20D")
-    write_items(write_scenes(tmp_path, dates, 2), tmp_path / "items.json")
-    sections = {"search": {"source": str(tmp_path / "items.json")}, "pairs": {"days": [5, 100]}, "invert": None}
-    config = run.RunConfig(output=str(tmp_path / "out"), kernel={"name": "ncc", **KERNEL}, **sections)
-    with mock.patch.object(pairing, "keeps_geometry", return_value=False):
-        _, matches = run.prepare(config, check=False)
-    (tmp_path / "out").mkdir()
-    og.write(matches.drop_vars(GEOMETRIES), tmp_path / "out" / run.MATCHES, progress=False)
-    caplog.clear()
-    result = go_on(config, progress=False)
-    np.testing.assert_allclose(og.open_velocity(result.velocity)["v_geometry_error"], [0, 73, 146])
-    assert "2 of 3 pairs mix" in result.notes["Geometry"]
-    assert "2 of 3 pairs mix" in caplog.text

@@ -10,10 +10,9 @@ from ._prepare import pairs_of
 from ._reporting import open_results, report
 from ._run import client_of, find_and_save_ground, save_config, write_series
 from ._scripting import prepare, prepare_run, write_matches
-from ._search import align_scenes, find, resolve_config, without_empty
+from ._search import find, resolve_config, without_empty
 from ._steps.cleaning import apply_filters, correct_and_filter
 from ._steps.extent import ice_mask
-from ._steps.ice import keep_ice
 from ._steps.mean import write_map
 from ._steps.parallax import correct_parallax
 from ._steps.stable import find_ground, stable_mask
@@ -47,7 +46,6 @@ __all__ = [
     "SearchSection",
     "Section",
     "StableSection",
-    "align_scenes",
     "analyse",
     "apply_filters",
     "choose_step",
@@ -59,7 +57,6 @@ __all__ = [
     "find_and_save_ground",
     "find_ground",
     "ice_mask",
-    "keep_ice",
     "load",
     "open_results",
     "pair_rules",

@@ -53,8 +53,6 @@ def borrow_scenes(config: RunConfig, found: pystac.ItemCollection, own: RunScene
     The scenes that the stored matches have borrowed stay. Only a new run or an update adds others.
     """
     choices = own.choices
-    if choices.borrowed is None:
-        return own
     stored = read_borrowed(config)
     kept = (stored or set()) - {item.id for item in own.items}
     if kept and not config.search.borrow:
@@ -74,7 +72,7 @@ def borrow_scenes(config: RunConfig, found: pystac.ItemCollection, own: RunScene
         log.warning(text, error.problem, "borrow them later with `ogive update`")
         return own
     items = [item for item in beside if may_add or item.id in kept]
-    lacks_previews = not kept <= choices.recall_previews().keys()  # the saved choices were lost
+    lacks_previews = not kept <= choices.usable.keys()  # the saved choices were lost
     if items and (may_add or lacks_previews):
         # The user has not asked for these scenes, so their faults must not stop the run.
         try:
@@ -82,7 +80,7 @@ def borrow_scenes(config: RunConfig, found: pystac.ItemCollection, own: RunScene
                 items, choices = _choose_items(config, items, beside.fallbacks, own, kept)
         except (ItemError, GridError) as error:
             log.warning("no further scene is borrowed from the years before and after: %s", error)
-    items = [item for item in items if item.id in (choices.borrowed or ())]
+    items = [item for item in items if item.id in choices.borrowed]
     if not items:
         return own._replace(choices=choices)
 
@@ -90,7 +88,7 @@ def borrow_scenes(config: RunConfig, found: pystac.ItemCollection, own: RunScene
     if alignment is not None and alignment.shifts:
         unshifted = pystac.ItemCollection([*found, *items], clone_items=False)
         aligned, alignment = align_update(config, unshifted, alignment, alignment.shifts.keys())
-        items = [item for item in aligned if item.id in (choices.borrowed or ())]
+        items = [item for item in aligned if item.id in choices.borrowed]
     cube = _open_together(config, own, items)
     if choices.native_pixels and alignment is not None:
         borrowed = drop_scenes(cube, set(own.cube["scene_id"].values))
@@ -108,7 +106,7 @@ def _choose_items(
         items = [item for item in items if item.id in likeliest]
         cube = _open_together(config, own, items)
         collection = pystac.ItemCollection(items, clone_items=False)
-        readable, shares = preview_run(config, collection, fallbacks, cube, (), choices.recall_previews())
+        readable, shares = preview_run(config, collection, fallbacks, cube, (), choices.usable)
         choices = choices.keep_previews(shares)
         usable = set(shares.index[shares > 0])
         if config.cube.cloud_mask:
@@ -137,7 +135,7 @@ def _open_together(config: RunConfig, own: RunScenes, items: list[pystac.Item]) 
 
 def add_borrowed_pairs(config: RunConfig, pairs: pd.DataFrame, cube: xr.Dataset, choices: Choices) -> pd.DataFrame:
     """Add the annual pairs of the borrowed scenes to the pairs of a cube's other scenes."""
-    is_own = ~np.isin(cube["scene_id"].values, choices.borrowed or ())
+    is_own = ~np.isin(cube["scene_id"].values, choices.borrowed)
     if is_own.all():
         return pairs
     positions = np.flatnonzero(is_own)

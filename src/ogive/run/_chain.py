@@ -28,7 +28,7 @@ from ._steps.mean import write_map
 from ._steps.output import hold_output
 from ._steps.warmup import compile_in_background
 from ._velocity import write_velocity
-from .config import RunConfig
+from .config import RunConfig, has_outdated_matches
 from .result import RunResult
 
 if TYPE_CHECKING:
@@ -98,8 +98,9 @@ def run_area(
         # The cluster starts with its first work, which is either many previews or the matching.
         get_client = cache(lambda: stack.enter_context(client_of(config, client)))
         rerun = None
-        if not overwrite and items is None and kernel is None and has_finished_matches(config):
-            items = search_again(config)
+        may_rerun = not overwrite and kernel is None and (items is None or has_outdated_matches(config.output))
+        if may_rerun and has_finished_matches(config):
+            items = search_again(config) if items is None else items
             rerun = prepare_rerun(config, items)
         if rerun is None:
             prepared = prepare_for_output(

@@ -10,19 +10,16 @@ from .. import store
 from .._advice import advise_in
 from ..core._runtime.progress import show_steps
 from ..core._storage.paths import as_path
-from ..cube import usable_share
 from ..errors import ParameterError, command
 from ..store._ages import assert_same_age
 from ._advice import RUN_FILE
 from ._analyses.steps import prepare_analyses, write_analyses, write_masks
 from ._chain import run_area
-from ._defaults.choices import Choices, UserKernel, load_choices
-from ._search import align_scenes, find, open_run_cube, without_empty
+from ._defaults.choices import UserKernel
+from ._search import find, select_usable_items
 from ._steps.fronts import has_current_flags
 from ._steps.outlines import restore_outlines
 from ._steps.records import is_finished_store
-from ._steps.scenes import select_items
-from ._steps.zones import drop_scenes, list_copies
 from .config import SERIES, VELOCITY, RunConfig
 
 if TYPE_CHECKING:
@@ -103,7 +100,7 @@ def analyse(config: RunConfig, *, client: "Client | None" = None, progress: bool
     config = restore_outlines(config)
     output = as_path(config.output)
     velocity = store.open_store(output / VELOCITY)
-    analyses = prepare_analyses(config, velocity, lambda: _find_items(config))
+    analyses = prepare_analyses(config, velocity, lambda: select_usable_items(config, find(config)))
     write_masks(config, analyses)
     if not has_current_flags(config, velocity):
         text = "the velocities are not flagged by the calving fronts of these settings. Fix: %s"
@@ -112,13 +109,3 @@ def analyse(config: RunConfig, *, client: "Client | None" = None, progress: bool
     series = store.open_velocity(output / SERIES) if has_series else None
     assert_same_age(output / SERIES, series)
     write_analyses(config, analyses, series, client=client, progress=progress)
-
-
-def _find_items(config: RunConfig) -> list[pystac.Item]:
-    """Search for the scenes of a run, align them, and drop those that are overcast or have no usable pixel."""
-    items = align_scenes(config, find(config))
-    cube = open_run_cube(config, items)
-    overcast = (load_choices(config.output) or Choices()).overcast
-    cube = drop_scenes(cube, {*list_copies(items, cube), *overcast})
-    usable_fraction = usable_share(items, cube, config.cube.band, sign=config.cube.sign)
-    return select_items(items, without_empty(cube, usable_fraction))

@@ -28,7 +28,6 @@ from ..cube._overcast import find_overcast
 from ..cube._repeats import find_native_pixels, mark_native_pixels
 from ..errors import PairError, ParameterError, StoreError, join_names
 from ..track import radar, stack_of, track
-from ..track._metres import read_lengths
 from ..track.ladder import candidate_pairs
 from ._advice import RUN_FILE
 from ._analyses.base import Analysis
@@ -39,7 +38,6 @@ from ._defaults.choices import (
     Choices,
     UserKernel,
     choose,
-    infer_methods,
     keep_recorded,
     load_choices,
     may_thin,
@@ -51,34 +49,27 @@ from ._defaults.survey import Survey, map_motion, survey_speed
 from ._defaults.thinning import thin_run_pairs
 from ._fallbacks import Fallbacks, get_fallbacks, preview_run
 from ._schema.region import assert_usable_output, is_region
-from ._search import open_run_cube, resolve_config, without_empty
+from ._search import find_stored_scenes, open_run_cube, resolve_config, without_empty
 from ._steps.alignment import Alignment, align_run
 from ._steps.areas import check_areas, check_periods
 from ._steps.cells import choose_cells, flag_other_cells, restore_cells
-from ._steps.changed_settings import find_changed_setting, read_saved_config, refuse_change
+from ._steps.changed_settings import find_changed_setting, find_other_matching, read_saved_config, refuse_change
 from ._steps.cleaning import apply_filters
 from ._steps.glaciers import check_glaciers
-from ._steps.ice import (
-    Ice,
-    choose_ice,
-    rasterize_ice,
-    read_history,
-    read_step,
-    restore_ice,
-)
+from ._steps.ice import Ice, choose_ice, rasterize_ice, restore_ice
 from ._steps.only_copy import assert_reproducible
 from ._steps.outlines import assume_ice, may_assume_ice, restore_outlines
-from ._steps.period import read_borrowed
 from ._steps.previews import GetClient
+from ._steps.rematch import assert_scenes_found
 from ._steps.scenes import list_matched_scenes, select_items
 from ._steps.series import plan_series
 from ._steps.sharing import compute_here
 from ._steps.stable import (
     check_masks,
 )
-from ._steps.stored_pairs import order_pairs, restore_stored_cube
+from ._steps.stored_pairs import open_begun_matches, order_pairs, restore_stored_cube
 from ._steps.zones import drop_scenes, list_copies
-from .config import MATCHES, RunConfig, has_lost_choices, pair_rules
+from .config import MATCHES, RunConfig, has_outdated_matches, pair_rules, read_history
 
 log = logging.getLogger("ogive")
 
@@ -131,7 +122,7 @@ def prepare_for_output(
     check_output(config)
     with compute_here(config):
         if overwrite:
-            return _prepare_anew(config, items, kernel, get_client)
+            return _prepare_anew(config, items=items, kernel=kernel, get_client=get_client)
         return _prepare_to_resume(config, items, kernel, get_client)
 
 
@@ -153,20 +144,27 @@ def _prepare_to_resume(
             change = find_changed_setting(config, read_saved_config(output), items)
             refuse_change(change, StoreError)
     prepared = prepare_matching(config, items=items, kernel=kernel, get_client=get_client)
-    assert_reproducible(output, prepared.matches)
+    if not has_outdated_matches(output):  # their scenes were all found
+        assert_reproducible(output, prepared.matches)
     return prepared
 
 
-def _prepare_anew(
-    config: RunConfig, items: pystac.ItemCollection | None, kernel: UserKernel | None, get_client: GetClient
-) -> PreparedRun:
+def _prepare_anew(config: RunConfig, **options: Any) -> PreparedRun:
     """Prepare a run as if its output were empty: no choice, shift or default of an earlier run applies."""
     with TemporaryDirectory() as empty_folder:
-        prepared = _prepare_to_resume(config.model_copy(update={"output": empty_folder}), items, kernel, get_client)
+        prepared = prepare_matching(config.model_copy(update={"output": empty_folder}), **options)
     # These two checks look for inputs among the results, so they are repeated with the real output.
     check_areas(config, prepared.matches)
     check_result_names(config)
     return replace(prepared, config=prepared.config.model_copy(update={"output": config.output}))
+
+
+def _prepare_to_rematch(config: RunConfig, items: pystac.ItemCollection, **options: Any) -> PreparedRun:
+    """Prepare a new run in the place of outdated matches. It must have their settings, their area and their scenes."""
+    assert_scenes_found(as_path(config.output) / MATCHES, find_stored_scenes(config, items).gone)
+    prepared = _prepare_anew(config, items=items, **options)
+    refuse_change(find_other_matching(config, prepared.matches, open_begun_matches(config)), StoreError)
+    return prepared
 
 
 @advise_in(RUN_FILE)
@@ -181,12 +179,13 @@ def prepare_matching(
     """Search for scenes, open the cube, choose pairs, and build the lazy matches; `prepare` has the parameters."""
     # 1. The scenes.
     config, items = resolve_config(config, items, kernel)
+    if has_outdated_matches(config.output):
+        return _prepare_to_rematch(config, items, check=check, kernel=kernel, get_client=get_client)
     found = items
     fallbacks = get_fallbacks(items)
     choices = load_choices(config.output)
     history = read_history(config.output)
-    is_lost = has_lost_choices(config.output)
-    is_choosing = not history or is_lost
+    is_choosing = choices is None
     reserve_run()
     polygon = AreaChoice()
     if is_choosing and may_assume_ice(config):
@@ -206,28 +205,27 @@ def prepare_matching(
     cube = scenes.cube
 
     # 2. The choices. A begun run keeps those that it has saved, and makes them again if they are lost.
-    ice, step = _resume_ice(config, cube, kernel) if history else choose_ice(config, cube, kernel)
+    ice, step = (_resume_ice(config, cube, kernel), None) if history else choose_ice(config, cube, kernel)
     if choices is None:
         choices = choose(config, cube, kernel, partial(_survey_scenes, config, scenes))
-        choices = infer_methods(replace(choices, step=step, polygon=polygon, overcast=overcast), history)
+        choices = replace(choices, step=step, polygon=polygon, overcast=overcast)
         if scenes.usable_fraction is not None:
             choices = choices.keep_previews(scenes.usable_fraction)
-        may_be_enlarged = not history or (is_lost and provenance.OWN_PIXELS in history)
+        may_be_enlarged = not history or provenance.OWN_PIXELS in history
         if check and may_be_enlarged and config.cube.resolution is None:
             choices = replace(choices, native_pixels=find_native_pixels(cube, {}))
-        if is_lost:
+        if history:
             choices = keep_recorded(choices, history)
     own = RunScenes(scenes.items, mark_native_pixels(cube, choices.native_pixels), choices, alignment)
     _, cube, choices, alignment = borrow_scenes(config, found, own, is_update=False)
 
     # 3. The lazy matches. The cells are chosen on the grid of the matches, so these may be built twice.
     cube_to_match = restore_stored_cube(config, cube)
-    pairs = pairs_of(config, cube_to_match, check=check, choices=choices)
-    kernel = choices.kernel(config) if kernel is None else choices.keep_chips(kernel)
+    pairs = pairs_of(config, cube_to_match, choices, check=check)
+    kernel = choices.kernel(config, history) if kernel is None else kernel
     if stack_of(kernel, config.stack) is None:
         pairs = order_pairs(config, cube_to_match, pairs)
-    lengths = read_lengths(as_path(config.output) / MATCHES)
-    options: dict[str, Any] = {"stack": config.stack, "unreadable": config.unreadable, "lengths": lengths, "ice": ice}
+    options: dict[str, Any] = {"stack": config.stack, "unreadable": config.unreadable, "ice": ice}
     matches = track(cube_to_match, pairs, kernel, **options)
     check_masks(config, matches)
     check_glaciers(config, matches)
@@ -287,7 +285,7 @@ def _preview_scenes(
     PairError
         Fewer than two scenes have a usable pixel.
     """
-    previewed = {} if choices is None else choices.recall_previews()
+    previewed = {} if choices is None else choices.usable
     n_new = sum(item.id not in previewed and item.id not in scenes.copies for item in scenes.items)
     if n_new:
         begin_step(f"reading previews of {format_count(n_new, 'scene')}")
@@ -331,25 +329,25 @@ def _survey_scenes(config: RunConfig, scenes: _Scenes, candidates: pd.DataFrame)
     return replace(survey, is_brief=is_surface_brief(scenes.cube, candidates, ice))
 
 
-def _resume_ice(config: RunConfig, cube: xr.Dataset, kernel: UserKernel | None) -> tuple[Ice, int | None]:
-    """Return the ice mask and the cell size [px] that the stored matches use, as `choose_ice` does for a new run.
+def _resume_ice(config: RunConfig, cube: xr.Dataset, kernel: UserKernel | None) -> Ice:
+    """Return the ice mask that the stored matches use.
 
     A changed kernel or area raises no error here: `write` refuses it later, and says why.
     """
     if not uses_multipass(config, kernel):
-        return None, None
+        return None
     ice = restore_ice(config.output, partial(rasterize_ice, config, cube))
     if isinstance(ice, np.ndarray) and ice.shape != (cube.sizes["y"], cube.sizes["x"]):
         ice = rasterize_ice(config, cube)
-    return ice, read_step(config.output)
+    return ice
 
 
 def pairs_of(
     config: RunConfig,
     cube: xr.Dataset,
+    choices: Choices,
     *,
     check: bool = True,
-    choices: Choices | None = None,
     matched: Collection[tuple[str, ...]] = (),
 ) -> pd.DataFrame:
     """Select the pairs of a run.
@@ -358,20 +356,16 @@ def pairs_of(
     ----------
     config : RunConfig
     cube : xr.Dataset
+    choices : Choices
     check : bool
         Read radar images, and drop the pairs that are affected by melt.
-    choices : Choices, optional
-        Default: the choices that are saved in the output.
     matched : collection of (id, id)
         The scene ids of the pairs that are matched already. If a dense archive is thinned, these pairs are kept, and
         others are chosen only where they add coverage or precision.
     """
-    if choices is None:
-        choices = load_choices(config.output) or Choices()
-        choices = replace(choices, borrowed=tuple(read_borrowed(config) or ()))
-    own_scenes = drop_scenes(cube, choices.borrowed or ())
+    own_scenes = drop_scenes(cube, choices.borrowed)
     pairs = choices.pairs(config, own_scenes)
-    if choices.allows_thinning and may_thin(config):
+    if may_thin(config):
         pairs = thin_run_pairs(pairs, own_scenes, choices, matched)
     pairs = add_borrowed_pairs(config, pairs, cube, choices)
     if not check or not radar.is_radar(pairs["sensor"]):

@@ -20,12 +20,12 @@ from ..core._velocity.corrections import drop_map
 from ..errors import ParameterError, StoreError, command
 from ..store._ages import assert_same_age
 from ..store._run_place import write_place_name
+from ..store.migrations.runs import ensure_corrected
 from ..track._image_faults import FLAT_BORDER, REPEATED_IMAGE
 from . import summary
 from ._advice import RUN_FILE
 from ._analyses.steps import report_analyses
 from ._answer import list_histories, summarize, tabulate_speed
-from ._defaults.choices import began_since_0_2
 from ._display import Receiver, get_receiver, is_answer_printed
 from ._guide import CONTRADICTED
 from ._html import reasons
@@ -41,14 +41,14 @@ from ._steps.checks import RunCheck, check_errors
 from ._steps.exports import write_exports
 from ._steps.extent import ice_mask
 from ._steps.glaciers import find_area, list_glaciers, tabulate_glaciers
-from ._steps.mean import ensure_corrected, renew_map, warn_of_other_ice
+from ._steps.mean import renew_map, warn_of_other_ice
 from ._steps.outlines import restore_outlines
 from ._steps.place import name_place
 from ._steps.series import plan_series
 from ._steps.sharing import restore_settings_files
 from ._steps.stable import stable_mask
 from ._trunk import measure_trunk
-from .config import MATCHES, SERIES, STABLE, VELOCITY, RunConfig, apply_stored_defaults
+from .config import MATCHES, SERIES, STABLE, VELOCITY, RunConfig, apply_stored_defaults, has_outdated_matches
 from .report import Chapter
 from .result import (
     CALVING,
@@ -93,13 +93,15 @@ def report(output: str | Path, *, extra: dict[str, pd.DataFrame] | None = None) 
     assert_same_age(as_path(output) / SERIES, series)
     raw = store.open_store(as_path(output) / MATCHES)
     velocity = store.open_store(as_path(output) / VELOCITY)
-    if raw.sizes["mid_date"] != velocity.sizes["mid_date"]:
+    matched_by = {provenance.read(pairs)["versions"]["ogive"] for pairs in (raw, velocity)}
+    if raw.sizes["mid_date"] != velocity.sizes["mid_date"] or len(matched_by) > 1:
         fix = f"let the update finish; if it was stopped, {command('ogive', 'update', output)}"
         raise StoreError(str(as_path(output) / VELOCITY), rule=f"is older than the {MATCHES} beside it", fix=fix)
-    if not (as_path(output) / STABLE).exists() and began_since_0_2(provenance.read(raw)):
+    # Today's code might find other ground in outdated matches than that which has corrected the pairs.
+    if not ((as_path(output) / STABLE).exists() or has_outdated_matches(output)):
         find_and_save_ground(config, store.open_velocity(as_path(output) / MATCHES))
     warn_of_other_ice(config, velocity)
-    mean = renew_map(config, velocity, progress=False)  # earlier releases wrote no mean map
+    mean = renew_map(config, velocity, progress=False)
     return _report_stores(config, raw, velocity, mean, series, extra=extra)
 
 

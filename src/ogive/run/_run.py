@@ -3,6 +3,7 @@
 import logging
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, nullcontext
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -11,15 +12,18 @@ import xarray as xr
 from .. import store
 from ..clean._pixel_sizes import split_by_pixel
 from ..cluster import assert_room, connect
+from ..core import provenance
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.urls import strip_secrets
 from ..core._runtime.progress import begin_step
 from ..core._runtime.words import format_count
 from ..core._storage import storage_of
 from ..core._storage._ledger import is_store
+from ..core._storage.drafts import DRAFT_SUFFIX
 from ..core._storage.paths import AnyPath, as_path, delete_file, put_file
 from ..errors import StoreError, command
 from ..scenes._remote.kept import keep_searches
+from ..store._restore import recover
 from ..store._run_place import list_place_files
 from ..store._write import remove_if_different
 from ..track._wanted import hash_cells
@@ -31,17 +35,13 @@ from ._display import format_cost
 from ._prepare import PreparedRun
 from ._steps.alignment import ALIGNMENT, Alignment, load_alignment, save_alignment
 from ._steps.cleaning import apply_filters
-from ._steps.ice import (
-    has_lost_mask,
-    rasterize_ice,
-    read_history,
-    save_mask,
-)
+from ._steps.ice import has_lost_mask, rasterize_ice, save_mask
 from ._steps.mean import write_map
 from ._steps.memory import explain_run, limit_threads
 from ._steps.outlines import withdraw_outlines
 from ._steps.overwrite import clear_results
 from ._steps.place import keep_scene
+from ._steps.rematch import write_draft
 from ._steps.series import leave_out_empty_columns, plan_series
 from ._steps.sharing import copy_settings_files
 from ._steps.stable import (
@@ -49,8 +49,18 @@ from ._steps.stable import (
     examines_ground,
     save_ground,
 )
-from ._steps.stored_pairs import label_stored_pairs
-from .config import CELLS, CHOICES, ICE, MATCHES, SERIES, STABLE, RunConfig, has_lost_choices
+from .config import (
+    CELLS,
+    CHOICES,
+    ICE,
+    MATCHES,
+    SERIES,
+    STABLE,
+    RunConfig,
+    has_lost_choices,
+    has_outdated_matches,
+    read_history,
+)
 
 if TYPE_CHECKING:
     from distributed import Client
@@ -84,7 +94,13 @@ def match_pairs(prepared: PreparedRun, *, overwrite: bool = False, **options: An
             searches.will_resume = True
         n_pairs = prepared.matches.sizes["mid_date"]
         begin_step(f"reading and matching {format_count(n_pairs, 'pair')}", format_cost(cost))
-        write_store(config, prepared.matches, MATCHES, overwrite=overwrite, resume=True, **options)
+        write = partial(write_store, config, prepared.matches, resume=True, **options)
+        if is_resumed and has_outdated_matches(output):
+            write_draft(path, lambda: write(MATCHES + DRAFT_SUFFIX, overwrite=True))
+            _save_decisions(prepared)
+            recover(storage_of(path))
+        else:
+            write(MATCHES, overwrite=overwrite)
     except StoreError as error:
         OUTPUT.translate_error(error)
         raise
@@ -99,13 +115,13 @@ def match_pairs(prepared: PreparedRun, *, overwrite: bool = False, **options: An
         text = "%s can never be read; the pairs concerned are flagged: %s"
         log.warning(text, format_count(n_unreadable, "scene"), command("ogive", "status", path))
     save_lost_decisions(prepared)  # only now has `write` shown that they are those of the matches
-    if prepared.alignment is not None and prepared.choices.begun_since_0_2 and load_alignment(output) is None:
+    if prepared.alignment is not None and load_alignment(output) is None:
         save_alignment(prepared.alignment, output)
     save_config(config, output)
     save_left_out(prepared.left_out, output)
     matches = store.open_velocity(path)
     keep_scene(config, prepared.cube, matches)
-    return label_stored_pairs(matches, prepared.cube)
+    return matches
 
 
 def _save_decisions(prepared: PreparedRun) -> None:
@@ -115,7 +131,7 @@ def _save_decisions(prepared: PreparedRun) -> None:
     save_alignment(prepared.alignment or Alignment(), output)
     for name in (STABLE, *list_place_files(output)):
         delete_file(output / name)
-    ice = rasterize_ice(prepared.config, prepared.cube) if prepared.choices.strips else None
+    ice = rasterize_ice(prepared.config, prepared.cube) if "ice" in provenance.read(prepared.matches) else None
     save_mask(ice, output / ICE)
     save_mask(prepared.cells, output / CELLS)
 

@@ -1,7 +1,9 @@
 """The scenes of a run: search for them, and open them as a cube."""
 
 import logging
-from collections.abc import Collection, Iterable, Iterator, Set
+from collections.abc import Container, Iterable, Iterator, Set
+from pathlib import Path
+from typing import NamedTuple
 
 import pandas as pd
 import pystac
@@ -9,27 +11,43 @@ import xarray as xr
 from odc.geo.geobox import GeoBox
 
 from .._advice import advise, advise_in
+from ..core._inputs.urls import is_url
 from ..core._runtime.progress import begin_step
 from ..core._runtime.quiet import suppress_log
 from ..core._runtime.words import format_count
-from ..cube import open_cube
+from ..core._storage import storage_of
+from ..core._storage._ledger import Ledger
+from ..core._storage.paths import as_path
+from ..cube import open_cube, usable_share
 from ..errors import ItemError, ParameterError, SearchError, join_names
 from ..scenes import sensors
 from ..scenes._acquisitions import date_of
 from ..scenes.aoi import resolve_aoi
 from ..scenes.search import NO_CANDIDATE, NOTHING_FOUND, search
+from ..store._resume import read_scene_record
 from ._advice import RUN_FILE
 from ._archive_gaps import advise_other_archive, describe_archive_gap, is_archive
-from ._defaults.choices import UserKernel
+from ._defaults.choices import Choices, UserKernel, load_choices
 from ._selection import FoundScenes, SceneSource, Selection
 from ._steps.alignment import align_run
 from ._steps.outlines import find_glacier
-from ._steps.scenes import list_matched_scenes
-from ._steps.stored_pairs import find_enforced_pixel
-from ._steps.zones import drop_scenes
-from .config import RunConfig, apply_stored_defaults
+from ._steps.period import read_borrowed
+from ._steps.scenes import list_matched_scenes, select_items
+from ._steps.zones import drop_scenes, list_copies
+from .config import MATCHES, RunConfig, apply_stored_defaults
 
 log = logging.getLogger("ogive")
+
+
+class StoredScenes(NamedTuple):
+    """What a repeated search says of the scenes of a run, by their ids."""
+
+    found: set[str]
+    """The scenes that are there now, matched or not."""
+    gone: set[str]
+    """The matched scenes that are not."""
+    unreachable: set[str]
+    """The borrowed scenes, if the search for them has failed."""
 
 
 @advise_in(RUN_FILE)
@@ -114,6 +132,32 @@ def find_beside(config: RunConfig, found: pystac.ItemCollection, known: Set[str]
         return selection.collect([item for item in scenes if item.id not in config.search.leave_out])
 
 
+def find_stored_scenes(config: RunConfig, items: pystac.ItemCollection) -> StoredScenes:
+    """Compare the `items` of a search, and the scenes that the run has borrowed, with its stored matches.
+
+    The borrowed scenes are searched for. If that fails, they count as gone.
+    """
+    matched = list_matched_scenes(config.output)
+    recorded = read_scene_record(Ledger(storage_of(as_path(config.output) / MATCHES)))
+    listed = list(items)
+    unreachable: set[str] = set()
+    if borrowed := read_borrowed(config):
+        try:
+            listed += [item for item in find_beside(config, items, matched) if item.id in borrowed]
+        except SearchError as error:
+            log.info("%s", error)
+            unreachable = borrowed
+    found = {item.id for item in listed if not _is_deleted(item, recorded.get(item.id, {}).get("files", ()))}
+    return StoredScenes(found, matched - found - set(config.search.leave_out), unreachable)
+
+
+def _is_deleted(item: pystac.Item, matched_files: Container[str]) -> bool:
+    """Test whether an item is still listed, but lacks one of the local files that were matched, given by name."""
+    hrefs = (asset.get_absolute_href() or asset.href for asset in item.assets.values())
+    paths = (Path(href) for href in hrefs if not is_url(href) and not href.startswith("/vsi"))
+    return any(path.name in matched_files and path.is_absolute() and not path.exists() for path in paths)
+
+
 def _name_level(item: pystac.Item) -> str:
     """Return the processing level of a scene, or its sensor if the level is unknown."""
     try:
@@ -140,10 +184,14 @@ def resolve_config(
     return config.for_sensors(sensors.sensor_of(item).name for item in items), items
 
 
-def align_scenes(config: RunConfig, items: pystac.ItemCollection) -> pystac.ItemCollection:
-    """Return the scenes with user-supplied images co-registered to the others, if the run names stable ground."""
-    aligned_items, _ = align_run(config, items)
-    return aligned_items
+def select_usable_items(config: RunConfig, items: pystac.ItemCollection) -> list[pystac.Item]:
+    """Align the scenes of a begun run, and drop those that are copies, are overcast or have no usable pixel."""
+    items = align_run(config, items).items
+    cube = open_run_cube(config, items)
+    overcast = (load_choices(config.output) or Choices()).overcast
+    cube = drop_scenes(cube, {*list_copies(items, cube), *overcast})
+    usable_fraction = usable_share(items, cube, config.cube.band, sign=config.cube.sign)
+    return select_items(items, without_empty(cube, usable_fraction))
 
 
 def open_run_cube(config: RunConfig, items: Iterable[pystac.Item]) -> xr.Dataset:
@@ -154,14 +202,7 @@ def open_run_cube(config: RunConfig, items: Iterable[pystac.Item]) -> xr.Dataset
         options["buffer"] = 0.0  # the common area of the scenes already includes stable ground
     else:
         area = resolve_aoi(config.search.aoi, config.search.outlines)
-    if not isinstance(items, Collection):
-        items = list(items)
-    cube = open_cube(items, aoi=area, **options)
-    if enforced_pixel_size := find_enforced_pixel(config, cube):
-        options["resolution"] = enforced_pixel_size
-        with suppress_log():
-            cube = open_cube(items, aoi=area, **options)
-    return cube
+    return open_cube(items, aoi=area, **options)
 
 
 def open_on_grid(config: RunConfig, items: Iterable[pystac.Item], image_grid: GeoBox) -> xr.Dataset:

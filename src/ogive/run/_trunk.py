@@ -15,6 +15,7 @@ from .. import flags
 from ..core import grid, ground
 from ..core._velocity.map_variables import Remark
 from ..scenes._places.known import KnownGlacier, find_outlet
+from ..store.migrations.runs import upgrade_area
 from ..view._significance import find_significant
 from ._steps.extent import trace_water
 from ._steps.glaciers import find_area, list_glaciers
@@ -39,7 +40,7 @@ class Trunk(NamedTuple):
 
 def measure_trunk(config: RunConfig, mean: xr.Dataset) -> Trunk | None:
     """Read the map at the point of the outlet whose box is the run's area; None for other areas, or outlined ice."""
-    outlet = find_outlet(config.search.aoi)
+    outlet = find_outlet(upgrade_area(config.search.aoi))
     geobox = grid.geobox_of(mean)
     if outlet is None or ground.is_picture_grid(geobox):
         return None

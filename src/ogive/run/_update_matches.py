@@ -11,7 +11,6 @@ import numpy as np
 import pandas as pd
 import pystac
 import xarray as xr
-from odc.geo.geobox import GeoBox
 
 from .. import store
 from .._advice import advise
@@ -26,18 +25,15 @@ from ..cube._pixel_sizes import mark_own_pixels
 from ..cube._repeats import find_native_pixels, mark_native_pixels
 from ..errors import GridError, ParameterError, StoreError
 from ..kernels import Kernel
-from ..store._append import pair_names
 from ..store._identity.metadata import kernel_changes
 from ..store._identity.scene_files import SceneFiles, warn_of_replaced
 from ..store._resume import read_scene_record
 from ..track import describe_kernel, track
-from ..track._metres import read_lengths
 from ..track.ladder import candidate_pairs
-from ..track.pairs import make_pairs
 from ._analyses.base import Analysis
 from ._analyses.steps import prepare_analyses
 from ._borrow import RunScenes, borrow_scenes
-from ._defaults.choices import Choices, chooses_pairs, infer_methods, load_choices, save_choices
+from ._defaults.choices import Choices, chooses_pairs, load_choices, save_choices
 from ._defaults.left_out import list_left_out, save_left_out
 from ._display import format_cost
 from ._fallbacks import get_fallbacks, preview_run
@@ -45,26 +41,18 @@ from ._prepare import pairs_of, prepare_matching
 from ._run import save_config, save_lost_decisions
 from ._search import find, open_on_grid, open_run_cube, without_empty
 from ._steps import changed_settings
-from ._steps.alignment import Alignment, align_update, load_alignment, recover_alignment, save_alignment
+from ._steps.alignment import Alignment, align_update, load_alignment, read_stored_shifts, save_alignment
 from ._steps.areas import check_areas
 from ._steps.cells import flag_other_cells, restore_cells
 from ._steps.extension import Matcher, StoredMatches
-from ._steps.ice import Ice, has_lost_mask, load_mask, rasterize_ice, read_history, read_step, restore_ice
+from ._steps.ice import has_lost_mask, load_mask, rasterize_ice, restore_ice
 from ._steps.memory import explain_run
 from ._steps.only_copy import assert_reproducible
 from ._steps.period import warn_of_other_dates
 from ._steps.place import keep_scene
 from ._steps.scenes import make_image_grid, select_items
 from ._steps.sharing import compute_here, share_rasters
-from ._steps.stored_pairs import (
-    PairId,
-    PairIds,
-    find_enforced_pixel,
-    label_stored_pairs,
-    list_pair_ids,
-    merge_stored_pairs,
-    restore_stored_cube,
-)
+from ._steps.stored_pairs import PairId, PairIds, list_pair_ids, merge_stored_pairs, restore_stored_cube
 from ._steps.zones import drop_scenes, list_copies
 from .config import (
     MATCHES,
@@ -74,9 +62,6 @@ from .config import (
 )
 
 log = logging.getLogger("ogive")
-
-_SAMPLE_RADIUS_CELLS = 16
-"""Half the side of the window that is matched again to recover image shifts that were not saved [cells]."""
 
 
 class UpdatedMatches(NamedTuple):
@@ -108,10 +93,11 @@ def update_matches(config: RunConfig, write_options: dict[str, Any]) -> UpdatedM
     output = as_path(config.output)
     stored = StoredMatches(output / MATCHES)
     check_areas(config, stored.dataset)
-    kernel = _restore_kernel(config, stored.dataset)
+    choices = load_choices(output) or Choices()
+    kernel = _restore_kernel(config, choices, stored.dataset)
     with compute_here(config):
         stored_ids = {str(scene) for pair in stored.pairs for scene in pair}
-        scenes = _find_current_scenes(config, kernel, stored.dataset, stored_ids)
+        scenes = _find_current_scenes(config, choices, kernel, stored.dataset, stored_ids)
         cube = scenes.cube
         analyses = prepare_analyses(config, stored.dataset, partial(select_items, scenes.items, cube))
         table = _tabulate_pairs(config, cube, scenes.choices, stored)
@@ -147,7 +133,7 @@ def update_matches(config: RunConfig, write_options: dict[str, Any]) -> UpdatedM
     warn_of_other_dates(config, matches)
     if new_pairs or not stored.is_complete:
         keep_scene(config, cube, matches)
-    return UpdatedMatches(label_stored_pairs(matches, cube), analyses)
+    return UpdatedMatches(matches, analyses)
 
 
 def restore_decisions(config: RunConfig) -> None:
@@ -175,14 +161,13 @@ def _make_matcher(
 ) -> Matcher:
     """Return a `Matcher` that matches pairs of the table in the same way as the stored pairs.
 
-    It reuses the store's tile size, option `lengths`, ice mask and mask of matched cells.
+    It reuses the store's tile size, ice mask and mask of matched cells.
     """
     block_grid = open_ledger(stored.path)[1]
     tile = max(chunks[0] for chunks in block_grid.chunks[1:])
-    lengths = read_lengths(stored.path)
-    ice = _restore_ice(config, cube)
+    ice = restore_ice(config.output, partial(rasterize_ice, config, cube))
     cells = restore_cells(config, stored.dataset)
-    as_stored: dict[str, Any] = {"tile": tile, "lengths": lengths, "ice": ice, "where": cells, "stack": "none"}
+    as_stored: dict[str, Any] = {"tile": tile, "ice": ice, "where": cells, "stack": "none"}
 
     def track_pairs(cube: xr.Dataset, ids: PairIds, first_id: int, batch: int) -> xr.Dataset:
         rows = [row_of_pair[pair] for pair in ids]
@@ -205,16 +190,9 @@ def _assert_pairs_found(stored: StoredMatches, current_pairs: Container[PairId])
         raise StoreError(str(stored.path), rule=rule, value=missing[0], fix="search as the run did")
 
 
-def _restore_ice(config: RunConfig, cube: xr.Dataset) -> Ice:
-    return restore_ice(config.output, partial(rasterize_ice, config, cube))
-
-
-def _restore_kernel(config: RunConfig, stored: xr.Dataset) -> Kernel:
+def _restore_kernel(config: RunConfig, choices: Choices, stored: xr.Dataset) -> Kernel:
     """Build the kernel from the settings and the saved choices; raise a ParameterError if the store has another."""
-    choices = load_choices(config.output)
-    if choices is None:  # old scripts saved none
-        choices = infer_methods(Choices(step=read_step(config.output)), read_history(config.output))
-    kernel = choices.kernel(config)
+    kernel = choices.kernel(config, provenance.read(stored))
     if changes := kernel_changes(describe_kernel(kernel), provenance.read(stored)["kernel"]):
         name, (new_value, stored_value) = min(changes.items())
         raise ParameterError(
@@ -234,7 +212,7 @@ def _tabulate_pairs(config: RunConfig, cube: xr.Dataset, choices: Choices, store
     That happens when a clearer new scene takes the place of one of their scenes.
     """
     started = {*stored.pairs, *stored.begun}
-    pairs = pairs_of(config, cube, choices=choices, matched=started)
+    pairs = pairs_of(config, cube, choices, matched=started)
     table = pairs
     if chooses_pairs(config):
         displaced = started - set(list_pair_ids(pairs))
@@ -246,7 +224,9 @@ def _tabulate_pairs(config: RunConfig, cube: xr.Dataset, choices: Choices, store
     return merge_stored_pairs(config, cube, table, stored.pairs)
 
 
-def _find_current_scenes(config: RunConfig, kernel: Kernel, stored: xr.Dataset, stored_ids: set[str]) -> _CurrentScenes:
+def _find_current_scenes(
+    config: RunConfig, choices: Choices, kernel: Kernel, stored: xr.Dataset, stored_ids: set[str]
+) -> _CurrentScenes:
     """Search again, check the settings against the store, and open the scenes on the grid of the run."""
     found = find(config)
     items = found
@@ -266,12 +246,7 @@ def _find_current_scenes(config: RunConfig, kernel: Kernel, stored: xr.Dataset, 
         changed_settings.refuse_change(changed_settings.compare_resolution(config, saved, image_grid, open_as_new_run))
 
     # 2. User-supplied images keep their shifts.
-    alignment = load_alignment(config.output)
-    if alignment is None:
-        both_name_outlines = saved is not None and saved.stable.named and config.stable.named
-        stable = config.stable if saved is None or both_name_outlines else saved.stable
-        misfit = partial(_measure_misfit, config=config, image_grid=image_grid, kernel=kernel, stored=stored)
-        alignment = recover_alignment(config, stable, items, stored, misfit)
+    alignment = load_alignment(config.output) or read_stored_shifts(config, items)
     items, alignment = align_update(config, items, alignment, stored_ids)
 
     # 3. Warn of settings that cannot apply to the old pairs.
@@ -285,63 +260,29 @@ def _find_current_scenes(config: RunConfig, kernel: Kernel, stored: xr.Dataset, 
     # 4. Preview the new scenes.
     cube = open_on_grid(config, items, image_grid)
     copies = list_copies(items, cube, keep=stored_ids)
-    choices = load_choices(config.output)
-    overcast = () if choices is None else choices.overcast
-    previewed = {} if choices is None else choices.recall_previews()
-    unwanted = {*copies, *overcast}
+    previewed = choices.usable
+    unwanted = {*copies, *choices.overcast}
     readable_items, usable_fraction = preview_run(config, items, fallbacks, cube, stored_ids | unwanted, previewed)
     if readable_items is not items:
         cube = open_on_grid(config, readable_items, image_grid)
-    if config.cube.resolution is None and not find_enforced_pixel(config, cube):
+    if config.cube.resolution is None:
         cube = mark_own_pixels(cube)
     cube = without_empty(drop_scenes(cube, unwanted), usable_fraction)
-    if choices is not None:
-        if not set(usable_fraction.dropna().index) <= previewed.keys():
-            choices = choices.keep_previews(usable_fraction)
-            if choices.native_pixels:  # a run goes on as it began
-                new_scenes = drop_scenes(cube, {*stored_ids, *previewed})
-                choices = replace(choices, native_pixels=find_native_pixels(new_scenes, choices.native_pixels))
-            save_choices(choices, as_path(config.output))
-        cube = mark_native_pixels(cube, choices.native_pixels)
+    if not set(usable_fraction.dropna().index) <= previewed.keys():
+        choices = choices.keep_previews(usable_fraction)
+        if choices.native_pixels:  # a run goes on as it began
+            new_scenes = drop_scenes(cube, {*stored_ids, *previewed})
+            choices = replace(choices, native_pixels=find_native_pixels(new_scenes, choices.native_pixels))
+        save_choices(choices, as_path(config.output))
+    cube = mark_native_pixels(cube, choices.native_pixels)
 
-        # 5. The scenes of other years.
-        scenes = borrow_scenes(config, found, RunScenes(readable_items, cube, choices, alignment), is_update=True)
-        cube = scenes.cube
-        alignment = scenes.alignment or alignment
-        if scenes.choices != choices:
-            choices = scenes.choices
-            save_choices(choices, as_path(config.output))
-    return _CurrentScenes(readable_items, cube, alignment, copies, choices or Choices())
+    # 5. The scenes of other years.
+    scenes = borrow_scenes(config, found, RunScenes(readable_items, cube, choices, alignment), is_update=True)
+    if scenes.choices != choices:
+        save_choices(scenes.choices, as_path(config.output))
+    return _CurrentScenes(readable_items, scenes.cube, scenes.alignment or alignment, copies, scenes.choices)
 
 
 def _select_stored(items: pystac.ItemCollection, stored_ids: set[str]) -> list[pystac.Item]:
     """Return the scenes of the stored pairs, or all scenes if none of those is found any more."""
     return [item for item in items if item.id in stored_ids] or list(items)
-
-
-def _measure_misfit(
-    items: list[pystac.Item], config: RunConfig, image_grid: GeoBox, kernel: Kernel, stored: xr.Dataset
-) -> float:
-    """Match a window of one stored pair again, and return the mean absolute change of its correlations.
-
-    The pair is the first that has a match and whose scenes are among the items. Without one, the misfit is 0.
-    """
-    item_of_id = {item.id: item for item in items}
-    for row, pair in enumerate(pair_names(stored)):
-        if any(scene not in item_of_id for scene in pair):
-            continue
-        matched_cells = np.argwhere(stored["corr"][row].notnull().values)
-        if not matched_cells.size:
-            continue
-        centre = matched_cells[len(matched_cells) // 2]
-        window = tuple(slice(max(0, k - _SAMPLE_RADIUS_CELLS), k + _SAMPLE_RADIUS_CELLS) for k in centre)
-        with suppress_log():
-            cube = open_on_grid(config, [item_of_id[scene] for scene in pair], image_grid)
-            pairs = make_pairs(cube, days=(0, stored["date_dt"].values[row] + 2.0), same_orbit=False)
-            ice = _restore_ice(config, cube)
-            where = restore_cells(config, stored)
-            matches = track(cube, pairs, kernel, tile=2 * _SAMPLE_RADIUS_CELLS, stack="none", where=where, ice=ice)
-            new_corr = np.nan_to_num(matches["corr"][0][window].values)
-        stored_corr = np.nan_to_num(stored["corr"][row][window].values)
-        return float(np.abs(new_corr - stored_corr).mean())
-    return 0.0

@@ -29,6 +29,8 @@ from ..kernels import KERNELS, Kernel, Multipass
 from ..scenes._places.names import choose_glacier, is_dataset, is_glacier_name
 from ..scenes._places.points import is_point
 from ..scenes.sensors import radars
+from ..store.migrations import find_obstacle
+from ..store.migrations.runs import upgrade_area
 from ..track import radar
 from ..track.pairs import PairRules
 from ._schema.elevation import ElevationSection
@@ -69,8 +71,6 @@ AREAS = "areas"
 """The subfolder with the tables and figures of the sections `areas` and `change`."""
 _STRING_PARAMETERS = ("name", "weights", "reference", "exclude_platforms")
 """Parameters of kernels and pairs that stay strings, even if they look like numbers."""
-_LEGACY_BUFFER_M = 320.0
-"""The default of `stable.buffer` for runs of early versions, which saved no `choices.json` [m]."""
 
 
 class RunConfig(RunFile):
@@ -168,8 +168,9 @@ class RunConfig(RunFile):
         if not (is_point(aoi) or is_glacier_name(aoi)):
             return content
         output = content.get("output", cls.model_fields["output"].default)
-        glacier = choose_glacier(aoi, query.get("outlines"), earlier_id=read_saved_area(output))
-        pinned = content | {"search": query | {"aoi": glacier.to_aoi()}}
+        saved = read_saved_area(output)
+        glacier = choose_glacier(aoi, query.get("outlines"), earlier_id=saved)
+        pinned = content | {"search": query | {"aoi": keep_area(glacier.to_aoi(), saved)}}
         if glacier.title and content.get("title") in (None, cls.model_fields["title"].default):
             pinned["title"] = glacier.title
         return pinned
@@ -267,6 +268,11 @@ def read_saved_area(output: str | Path) -> Any:
     return None
 
 
+def keep_area(aoi: Any, saved: Any) -> Any:
+    """Return the area that a run has saved if it stands for the same glacier as `aoi`; otherwise `aoi`."""
+    return saved if upgrade_area(saved) == aoi else aoi
+
+
 def _parse_quoted_values(parameters: dict[str, Any]) -> dict[str, Any]:
     """Parse quoted numbers, booleans and lists among the parameters into the types that `run.json` will hold."""
     parsed = dict(parameters)
@@ -358,59 +364,28 @@ def _list_field_names() -> tuple[str, ...]:
 
 
 def apply_stored_defaults(config: RunConfig) -> RunConfig:
-    """Return the config with the defaults that its run was started with, as far as they are known without a search.
-
-    Usually these are the defaults of its sensor. Matches without a `CHOICES` file were started by a version of ogive
-    with fixed defaults: `ncc`, pairs of 5 to 100 days, and stable ground from outlines only. Earlier versions
-    paired radar scenes only at `radar.DAYS`.
-    """
+    """Return the config with the defaults of its sensor, as far as its settings or its stored matches name that."""
     matches = storage_of(as_path(config.output) / MATCHES)
-    stored_attrs = attributes_of(matches) if is_store(matches) else None
-    is_radar = stored_attrs is not None and stored_attrs.get("source") == radar.SOURCE
-    config = config.for_sensors(radars() if is_radar else [config.search.sensor or ""])
-    if stored_attrs is None:
-        return config
-    recorded = json.loads(stored_attrs.get("provenance", "{}"))
-    has_rungs = "rungs" in recorded.get("pairs", {})
-    if is_radar and not has_rungs:
-        config = config.model_copy(update={"pairs": {"days": list(radar.DAYS)} | config.pairs})
-    if (as_path(config.output) / CHOICES).exists() or _has_chosen_defaults(recorded) or has_lost_choices(config.output):
-        return config
-    stable = config.stable
-    legacy_defaults = {
-        "find": bool(stable.find),
-        "buffer": _LEGACY_BUFFER_M if stable.buffer is None else stable.buffer,
-    }
-    return config.model_copy(
-        update={
-            "kernel": {"name": "ncc"} | config.kernel,
-            "pairs": {"days": list(PairRules().days)} | config.pairs,
-            "stable": stable.model_copy(update=legacy_defaults),
-        }
-    )
+    is_radar = is_store(matches) and attributes_of(matches).get("source") == radar.SOURCE
+    return config.for_sensors(radars() if is_radar else [config.search.sensor or ""])
+
+
+def read_history(output: str | Path) -> dict[str, Any]:
+    """Return the provenance of the matches in a folder; empty if none were begun."""
+    matches = storage_of(as_path(output) / MATCHES)
+    return provenance.of(attributes_of(matches)) if is_store(matches) else {}
+
+
+def has_outdated_matches(output: str | Path) -> bool:
+    """Test whether an output holds matches to which today's code can add nothing; see `_steps/rematch.py`."""
+    matches = storage_of(as_path(output) / MATCHES)
+    return is_store(matches) and bool(find_obstacle(attributes_of(matches)))
 
 
 def has_lost_choices(output: str | Path) -> bool:
-    """Test whether the matches in an output were begun with a `CHOICES` file that is gone.
-
-    Up to version 0.2.0, the script of a run saved none. Nor has a run with the fixed defaults of the first version.
-    """
+    """Test whether an output holds matches, but not the `CHOICES` with which they were begun."""
     folder = as_path(output)
-    if (folder / CHOICES).exists() or not is_store(storage_of(folder / MATCHES)):
-        return False
-    recorded = provenance.of(attributes_of(storage_of(folder / MATCHES)))
-    if recorded.get("versions", {}).get("ogive") in (None, "0.1.0", "0.2.0"):
-        return False
-    # The fixed defaults always named a buffer, and never searched for stable ground.
-    with suppress(OSError, ValueError, KeyError, TypeError):
-        if json.loads((folder / "run.json").read_bytes())["stable"]["buffer"] is None:
-            return True
-    return _has_chosen_defaults(recorded) or (folder / STABLE).exists()
-
-
-def _has_chosen_defaults(recorded: dict[str, Any]) -> bool:
-    """Test a provenance for what the first version lacked: multipass, or several ranges of baselines ("rungs")."""
-    return recorded.get("kernel", {}).get("name") == "multipass" or "rungs" in recorded.get("pairs", {})
+    return not (folder / CHOICES).exists() and is_store(storage_of(folder / MATCHES))
 
 
 def pair_rules(given: dict[str, Any]) -> PairRules:

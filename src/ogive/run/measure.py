@@ -38,7 +38,7 @@ from ._search import find_for_run
 from ._selection import SceneSource
 from ._steps.inputs import Inputs
 from ._steps.outlines import find_glacier_column
-from .config import ANALYSES, RunConfig, SearchSection, read_saved_area, validate_config
+from .config import ANALYSES, RunConfig, SearchSection, keep_area, read_saved_area, validate_config
 from .result import RunResult
 
 if TYPE_CHECKING:
@@ -157,9 +157,8 @@ def _serialise_area(area: Any, outlines: Any, saved: Any = None) -> Any:
         if glaciers:
             return glaciers[0].to_feature()
     elif is_glacier:
-        saved_box = saved if isinstance(saved, list) else None
-        glacier = choose_glacier(area.strip() if isinstance(area, str) else area, outlines, earlier_id=saved_box)
-        return glacier.to_feature() if glacier.box is None else glacier.to_aoi()
+        glacier = choose_glacier(area.strip() if isinstance(area, str) else area, outlines)
+        return glacier.to_feature() if glacier.box is None else keep_area(glacier.to_aoi(), saved)
     geometry = mapping(resolve_aoi(area, outlines))
     table = read_features(area, "aoi") if isinstance(area, Mapping) else area
     if isinstance(table, gpd.GeoDataFrame) and (column := find_glacier_column(table)):

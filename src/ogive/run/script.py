@@ -11,7 +11,7 @@ from ._chain import STEPS_AFTER_MATCHING
 from ._defaults.choices import chooses_pairs, load_choices
 from ._schema.sections import AreasSection, ChangeSection, Section
 from ._steps.areas import CHANGE_BANDS
-from .config import RunConfig, apply_stored_defaults
+from .config import RunConfig, apply_stored_defaults, read_history
 
 _RUN_STORES = {"matches", "velocity", "mean", "series"}
 """The variables in which a generated program holds the stores of its run."""
@@ -184,7 +184,7 @@ def _describe_choices(config: RunConfig) -> list[str]:
     """
     if (choices := load_choices(config.output)) is None:
         return []
-    text = f"The run has matched with {choices.kernel(config)!r}."
+    text = f"The run has matched with {choices.kernel(config, read_history(config.output))!r}."
     if chooses_pairs(config):
         text += f" Its pairs, as (shortest days, longest days, partners): {[tuple(span) for span in choices.rungs]}."
     return [f"# {line}" for line in wrap(text, 110)]

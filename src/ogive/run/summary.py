@@ -18,6 +18,7 @@ from ..core._datasets.axes import sort_pairs
 from ..core._storage.paths import AnyPath, put_file
 from ..core._velocity.median_map import map_at
 from ..errors import enough_memory
+from ..store.migrations.runs import ensure_corrected
 from ..validate._why import coverage
 from ._analyses.exhibits import show_table
 from ._change import SpeedHistory
@@ -30,7 +31,7 @@ from ._steps.alignment import load_alignment
 from ._steps.cells import find_matched_cells
 from ._steps.exports import GEOTIFF, GLACIERS, list_exports
 from ._steps.extent import ice_outlines
-from ._steps.mean import ensure_corrected, estimate_run_map
+from ._steps.mean import estimate_run_map
 from ._trunk import TRUNK
 from .config import MAP, MATCHES, SERIES, VELOCITY
 from .report import Chapter, Exhibit, Part, _render_page

@@ -4,13 +4,11 @@ The new pairs are appended to `matches.zarr`. The later steps are those of a run
 Every step inspects the stores first: an update resumes where a killed one stopped, and writes only if something is new.
 """
 
-import json
 import logging
 from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from .. import store
 from .._advice import advise_in
 from ..core._files import expand_home
 from ..core._inputs.arguments import accepts_text
@@ -18,7 +16,6 @@ from ..core._inputs.urls import is_url
 from ..core._runtime.garbage import collect_less
 from ..core._runtime.progress import show_steps
 from ..core._storage import storage_of
-from ..core._storage._ledger import attributes_of
 from ..core._storage.paths import as_path
 from ..errors import PairError, ParameterError, SearchError
 from ..scenes._remote.kept import keep_searches
@@ -30,12 +27,12 @@ from ._reporting import report
 from ._rerun import prepare_update_without_images
 from ._run import client_of
 from ._schema.region import is_region, read_saved_run
+from ._search import find
 from ._steps.only_copy import list_finished_results
 from ._steps.outlines import restore_outlines
 from ._steps.output import hold_output
-from ._steps.overwrite import SERIES_NEXT
 from ._steps.records import is_report_outdated
-from ._steps.sharing import restore_settings_files
+from ._steps.sharing import has_remote_source, restore_settings_files
 from ._update_matches import restore_decisions, update_matches
 from .config import (
     MATCHES,
@@ -43,7 +40,9 @@ from .config import (
     VELOCITY,
     RunConfig,
     apply_stored_defaults,
+    has_outdated_matches,
     load,
+    read_history,
     validate_config,
 )
 from .result import RunResult
@@ -82,12 +81,14 @@ def update(config: RunConfig | str | Path, *, client: "Client | None" = None, pr
         The folder holds no run, the kernel or the section `cube` differs from the run's, or the run uses stacks, which
         new pairs would change.
     StoreError
-        See `append`.
+        See `append`; or all pairs must be matched again, and some of their scenes are gone.
 
     Notes
     -----
     User-supplied images of old pairs keep their shifts, and new ones are aligned to them. Warnings name image files
     that have changed, and settings that cannot apply to the old pairs: a larger area, and `leave_out`.
+
+    If this version of ogive cannot continue the stored matches, a new scene makes it match all pairs again.
 
     The stable ground, the corrected pairs, the mean map and the series are computed anew from all matches. Each store
     replaces its old one only when it is finished; a dataset that was opened before then asks to be opened again.
@@ -99,6 +100,11 @@ def update(config: RunConfig | str | Path, *, client: "Client | None" = None, pr
         with keep_searches(config.output, renew=True):
             return run(config, client=client, progress=progress)
     output = as_path(config.output)
+    if has_outdated_matches(output):
+        _check_updatable(apply_stored_defaults(config))
+        with keep_searches(config.output, renew=True):
+            items = find(config) if has_remote_source(config) else None  # an archive that fails stays an error
+            return run(config, client=client, progress=progress, items=items)
     with ExitStack() as stack:
         stack.enter_context(collect_less())
         stack.enter_context(hold_output(output))
@@ -117,7 +123,6 @@ def update(config: RunConfig | str | Path, *, client: "Client | None" = None, pr
             if rerun is None:
                 raise
             config, matches, analyses = rerun
-        store.remove(storage_of(output / SERIES_NEXT))
         variables = {"matches": matches, "analyses": analyses}
         stores = execute(STEPS_AFTER_MATCHING, config, variables, write_options)
         if is_report_outdated(output):
@@ -154,7 +159,6 @@ def _check_updatable(config: RunConfig) -> None:
         raise ParameterError(str(output), rule=f"cannot be updated without its {MATCHES}", fix=fix)
     if not matches.exists():
         raise ParameterError(str(output), rule="holds no run", fix="ogive run run.yaml")
-    history = json.loads(attributes_of(matches).get("provenance", "{}"))
-    if "stack" in history or stack_of(config.make_kernel(), config.stack) is not None:
+    if "stack" in read_history(output) or stack_of(config.make_kernel(), config.stack) is not None:
         fix = "make a new run in another folder; one with stack: none can be updated"
         raise ParameterError("stack", rule="stacks change with new pairs", fix=fix)

@@ -1,6 +1,7 @@
 """Dense archives get the pairs that add precision; `benchmarks/regions/region_pairs.py` scores the maps."""
 
 from dataclasses import replace
+from unittest import mock
 
 import geopandas as gpd
 import numpy as np
@@ -52,7 +53,8 @@ def test_a_dense_archive_plans_a_third_of_its_pairs_in_both_orbits(dense):
     plan, arguments = dense
     chosen = choose_pairs(*arguments)
     unit, cube, config = arguments
-    reaching_in = list_candidates(replace(unit, choices=Choices()), cube, config)  # as a unit of an earlier version
+    with mock.patch("ogive.run.region._pairs.may_borrow", return_value=False):  # all scenes are paired freely
+        reaching_in = list_candidates(unit, cube, config)
     assert plan.totals()["pairs"] == len(chosen) < len(reaching_in) / 3
     assert chosen["is_borrowed"].sum() == 18
     assert (chosen.groupby("orbit1").size() >= thinning.MIN_PAIRS).tolist() == [True, True]
@@ -128,10 +130,6 @@ def test_on_fast_ice_a_pair_bridges_each_cloudy_image():
     choices = Choices(survey=Survey(fastest=4000.0), keeps_shortest=True)
     kept = LADDER[thinning.thin_pairs(LADDER.assign(**clear, is_matched=False), (2024,), choices, 60.0)]
     assert cloudy.shift(-10, "D").isin(kept["t1"][kept["date_dt"] == 20]).all()
-
-
-def test_fast_ice_that_an_earlier_version_began_keeps_its_pairs():
-    assert not TypeAdapter(Choices).validate_json('{"survey": {"fastest": 9000.0}, "shortcuts": true}').keeps_shortest
 
 
 @pytest.mark.slow

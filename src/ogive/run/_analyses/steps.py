@@ -14,9 +14,10 @@ from ...core._storage._ledger import Ledger
 from ...core._storage.paths import as_path
 from ...errors import ParameterError, StoreError, command, join_names
 from ...store._lost import is_intact
+from ...store.migrations.runs import ensure_corrected
 from .._steps import records
 from .._steps.fronts import remove_fronts
-from .._steps.mean import ensure_corrected, renew_map
+from .._steps.mean import renew_map
 from .._steps.records import Record, load_record, save_record
 from .._steps.scenes import FindItems, Scenes
 from .._steps.sharing import compute_here, share_rasters

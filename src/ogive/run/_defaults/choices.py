@@ -7,16 +7,16 @@ need: up to 32 px, or up to 64 px for the shortest pair. Stacks of optical scene
 """
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 import numpy as np
 import pandas as pd
 import xarray as xr
 from numpy.typing import NDArray
-from pydantic import Field, TypeAdapter
+from pydantic import BeforeValidator, TypeAdapter
 
 from ...core import grid as grids
 from ...core import ground
@@ -26,7 +26,10 @@ from ...core._storage._ledger import is_store
 from ...core._storage.paths import AnyPath, as_path, put_file, read_file
 from ...errors import PairError, ParameterError
 from ...kernels import KERNELS, Kernel, Multipass
+from ...store.migrations import migrate_kernel
+from ...store.migrations.runs import upgrade_choices
 from ...track._common_ground import Bounds
+from ...track._ice import AUTO
 from ...track._scenes import Scenes
 from ...track.ladder import (
     ANNUAL,
@@ -62,13 +65,11 @@ _UNKNOWN_PX_PER_DAY = 0.05
 _SPEED_SAFETY_FACTOR = 1.5
 """Factor by which the search range exceeds the estimated displacement. It allows for faster seasons, and for a fast
 front that the survey's downsampled images do not resolve."""
-
+_LEFT_TO_THE_RUN = {"max_shift", "step", "shortcuts", "half_chips"}
+"""The parameters of `Multipass` that a run settles when it begins, unless its file names them."""
 
 UserKernel = Kernel | Callable[..., Any]
 """A kernel or a plain function that the user passes in place of the kernel of the run file."""
-_AnyKernel = TypeVar("_AnyKernel", bound=UserKernel)
-BegunSince02 = Annotated[bool, Field(alias="shortcuts")]
-"""True if a run or a region was begun by ogive 0.2 or later. `choices.json` and `unit.json` store it as "shortcuts"."""
 
 
 @dataclass(frozen=True)
@@ -92,99 +93,65 @@ class Choices:
         Search range of `Multipass`, if the ice needs more than the default [px].
     survey : Survey
         The measured speed of the ice, from which `rungs` and `max_shift` are derived.
-    strips : bool
-        Whether `track` gets `ice`, and so matches margins in strips. False in runs begun by an earlier version.
     step : int, optional
         Side of a cell of `Multipass` that suits the outlined ice, if the run file specifies none [px].
     area : (left, bottom, right, top), optional
-        The bounds of the cube. Pairs are chosen by how much their scenes overlap within them. None in runs begun by an
-        earlier version.
+        The bounds of the cube. Pairs are chosen by how much their scenes overlap within them.
     polygon : AreaChoice, optional
-        Whether the run's area is treated as an ice outline. None in runs begun by an earlier version, which assume no
-        outlines.
-    begun_since_0_2 : bool
-        False in runs begun before version 0.2, which go on as they began: see `allows_shortcuts`, `allows_thinning`.
+        Whether the run's area is treated as an ice outline. None if nothing was decided, so no outlines are assumed.
     usable : dict of str to float
-        The share of the area that is usable in the preview of each scene, by id. Thinning prefers clear scenes.
-    empty : tuple of str
-        The ids of the scenes without a usable pixel. `usable` cannot tell these: an earlier version rounded small
-        shares to 0.
+        The share of the area that is usable in the preview of each scene, by id. Thinning prefers clear scenes,
+        and a resumed run skips these previews.
     overcast : tuple of str
         The ids of the scenes without a cloud mask that were overcast. Only a new run looks for them, so that no later
         scene changes its pairs.
     keeps_shortest : bool
-        Whether the ice is so fast that thinning keeps the shortest pair of each image. False in runs begun by an
-        earlier version.
+        Whether the ice is so fast that thinning keeps the shortest pair of each image.
     native_pixels : dict of str to float
         The pixel size on which each file is matched that was enlarged by nearest neighbour, by id [units of the map].
     search : int, optional
         Search range of a kernel with a fixed one, if the chosen pairs need more than its default [px].
-    borrowed : tuple of str, optional
+    borrowed : tuple of str
         The ids of the scenes that a run borrows from other years. The saved ones are only a record: a begun run reads
-        them from its matches. None in runs and regions begun by an earlier version, which borrow nothing.
-    half_chips : bool
-        Whether `Multipass` may search half chips. False in runs begun by an earlier version.
+        them from its matches.
     """
 
     rungs: tuple[BaselineRange, ...] = DEFAULT_BASELINES
     max_shift: int | None = None
     survey: Survey = field(default_factory=Survey)
-    strips: bool = False
     step: int | None = None
     area: Bounds | None = None
     polygon: AreaChoice | None = None
-    begun_since_0_2: BegunSince02 = False
     usable: dict[str, float] = field(default_factory=dict)
-    empty: tuple[str, ...] = ()
     overcast: tuple[str, ...] = ()
     keeps_shortest: bool = False
     native_pixels: dict[str, float] = field(default_factory=dict)
     search: int | None = None
-    borrowed: tuple[str, ...] | None = None
-    half_chips: bool = False
-
-    @property
-    def allows_shortcuts(self) -> bool:
-        """True if the run may use the faster matching of `Multipass(shortcuts=True)`; otherwise it turns that off."""
-        return self.begun_since_0_2
-
-    @property
-    def allows_thinning(self) -> bool:
-        """True if a run of one area may thin the pairs of a dense archive. Regions of any version thin theirs."""
-        return self.begun_since_0_2
+    borrowed: tuple[str, ...] = ()
 
     def keep_previews(self, shares: pd.Series) -> "Choices":
         """Return a copy that also records these scenes' shares of usable pixels; a tiny share is not rounded to 0."""
         shares = shares.dropna()
         rounded = shares.round(2).where(shares > 0.005, shares)
         usable = {str(scene): float(share) for scene, share in rounded.items()}
-        empty = tuple(scene for scene, share in usable.items() if share == 0)
-        return replace(self, usable=self.usable | usable, empty=tuple(dict.fromkeys((*self.empty, *empty))))
+        return replace(self, usable=self.usable | usable)
 
-    def recall_previews(self) -> dict[str, float]:
-        """Return the recorded share of usable pixels by scene id, so that a resumed run skips these previews."""
-        positive = {scene: share for scene, share in self.usable.items() if share > 0}
-        return positive | dict.fromkeys(self.empty, 0.0)
+    def kernel(self, config: RunConfig, history: Mapping[str, Any] | None = None) -> Kernel:
+        """Build the kernel of the run file, with the chosen search range and cell size.
 
-    def kernel(self, config: RunConfig) -> Kernel:
-        """Build the kernel of the run file, with the chosen search range and cell size."""
+        For a begun run, `history` is the provenance of its matches. A `Multipass` takes from there what is left to the
+        run, so that all pairs of a store get the same kernel.
+        """
         if self.search and _may_widen_search(config):
             config = config.model_copy(update={"kernel": config.kernel | {"search": self.search}})
         kernel = config.make_kernel()
         if not isinstance(kernel, Multipass):
             return kernel
-        changes: dict[str, Any] = {"shortcuts": kernel.shortcuts and self.allows_shortcuts}
-        if self.max_shift and "max_shift" not in config.kernel:
-            changes["max_shift"] = self.max_shift
-        if self.step and "step" not in config.kernel:
-            changes["step"] = self.step
-        return self.keep_chips(replace(kernel, **changes))
-
-    def keep_chips(self, kernel: _AnyKernel) -> _AnyKernel:
-        """Return the kernel, but without half chips if the run was begun without them."""
-        if isinstance(kernel, Multipass) and not self.half_chips:
-            return replace(kernel, half_chips=False)
-        return kernel
+        recorded = migrate_kernel(history["kernel"]) if history else {}
+        values = recorded if recorded.get("name") == "multipass" else {"max_shift": self.max_shift, "step": self.step}
+        left_open = _LEFT_TO_THE_RUN - config.kernel.keys()
+        changes: dict[str, Any] = {name: values[name] for name in left_open if values.get(name) is not None}
+        return replace(kernel, **changes)
 
     def pairs(self, config: RunConfig, scenes: Scenes) -> pd.DataFrame:
         """Select the pairs that the run file specifies, or else those with the baselines of `rungs`."""
@@ -194,32 +161,19 @@ class Choices:
         return ladder_pairs(scenes, self.rungs, rules, area=self.area)
 
 
-def began_since_0_2(history: dict[str, Any]) -> bool:
-    """Infer from the provenance of stored matches whether ogive 0.2 or later began them.
-
-    This is needed for matches without `choices.json`, as old scripts wrote them.
-
-    An empty provenance is that of a new run.
-    """
-    if not history:
-        return True
-    return "shortcuts" in history.get("kernel", {}) or "thinned" in history.get("pairs", {})
-
-
-def infer_methods(choices: Choices, history: dict[str, Any]) -> Choices:
-    """Return the choices with the methods of the version that began these matches; without a history, of this one."""
-    half_chips = not history or history.get("kernel", {}).get("half_chips", False)
-    return replace(choices, begun_since_0_2=began_since_0_2(history), half_chips=half_chips)
+SavedChoices = Annotated[Choices, BeforeValidator(upgrade_choices)]
+"""Choices as they are read from a file."""
 
 
 def keep_recorded(choices: Choices, history: dict[str, Any]) -> Choices:
-    """Return choices that were made again, with the baselines and the search range that the stored matches record."""
+    """Return choices that were made again, with the baselines, search range and cells that the matches record."""
     kernel = history["kernel"]
     rungs = tuple(BaselineRange(*span) for span in history["pairs"].get("rungs", choices.rungs))
     is_widened = kernel.get("max_shift", 0) > Multipass.max_shift
     max_shift = kernel["max_shift"] if is_widened else None
     search = kernel.get("search") if choices.search else None
-    return replace(choices, rungs=rungs, max_shift=max_shift, search=search)
+    step = kernel["step"] if history.get("ice", AUTO) != AUTO else None
+    return replace(choices, rungs=rungs, max_shift=max_shift, search=search, step=step)
 
 
 def uses_multipass(config: RunConfig, kernel: UserKernel | None) -> bool:
@@ -257,7 +211,7 @@ def choose(
     survey: Callable[[pd.DataFrame], Survey],
     is_own: NDArray[np.bool_] | None = None,
 ) -> Choices:
-    """Choose the baselines and the search range of a new run. With `Multipass`, margins are matched in strips.
+    """Choose the baselines and the search range of a new run.
 
     Parameters
     ----------
@@ -270,9 +224,8 @@ def choose(
     is_own : (time,) bool, optional
         The scenes that are paired with each other; by default all. The others serve only in annual pairs with them.
     """
-    strips = uses_multipass(config, kernel)
     choices = _choose_from_speed(config, cube, kernel, survey, is_own)
-    return replace(choices, strips=strips, area=bounds_of(cube), keeps_shortest=choices.survey.is_fast, borrowed=())
+    return replace(choices, area=bounds_of(cube), keeps_shortest=choices.survey.is_fast)
 
 
 def _choose_from_speed(
@@ -444,9 +397,9 @@ def load_choices(output: str | Path) -> Choices | None:
     if content is None or not is_store(storage_of(as_path(output) / MATCHES)):
         return None
     with wrap_parse_errors(f"file {path}", ParameterError):
-        return TypeAdapter(Choices).validate_json(content)
+        return TypeAdapter[Choices](SavedChoices).validate_json(content)
 
 
 def save_choices(choices: Choices, output: AnyPath) -> None:
     """Write the choices atomically."""
-    put_file(output / CHOICES, TypeAdapter(Choices).dump_json(choices, indent=2, by_alias=True))
+    put_file(output / CHOICES, TypeAdapter(Choices).dump_json(choices, indent=2))

@@ -1,32 +1,27 @@
 """Co-register the user's own images, and save the shifts so that an update never moves an image of a stored pair."""
 
-import logging
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import numpy as np
 import pystac
-import xarray as xr
 from pydantic import TypeAdapter
 
 from ...clean.align import align_onto, choose_reference, in_date_order, shift_item
-from ...core import provenance
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._storage import storage_of
-from ...core._storage._ledger import is_store
+from ...core._storage._ledger import Ledger, is_store
 from ...core._storage.paths import AnyPath, as_path, delete_file, put_file, read_file
 from ...cube._io.rasters import asset_from_item
-from ...errors import ItemError, ParameterError, join_names
+from ...errors import ItemError, ParameterError
 from ...scenes import _acquisitions, _assets, sensors
-from ...store._append import pair_names
-from ...store._append_state import APPENDED
 from ...store._identity.scene_files import find_changed_files, local_paths, record_files, sample_size
-from ..config import MATCHES, RunConfig, StableSection
-
-log = logging.getLogger("ogive")
+from ...store._resume import read_scene_record
+from ..config import MATCHES, RunConfig
 
 ALIGNMENT = "alignment.json"
 """Name of the file with the shifts, in a run's folder."""
@@ -70,7 +65,7 @@ def align_run(config: RunConfig, items: pystac.ItemCollection) -> Aligned:
     if _all_well_placed(items) or not _sort_usable_scenes(config, items):
         return Aligned(items, Alignment())
     saved = load_alignment(config.output) or Alignment()
-    aligned = _align(config, config.stable, items, _find_saved_reference(saved, items), {})
+    aligned = _align(config, items, _find_saved_reference(saved, items), {})
     if config.stable.named:
         return aligned
     return Aligned(items, aligned.alignment)
@@ -99,76 +94,22 @@ def align_update(config: RunConfig, items: pystac.ItemCollection, saved: Alignme
         raise ParameterError(
             "search",
             rule="must find an image of the old pairs, to which new images are aligned",
-            fix=f"include the reference {saved.reference}, or make a new run",
+            fix=f"include the reference {saved.reference or min(saved.shifts)}, or make a new run",
         )
-    aligned = _align(config, config.stable, items, _find_saved_reference(saved, items), saved_shifts)
+    aligned = _align(config, items, _find_saved_reference(saved, items), saved_shifts)
     reference = saved.reference or aligned.alignment.reference
     return Aligned(aligned.items, Alignment(reference, saved.shifts | aligned.alignment.shifts))
 
 
-def recover_alignment(
-    config: RunConfig,
-    stable: StableSection,
-    items: pystac.ItemCollection,
-    stored: xr.Dataset,
-    misfit: Callable[[list[pystac.Item]], float],
-) -> Alignment:
-    """Reconstruct the alignment of a run whose version of ogive did not save it, by aligning its images again.
-
-    Parameters
-    ----------
-    config : RunConfig
-    stable : StableSection
-        The settings for stable ground with which the run was made.
-    items : pystac.ItemCollection
-    stored : xr.Dataset
-        The matches of the run.
-    misfit : callable
-        Takes aligned scenes, and returns how much their matches differ from those of the first stored pair.
-    """
-    if _all_well_placed(items):
-        return Alignment()
-    n_appended_pairs = sum(entry["pairs"] for entry in provenance.read(stored).get(APPENDED, []))
-    n_first_pairs = stored.sizes["mid_date"] - n_appended_pairs
-    pairs = pair_names(stored)
-    first_ids = {scene for pair in pairs[:n_first_pairs] for scene in pair}
-    all_ids = {scene for pair in pairs for scene in pair}
-    ordered = _sort_usable_scenes(config, items)
-    first_scenes = [item for item in ordered if item.id in first_ids]
-    if _all_well_placed(first_scenes):
-        return Alignment()
-
-    # The run's reference may have been an image that is in no pair. Only the stored matches show which.
-    reference = choose_reference(first_scenes).id
-    other_references = [
-        item for item in ordered if choose_reference(in_date_order([*first_scenes, item])).id != reference
-    ]
-    best = _align(config, stable, [*first_scenes, *other_references], reference, {}, quiet=True)
-    displaced_ids = {name for name, shift in best.alignment.shifts.items() if shift.east or shift.north}
-    displaced_references = [item for item in other_references if item.id in displaced_ids]
-    if displaced_references:
-        trials = [best]
-        for item in displaced_references:
-            trials.append(_align(config, stable, [*first_scenes, item], item.id, {}, quiet=True))
-        best = min(trials, key=lambda trial: misfit(list(trial.items)))
-    alignment = best.alignment
-
-    later_references = [item.id for item in displaced_references if item.id in all_ids]
-    if later_references:
-        log.warning(
-            "%s: an update by an earlier version took %s as the reference, so its pairs may be displaced against the "
-            "older ones. Fix: make a new run",
-            config.output,
-            join_names(later_references),
-        )
-
-    # The scenes that updates have added are aligned to the first ones.
-    missing = [item for item in ordered if item.id in all_ids - alignment.shifts.keys()]
-    if not missing:
-        return alignment
-    aligned_scenes = [item for item in ordered if item.id in alignment.shifts]
-    aligned = _align(config, stable, [*aligned_scenes, *missing], alignment.reference, alignment.shifts, quiet=True)
-    return aligned.alignment
+def read_stored_shifts(config: RunConfig, items: pystac.ItemCollection) -> Alignment:
+    """Return the shifts with which a run's scenes were matched, from the ledger. It does not name the reference."""
+    record = read_scene_record(Ledger(storage_of(as_path(config.output) / MATCHES)))
+    shifts = {}
+    for item in _sort_usable_scenes(config, (item for item in items if item.id in record)):
+        east, north = np.subtract(record[item.id]["shift"], _read_applied_shift(config, item)).tolist()
+        if east or north:
+            shifts[item.id] = Shift(east, north, measured=True, files=record[item.id]["files"])
+    return Alignment(shifts=shifts)
 
 
 def load_alignment(output: str | Path) -> Alignment | None:
@@ -196,15 +137,9 @@ def _find_saved_reference(saved: Alignment, items: pystac.ItemCollection) -> str
 
 
 def _align(
-    config: RunConfig,
-    stable: StableSection,
-    items: Iterable[pystac.Item],
-    reference: str | None,
-    saved_shifts: dict[str, Shift],
-    *,
-    quiet: bool = False,
+    config: RunConfig, items: Iterable[pystac.Item], reference: str | None, saved_shifts: dict[str, Shift]
 ) -> Aligned:
-    """Co-register scenes: apply their saved shifts, and measure the missing ones if `stable` names outlines."""
+    """Co-register scenes: apply their saved shifts, and measure the missing ones if the run names outlines."""
     ordered = _sort_usable_scenes(config, items)
     shifted: dict[str, pystac.Item] = {}
     pending = []
@@ -223,10 +158,10 @@ def _align(
         reference_item = choose_reference(anchors)
 
     measured: dict[str, pystac.Item] = {}
-    if stable.named:
-        outlines = stable.model_dump(include={"ice", "rock", "water", "crs"})
+    if config.stable.named:
+        outlines = config.stable.model_dump(include={"ice", "rock", "water", "crs"})
         aligned_anchors = anchors if shifted else []
-        measured = align_onto(pending, reference_item, aligned_anchors, outlines, band=config.cube.band, quiet=quiet)
+        measured = align_onto(pending, reference_item, aligned_anchors, outlines, band=config.cube.band)
 
     shifts = dict(saved_shifts)
     sample_bytes = sample_size(len(ordered))

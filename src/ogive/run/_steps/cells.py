@@ -27,10 +27,10 @@ from ...errors import MaskError, ParameterError, SearchError, StoreError
 from ...kernels import Multipass
 from ...scenes.aoi import project_area, resolve_aoi
 from ...track._wanted import hash_cells
-from ..config import ANALYSES, CELLS, RunConfig
+from ..config import ANALYSES, CELLS, RunConfig, read_history
 from .areas import read_run_places
 from .extent import rasterize_shapes
-from .ice import read_history, read_mask
+from .ice import read_mask
 from .stable import mask_outlined_ground
 
 log = logging.getLogger("ogive")

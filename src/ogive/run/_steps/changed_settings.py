@@ -3,6 +3,7 @@
 import logging
 import math
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 import pystac
@@ -14,7 +15,7 @@ from ...core import grid as grids
 from ...core import ground, provenance
 from ...core._inputs.text import decode_text
 from ...core._inputs.untrusted import wrap_parse_errors
-from ...core._storage.paths import AnyPath, read_file
+from ...core._storage.paths import AnyPath, as_path, read_file
 from ...cube._bands import band_name
 from ...errors import ItemError, OgiveError, ParameterError, join_names
 from ...store._identity.metadata import cube_changes
@@ -120,13 +121,31 @@ def refuse_change(change: ChangedSetting | None, error_class: type[OgiveError] =
         raise error_class(change.key, rule="must be that of the run", value=change.values, fix=fix)
 
 
+def find_other_matching(config: RunConfig, new: xr.Dataset, stored: xr.Dataset | None) -> ChangedSetting | None:
+    """Return the first setting by which `new` matches would be another run than the stored one, and not its renewal."""
+    with suppress(ParameterError):  # a damaged run.json is rewritten
+        if saved := read_saved_config(as_path(config.output)):
+            for key in ("cube", "pairs", "kernel", "all_cells", "stack"):
+                value, saved_value = (side.model_dump(mode="json")[key] for side in (config, saved))
+                if value != saved_value:
+                    return _describe_change(key, value, saved_value)
+    if stored is not None and _reaches_beyond(stored, new):
+        return ChangedSetting("search.aoi", "an area that lacks a part of the run's grid")
+    return None
+
+
+def _reaches_beyond(dataset: xr.Dataset, other: xr.Dataset) -> bool:
+    """Test whether a dataset extends beyond the grid of another by more than a cell of that grid."""
+    cells = grids.geobox_of(other)
+    box = grids.geobox_of(dataset).extent.to_crs(str(cells.crs)).boundingbox
+    limit = cells.boundingbox
+    overhang = max(limit.left - box.left, limit.bottom - box.bottom, box.right - limit.right, box.top - limit.top)
+    return bool(overhang > abs(cells.resolution.x))
+
+
 def warn_if_area_grew(requested: xr.Dataset, stored: xr.Dataset) -> None:
     """Warn if the cube that a new run would open extends beyond the stored grid by more than a cell."""
-    cells = grids.geobox_of(stored)
-    new = grids.geobox_of(requested).extent.to_crs(str(cells.crs)).boundingbox
-    old = cells.boundingbox
-    overhang = max(old.left - new.left, old.bottom - new.bottom, new.right - old.right, new.top - old.top)
-    if overhang > abs(cells.resolution.x):
+    if _reaches_beyond(requested, stored):
         log.warning(
             "search.aoi and cube.buffer now give an area that reaches beyond the run's grid, which does not grow. "
             "Fix: make a new run in another folder"

@@ -6,22 +6,18 @@ The mask is saved in the run's folder. A resumed run uses the saved mask, so edi
 from collections.abc import Callable
 from io import BytesIO
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 import xarray as xr
 
 from ..._advice import advise
-from ...core import provenance
 from ...core._inputs.untrusted import wrap_parse_errors
-from ...core._storage import storage_of
-from ...core._storage._ledger import attributes_of, is_store
 from ...core._storage.paths import AnyPath, as_path, delete_file, put_file, read_file
 from ...errors import ParameterError, StoreError
 from ...scenes.aoi import find_inventory
 from ...track._ice import AUTO, IceMask, Mask, choose_step
 from .._defaults.choices import UserKernel, uses_multipass
-from ..config import ICE, MATCHES, RunConfig
+from ..config import ICE, RunConfig, read_history
 from .extent import ice_mask
 from .outlines import name_ice
 
@@ -32,7 +28,7 @@ Ice = Mask | str | None
 def find_outlines(config: RunConfig) -> str | None:
     """Return the file of the ice outlines: `stable.ice`, or else the inventory that holds the area's RGI id.
 
-    That fallback is for runs that leave `stable.ice` empty: with `stable.find: false`, or begun by an earlier version.
+    That fallback is for runs that leave `stable.ice` empty, as with `stable.find: false`.
     """
     return config.stable.ice or find_inventory(config.search.aoi, config.search.outlines)
 
@@ -60,21 +56,6 @@ def choose_ice(config: RunConfig, cube: xr.Dataset, kernel: UserKernel | None = 
     if kernel is None and chooses_step(config):
         return ice, choose_step(np.asarray(ice))
     return ice, None
-
-
-def read_history(output: str | Path) -> dict[str, Any]:
-    """Return the provenance of the matches in a folder; empty if none were begun."""
-    matches = storage_of(as_path(output) / MATCHES)
-    return provenance.of(attributes_of(matches)) if is_store(matches) else {}
-
-
-def read_step(output: str | Path) -> int | None:
-    """Return the cell size [px] of the matches in a folder, if they were begun with a mask of the ice; else None.
-
-    Only such runs may have chosen their own cell size. It is read from the provenance: old scripts saved no choices.
-    """
-    history = read_history(output)
-    return history["kernel"]["step"] if history.get("ice", AUTO) != AUTO else None
 
 
 def save_mask(mask: Ice, path: AnyPath) -> None:
@@ -126,19 +107,3 @@ def restore_ice(output: str | Path, rasterize: Callable[[], Ice]) -> Ice:
         return ice
     fix = advise("restore the file", "run again with the outlines of that time", "pass {overwrite=True} to match anew")
     raise StoreError(str(as_path(output) / ICE), rule="must hold the ice with which the matches were begun", fix=fix)
-
-
-def keep_ice(ice: Ice, folder: str | Path) -> Ice:
-    """Return the argument `ice` for `track`, so that it stays the same for all matches in a run's folder.
-
-    If matches were begun there, the result is the ice that they were begun with. Otherwise `ice` is saved and returned.
-
-    Parameters
-    ----------
-    ice : bool array (y, x) on the grid of the cube, or "auto"
-    folder : path
-    """
-    if read_history(folder):
-        return restore_ice(folder, lambda: ice)
-    save_mask(ice, as_path(folder) / ICE)
-    return ice

@@ -13,11 +13,10 @@ from ... import store
 from ...core._storage import storage_of
 from ...core._storage._ledger import attributes_of
 from ...core._storage.paths import as_path
-from ...core._velocity.corrections import read_findings
 from ...core._velocity.map_variables import OUTLINE
 from ...cube._masks import as_mask, number_polygons
 from ...errors import command
-from ...invert import apply_mean_map, mean_map
+from ...invert import mean_map
 from ...invert._carried_map import read_carried_ice
 from ...store._lost import is_intact
 from ..config import MAP, VELOCITY, RunConfig
@@ -69,13 +68,6 @@ def warn_of_other_ice(config: RunConfig, velocity: xr.Dataset) -> None:
     if then is not None and now is not None and not np.array_equal(then.values, now.values):
         text = "%s: was corrected with other masks than those of run.json, so only the map follows these. Fix: %s"
         log.warning(text, as_path(config.output) / VELOCITY, command("ogive", "update", config.output))
-
-
-def ensure_corrected(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
-    """Return a run's pairs corrected by its map. Earlier releases stored them without that step."""
-    if read_findings(velocity) is None:
-        return apply_mean_map(velocity, mean)
-    return velocity
 
 
 def mask_ice_cells(config: RunConfig, velocity: xr.Dataset) -> xr.DataArray | None:

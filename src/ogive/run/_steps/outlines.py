@@ -18,9 +18,8 @@ from scipy import ndimage
 from ... import masks, store
 from ..._advice import advise
 from ...core import grid as grids
-from ...core import ground, provenance
-from ...core._storage import storage_of
-from ...core._storage._ledger import LostError, attributes_of
+from ...core import ground
+from ...core._storage._ledger import LostError
 from ...core._storage.paths import as_path
 from ...cube._inventory import read_inventory
 from ...cube._masks import REFERENCE_CHIP, REFERENCE_PIXEL, rasterize
@@ -34,7 +33,7 @@ from ...scenes._places.names import Glacier, is_dataset, list_glaciers
 from ...track._ice import AUTO
 from .._defaults.choices import AreaChoice, Choices, load_choices
 from .._defaults.survey import MOVES, STILL
-from ..config import CHOICES, MATCHES, RunConfig, has_lost_choices
+from ..config import CHOICES, MATCHES, RunConfig, has_lost_choices, has_outdated_matches, read_history
 
 _GLACIER_COLUMNS = (*ID_COLUMNS, "glac_name", "glacier")
 """Attributes that only inventories of glaciers have. Upper and lower case do not matter."""
@@ -85,8 +84,6 @@ def assume_ice(
 def restore_outlines(config: RunConfig) -> RunConfig:
     """Return the config with the outlines that the run in its output folder assumed when it began.
 
-    A run that was begun by an earlier version of ogive has saved no such choice, and assumes no outlines.
-
     Raises
     ------
     StoreError
@@ -102,7 +99,7 @@ def restore_outlines(config: RunConfig) -> RunConfig:
         inventory = _find_inventory(config, lambda: store.open_velocity(path, partial=True))
     except LostError:  # its grid is gone, so the outlines are chosen as for a new run
         return config
-    except MaskError:  # its inventory has moved since, or an earlier version passed over one that it could not read
+    except MaskError:  # its inventory has moved since
         inventory = None
     if inventory:
         return name_ice(config, inventory)
@@ -111,12 +108,12 @@ def restore_outlines(config: RunConfig) -> RunConfig:
         return name_ice(config, area if polygon.is_ice else None)
     if area is None or config.stable.rock is not None:
         return config
-    ice = provenance.of(attributes_of(storage_of(path))).get("ice")  # only `Multipass` records it
-    if ice is None:
+    ice = read_history(config.output).get("ice")  # only `Multipass` records it
+    if ice is None and not has_outdated_matches(config.output):
         rule = "is lost, and said whether the area is the outline of the ice"
         fix = advise("put it back, repeat the run or the update with its images, or set {stable.ice}")
         raise StoreError(str(as_path(config.output) / CHOICES), rule=rule, fix=fix)
-    return name_ice(config, None if ice == AUTO else area)
+    return name_ice(config, None if ice in (None, AUTO) else area)
 
 
 def withdraw_outlines(config: RunConfig) -> RunConfig:

@@ -7,11 +7,12 @@ from pathlib import Path
 from ...core._inputs.untrusted import parse_error_classes
 from ...core._storage import storage_of
 from ...core._storage._ledger import is_finished
+from ...core._storage.drafts import locate_draft
 from ...core._storage.lock import only_writer
 from ...core._storage.paths import AnyPath
 from ...errors import PairError, SearchError, StoreError
 from ...store._restore import recover
-from ..config import CHOICES, MAP, MATCHES, SERIES, VELOCITY, has_lost_choices
+from ..config import CHOICES, MAP, MATCHES, SERIES, VELOCITY, has_lost_choices, has_outdated_matches
 
 
 @contextmanager
@@ -26,7 +27,11 @@ def hold_output(output: AnyPath) -> Iterator[None]:
         Another run or update is writing.
     """
     with _make_folder(output), only_writer(storage_of(output / "run")):
-        for name in (MATCHES, VELOCITY, MAP, SERIES):
+        matches = storage_of(output / MATCHES)
+        # The successor of outdated matches is swapped in only after its choices and masks are saved.
+        if not (is_finished(locate_draft(matches)) and has_outdated_matches(output)):
+            recover(matches)
+        for name in (VELOCITY, MAP, SERIES):
             recover(storage_of(output / name))
         try:
             yield

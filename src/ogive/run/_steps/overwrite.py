@@ -7,17 +7,15 @@ from ...core._storage import open_ledger, storage_of
 from ...core._storage._ledger import Ledger, is_store
 from ...core._storage.lock import only_writer
 from ...core._storage.paths import AnyPath, as_path, delete_file
-from ...core._velocity.corrections import CORRECTIONS
 from ...errors import ParameterError
 from ...store._lost import has_expired
+from ...store.migrations.runs import FORMER_STORES
 from ..config import ANALYSES, AREAS, FILTERED, MAP, MATCHES, SERIES, STABLE, VELOCITY, RunConfig
 from .changed_settings import read_saved_config
 from .exports import list_exports
 from .fronts import remove_fronts
 from .records import list_inputs, list_results, remove_analysis
 
-SERIES_NEXT = "series.next.zarr"
-"""The temporary store that an interrupted update of an earlier release may have left."""
 _RESULTS = (STABLE, "report.html", "map.png", "pairs.csv", "methods.txt", "methods.tex", "references.bib", "run.json")
 """The files that every run writes, in order of deletion. `run.json` is last, because it tells which others exist."""
 
@@ -34,7 +32,7 @@ def clear_results(config: RunConfig) -> None:
     """
     output = as_path(config.output)
     matches = storage_of(output / MATCHES)
-    derived = [storage_of(output / name) for name in (FILTERED, VELOCITY, MAP, CORRECTIONS, SERIES, SERIES_NEXT)]
+    derived = [storage_of(output / name) for name in (FILTERED, VELOCITY, MAP, SERIES, *FORMER_STORES)]
     analysed = [storage_of(path) for path in list_results(output) if path.suffix == ".zarr"]
     with ExitStack() as locks:
         for target in (matches, *derived, *analysed):

@@ -9,18 +9,14 @@ import numpy as np
 import pandas as pd
 import xarray as xr
 
-from ... import store
 from ...core import provenance
 from ...core._runtime.words import format_count
-from ...core._storage import storage_of
-from ...core._storage._ledger import LostError, is_store
-from ...core._storage.paths import as_path
 from ...core._velocity.period import BORROW_STEP, record_period
 from ...errors import join_names
 from ...scenes._query import parse_interval
 from ...track.ladder import ANNUAL
-from ..config import MATCHES, RunConfig
-from .stored_pairs import read_scene_dates
+from ..config import RunConfig
+from .stored_pairs import open_begun_matches, read_scene_dates
 
 log = logging.getLogger("ogive")
 
@@ -47,13 +43,8 @@ def list_borrowed(config: RunConfig, pairs: xr.Dataset) -> set[str]:
 
 def read_borrowed(config: RunConfig) -> set[str] | None:
     """Return `list_borrowed` of the matches in a run's output, finished or not; None without their table of pairs."""
-    path = as_path(config.output) / MATCHES
-    if not is_store(storage_of(path)):
-        return None
-    try:
-        return list_borrowed(config, store.open_store(path, partial=True))
-    except LostError:
-        return None
+    matches = open_begun_matches(config)
+    return None if matches is None else list_borrowed(config, matches)
 
 
 def _list_outside(config: RunConfig, pairs: xr.Dataset) -> set[str]:

@@ -16,6 +16,7 @@ from ...cube._open import read_thumbnail
 from ...errors import ReadError
 from ...scenes._places.known import find_known, find_outlet, surround
 from ...store._run_place import NO_DATA, SCENE, write_scene
+from ...store.migrations.runs import upgrade_area
 from ..config import RunConfig
 
 log = logging.getLogger("ogive")
@@ -88,7 +89,7 @@ def name_place(config: RunConfig, mean: xr.Dataset, glaciers: gpd.GeoDataFrame |
     """Return the run's title, else the name of its glacier, else "". `glaciers` are those of `list_glaciers`."""
     if config.title != RunConfig.model_fields["title"].default:
         return re.sub(r" \(RGI[\w.-]+\)$", "", config.title)  # a search by name adds the id
-    if outlet := find_outlet(config.search.aoi):
+    if outlet := find_outlet(upgrade_area(config.search.aoi)):
         return outlet.name
     return _name_main_glacier(glaciers) or _name_by_folders(config, mean)
 

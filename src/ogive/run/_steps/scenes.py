@@ -15,13 +15,13 @@ from ...core import grid, provenance
 from ...core._affine import compose_affine
 from ...core._inputs.untrusted import parse_error_classes
 from ...core._storage import storage_of
-from ...core._storage._ledger import attributes_of, is_store
+from ...core._storage._ledger import is_store
 from ...core._storage.paths import as_path
 from ...cube import open_cube
 from ...cube._bands import Bands
 from ...errors import StoreError
 from ...track._ice import Mask
-from ..config import MATCHES, RunConfig
+from ..config import MATCHES, RunConfig, read_history
 
 FindItems = Callable[[], Iterable[pystac.Item]]
 """A function that returns the aligned scenes of a run. It is called only if an analysis needs them."""
@@ -49,11 +49,15 @@ def select_items(items: Iterable[pystac.Item], cube: xr.Dataset) -> list[pystac.
 
 def list_matched_scenes(output: str | Path) -> set[str]:
     """Return the ids of the scenes in the matches of a run, finished or not."""
-    matches = storage_of(f"{output}/{MATCHES}")
     with suppress(*parse_error_classes(StoreError)):  # the step that writes the matches reports damage
-        if is_store(matches):
-            return set(provenance.without_versions(attributes_of(matches))["provenance"]["items"])
+        return set(read_history(output).get("items", ()))
     return set()
+
+
+def list_unreadable(path: str | Path) -> set[str]:
+    """Return the ids of the scenes that could not be read for a store of matches; none if there is no store."""
+    rows = store.ledger(path) if is_store(storage_of(path)) else []
+    return {note["scene"] for row in rows for note in row.get("unreadable", ())}
 
 
 class Scenes:
@@ -78,10 +82,7 @@ class Scenes:
 
     def drop_unreadable(self, output: str | Path) -> None:
         """Leave out the scenes that the matching in this folder could not read; it has warned of them."""
-        path = as_path(output) / MATCHES
-        rows = store.ledger(path) if is_store(storage_of(path)) else []
-        unreadable = {note["scene"] for row in rows for note in row.get("unreadable", ())}
-        if unreadable:
+        if unreadable := list_unreadable(as_path(output) / MATCHES):
             self.items = [item for item in self.items if item.id not in unreadable]
             vars(self).pop("cube", None)  # the cached cube still has them
 

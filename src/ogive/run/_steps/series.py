@@ -1,6 +1,5 @@
 """The time series of a run, or the reason why it has none."""
 
-import json
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -9,8 +8,6 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ...core._runtime.words import format_count
-from ...core._storage import storage_of
-from ...core._storage._ledger import attributes_of, is_store
 from ...core._storage.paths import as_path
 from ...errors import ParameterError
 from ...invert import invert
@@ -22,9 +19,7 @@ from ..config import SERIES, InvertSection, RunConfig
 from .cells import find_matched_cells
 
 MONTHS = "MS"
-"""The windows of a new run. Unlike steps from the first image, they are the same in all runs."""
-EARLIER_WINDOWS = "30D"
-"""The windows of runs up to version 0.4.0."""
+"""The default windows of a run. Unlike steps from the first image, they are the same in all runs."""
 
 
 class SeriesPlan(NamedTuple):
@@ -56,7 +51,7 @@ def plan_series(config: RunConfig, velocity: xr.Dataset, mean: xr.Dataset | None
         with quiet_windows():
             every: Any = config.invert.every
             if default_windows and config.invert.method == InvertSection().method:
-                every = _choose_windows(config, velocity)
+                every = _choose_windows(velocity)
             series = invert(velocity, mean=mean, method=config.invert.method, every=every)
     except ParameterError as error:
         if not (default_windows and error.fix == NO_WINDOW_FIX):
@@ -72,21 +67,15 @@ def plan_series(config: RunConfig, velocity: xr.Dataset, mean: xr.Dataset | None
     return SeriesPlan(None, reason)
 
 
-def _choose_windows(config: RunConfig, velocity: xr.Dataset) -> str | NDArray[np.datetime64]:
-    """Return calendar months, unless the run has stored the windows of an earlier release, or spans no half month."""
-    stored = storage_of(as_path(config.output) / SERIES)
-    if is_store(stored):
-        attrs = attributes_of(stored)
-        every = json.loads(attrs.get("parameters", "{}")).get("every")
-        if every == EARLIER_WINDOWS and attrs.get("method") == InvertSection().method:
-            return EARLIER_WINDOWS
+def _choose_windows(velocity: xr.Dataset) -> str | NDArray[np.datetime64]:
+    """Return calendar months, unless the pairs span no half month."""
     _, t1, t2 = read_pair_fields(velocity)
     request = WindowRequest(MONTHS, None, None, None, partial=True)
     try:
         plan_windows(t1, t2, request, None)
     except ParameterError:
-        # Three weeks around the turn of a month get one window. As dates, it does not bind a later update.
-        return plan_windows(t1, t2, request._replace(every=EARLIER_WINDOWS), None).bounds
+        # Three weeks around the turn of a month get one window.
+        return plan_windows(t1, t2, request._replace(every="30D"), None).bounds
     return MONTHS
 
 

@@ -111,13 +111,17 @@ def share_rasters(config: RunConfig, dataset: xr.Dataset, client: "Client | None
         yield
 
 
+def has_remote_source(config: RunConfig) -> bool:
+    """Test whether the scenes of a run come from an archive or another address, and not from this machine."""
+    return is_url(config.search.source) or config.search.source in endpoints()
+
+
 def compute_here(config: RunConfig) -> AbstractContextManager[Any]:
     """Return a context in which Dask computes locally, if the output is a bucket and the inputs may be local rasters.
 
     An open client would otherwise send every `compute` to workers that may not see them. `write` still uses the client.
     """
-    source = config.search.source
-    may_be_local = config.elevation.wanted or not (is_url(source) or source in endpoints())
+    may_be_local = config.elevation.wanted or not has_remote_source(config)
     if is_url(config.output) and may_be_local:
         return dask.config.set(scheduler="threads")
     return nullcontext()

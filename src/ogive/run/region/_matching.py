@@ -13,28 +13,33 @@ from typing import Any
 
 import numpy as np
 import xarray as xr
+from numpy.typing import NDArray
 
 from ... import store
 from ..._advice import translate
 from ...cluster._turns import Turns
+from ...core import provenance
 from ...core._runtime.progress import begin_step, count_parts
 from ...core._runtime.words import format_count
 from ...core._storage import open_ledger, storage_of
 from ...core._storage._ledger import COMPLETE, STATUS, attributes_of, is_store
+from ...core._storage.drafts import DRAFT_SUFFIX
 from ...core._storage.objects import Storage, UnwritableError
 from ...errors import ClusterError, PairError, StoreError, join_names
+from ...kernels import Kernel
 from ...products.regional._registration.table import ROCK, read_table
 from ...products.regional._tasks import Executor, Failure, describe_error
 from ...products.regional.layout import MOSAIC
 from ...store._lost import is_intact
 from ...store._restore import recover
 from ...store._write import remove_if_different
+from ...store.migrations import find_obstacle
 from ...track import track
-from ...track._geometries import restore_geometries
 from ...track.blocks import BATCH
 from .._fallbacks import warn_of_fallbacks
 from .._steps.extension import IsMatched, Matcher, StoredMatches
 from .._steps.only_copy import make_only_copy_error
+from .._steps.rematch import assert_scenes_found, write_draft
 from .._steps.stored_pairs import PairIds, list_pair_ids
 from ..config import RunConfig
 from ._ice import select_shapes
@@ -223,16 +228,20 @@ def match_unit(
             store.remove(storage_of(path))
         return
     cube = unit.open_cube(items, config)
-    matcher = Matcher(partial(_track_pairs, unit, config), options)
+    matcher = Matcher(partial(_track_pairs, unit, config, unit.make_kernel(config)), options)
     scene_ids = set(cube["scene_id"].values)
     recover(storage_of(path))
     stored = StoredMatches(path) if is_store(storage_of(path)) and not overwrite else None
     # An unfinished store starts anew if the source has lost one of its scenes.
     if stored is not None and (stored.is_complete or scene_ids.issuperset(np.ravel(stored.pairs))):
-        if not stored.is_complete:
-            cube = restore_geometries(cube, stored.dataset)
-            stored.finish(matcher, cube, where=wanted)
         choose = partial(_choose_pair_ids, unit, cube, config)
+        if find_obstacle(attributes_of(storage_of(path))):
+            _match_again(stored, matcher, cube, choose, wanted)
+            return
+        kernel = unit.make_kernel(config, provenance.read(stored.dataset))
+        matcher = replace(matcher, track=partial(_track_pairs, unit, config, kernel))
+        if not stored.is_complete:
+            stored.finish(matcher, cube, where=wanted)
         stored.extend(matcher, cube, choose, keep_begun=scene_ids.issuperset(np.ravel(stored.begun)))
     elif pairs := _choose_pair_ids(unit, cube, config, lambda _: False):
         matches = matcher.track(cube, pairs, 0, BATCH)
@@ -243,6 +252,25 @@ def match_unit(
         store.remove(storage_of(path))
 
 
+def _match_again(
+    stored: StoredMatches,
+    matcher: Matcher,
+    cube: xr.Dataset,
+    choose: Callable[[IsMatched], PairIds],
+    wanted: NDArray[np.bool_],
+) -> None:
+    """Replace an outdated store by one with its pairs and the new ones, unless it is complete and none is new."""
+    is_matched = stored.recognise_pairs(cube)
+    new_pairs = [pair for pair in choose(is_matched) if not is_matched(pair)]
+    if stored.is_complete and not new_pairs:
+        return
+    assert_scenes_found(stored.path, set(np.ravel(stored.pairs).tolist()) - set(cube["scene_id"].values))
+    matches = matcher.track(cube, [*stored.pairs, *new_pairs], 0, BATCH)
+    options = {"where": wanted, "overwrite": True, "resume": True, **matcher.write_options}
+    write_draft(stored.path, lambda: store.write(matches, f"{stored.path}{DRAFT_SUFFIX}", **options))
+    recover(storage_of(stored.path))
+
+
 def _choose_pair_ids(unit: Unit, cube: xr.Dataset, config: RunConfig, is_matched: IsMatched) -> PairIds:
     try:
         return list_pair_ids(choose_pairs(unit, cube, config, is_matched))
@@ -251,13 +279,13 @@ def _choose_pair_ids(unit: Unit, cube: xr.Dataset, config: RunConfig, is_matched
 
 
 def _track_pairs(
-    unit: Unit, config: RunConfig, cube: xr.Dataset, ids: PairIds, first_id: int, batch: int
+    unit: Unit, config: RunConfig, kernel: Kernel, cube: xr.Dataset, ids: PairIds, first_id: int, batch: int
 ) -> xr.Dataset:
-    """Return the lazy matches of some pairs of a unit. With `unit` and `config` bound, it serves as `Matcher.track`."""
+    """Return the lazy matches of some pairs of a unit. With three arguments bound, it is a `Matcher.track`."""
     return track(
         cube,
         tabulate_pairs(cube, ids, first_id, config),
-        unit.make_kernel(config),
+        kernel,
         stack="none",
         unreadable=config.unreadable,
         batch=batch,

@@ -111,7 +111,7 @@ def list_candidates(
     # Pairs across orbits are chosen apart, because they must be correctable; `same_orbit: true` does not forbid them.
     same_orbit = _has_orbits(cube) or rules.same_orbit
     within_orbits = config.model_copy(update={"pairs": config.pairs | {"same_orbit": same_orbit}})
-    is_own = find_own_scenes(unit, scenes, config)
+    is_own = find_own_scenes(scenes, config)
     parts = []
     if not is_own.all() and may_borrow(config) and gains_by_borrowing(choices.survey):
         annual = list_annual_pairs(within_orbits, scenes, is_own, unit.usable)
@@ -140,13 +140,12 @@ def list_candidates(
     return pairs.sort_values(["t1", "t2", "id1", "id2"], ignore_index=True)
 
 
-def find_own_scenes(unit: Unit, cube: xr.Dataset, config: RunConfig) -> NDArray[np.bool_]:
+def find_own_scenes(cube: xr.Dataset, config: RunConfig) -> NDArray[np.bool_]:
     """Find the scenes that a unit pairs freely: those of the region's years.
 
-    Scenes of other years count too if the run file specifies the pairs, or an earlier version has begun the unit.
+    Scenes of other years count too if the run file specifies the pairs.
     """
-    is_older = unit.choices is not None and unit.choices.borrowed is None
-    if config.search.borrow and (is_older or not may_borrow(config)):
+    if config.search.borrow and not may_borrow(config):
         return np.ones(cube.sizes["time"], np.bool_)
     return np.isin(cube["time"].dt.year.values, config.region.list_years())
 

@@ -15,7 +15,6 @@ from ...core import grid as grids
 from ...core._inputs.urls import strip_secrets
 from ...core._storage import storage_of
 from ...core._storage.objects import Storage
-from ...core._storage.paths import as_path
 from ...errors import ParameterError, StoreError, join_names
 from ...products.regional._registration.cleaning import DEFAULT_CLEANING, Cleaning
 from ...products.regional._tasks import put_if_changed, read_state
@@ -23,8 +22,7 @@ from ...products.regional.outlines import Outlines
 from ...scenes.sensors import sensors
 from ...track import describe_kernel
 from .._schema.region import RUN, assert_usable_output, is_region, read_saved_run
-from .._steps.changed_settings import read_saved_config
-from .._steps.series import EARLIER_WINDOWS, MONTHS, plan_series
+from .._steps.series import MONTHS, plan_series
 from .._steps.unit_series import wants_series
 from ..config import ANALYSES, InvertSection, RunConfig, pair_rules
 
@@ -96,9 +94,7 @@ def resolve_windows(config: RunConfig) -> RunConfig:
     section = config.invert
     if section is None or wants_series(config) or section.model_fields_set != {"method"}:
         return config
-    saved = read_saved_config(as_path(config.output))
-    is_earlier = saved is not None and saved.invert == InvertSection(every=EARLIER_WINDOWS)
-    return config.model_copy(update={"invert": InvertSection(every=EARLIER_WINDOWS if is_earlier else MONTHS)})
+    return config.model_copy(update={"invert": InvertSection(every=MONTHS)})
 
 
 def read_cleaning(config: RunConfig) -> Cleaning:

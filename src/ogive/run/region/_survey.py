@@ -123,8 +123,7 @@ def _complete_choices(unit: Unit, items: list[pystac.Item], config: RunConfig) -
         speed = survey_speed(pystac.ItemCollection(items), cube, candidates, usable, config.cube, wanted, ice)
         return replace(speed, match_rates=rates)
 
-    choices = choose(config, cube, None, survey, find_own_scenes(unit, cube, config))
-    return replace(choices, strips=unit.strips, begun_since_0_2=unit.begun_since_0_2, half_chips=unit.half_chips)
+    return choose(config, cube, None, survey, find_own_scenes(cube, config))
 
 
 def _measure_match_rates(

@@ -7,9 +7,10 @@ import base64
 import math
 import zlib
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cache
+from typing import Any
 
 import numpy as np
 import pyproj
@@ -34,7 +35,7 @@ from ...products.regional._matches import MATCHES, UNITS
 from ...products.regional._tasks import put_if_changed
 from ...products.regional.ownership import UnitArea
 from ...scenes import _acquisitions, _footprints, sensors
-from .._defaults.choices import BegunSince02, Choices
+from .._defaults.choices import Choices, SavedChoices
 from ..config import RunConfig
 from ._scenes import list_image_keys
 
@@ -72,13 +73,9 @@ class Unit:
     usable : dict of str to float
         The share of the unit's ice that each previewed scene shows, by id.
     strips : bool
-        Margins are matched in strips. False for other kernels than `Multipass`, and in regions begun without strips.
+        Margins are matched in strips. Only `Multipass` does that.
     ice_pixels : str
         The mask of all ice on the grid of the images, from `pack_mask`. Empty without strips, and until the survey.
-    begun_since_0_2 : bool
-        False in regions begun before version 0.2, also for units that are added later; see `Choices`.
-    half_chips : bool
-        The same for regions begun before `Multipass` searched half chips.
     """
 
     area: UnitArea
@@ -90,12 +87,10 @@ class Unit:
     ice: str = field(default="", repr=False)
     rock: str = field(default="", repr=False)
     ice_km2: float = 0.0
-    choices: Choices | None = None
+    choices: SavedChoices | None = None
     usable: dict[str, float] = field(default_factory=dict, repr=False)
     strips: bool = False
     ice_pixels: str = field(default="", repr=False)
-    begun_since_0_2: BegunSince02 = False
-    half_chips: bool = False
 
     @property
     def name(self) -> str:
@@ -136,10 +131,9 @@ class Unit:
         """Return the mask of the ice on the images, or None without strips: the argument `ice` of `track`."""
         return _unpack_mask(self.ice_pixels, self.shape) if self.strips else None
 
-    def make_kernel(self, config: RunConfig) -> Kernel:
-        """Build the kernel of the run file, with the unit's cell size and search range."""
-        choices = replace(self.choices or Choices(), step=self.step)
-        return replace(choices, begun_since_0_2=self.begun_since_0_2, half_chips=self.half_chips).kernel(config)
+    def make_kernel(self, config: RunConfig, history: Mapping[str, Any] | None = None) -> Kernel:
+        """Build the kernel of the run file, with the unit's cell size and search range; see `Choices.kernel`."""
+        return replace(self.choices or Choices(), step=self.step).kernel(config, history)
 
     def with_masks(self, rock: NDArray[np.bool_], ice: NDArray[np.bool_], ice_km2: float) -> "Unit":
         """Return a copy of the unit with these masks of stable ground and ice, and this area of ice."""
@@ -169,7 +163,7 @@ def _unpack_mask(text: str, shape: tuple[int, int]) -> NDArray[np.bool_]:
 
 def save_unit(output: Storage, unit: Unit) -> None:
     """Write the record of a unit, unless it is unchanged."""
-    content = _ADAPTER.dump_python(unit, mode="json", by_alias=True)
+    content = _ADAPTER.dump_python(unit, mode="json")
     put_if_changed(output, f"{UNITS}/{unit.name}/{RECORD}", seal(content))
 
 

@@ -298,10 +298,7 @@ def _share_out_ice(
     spheres = [enclose(unit.area.polygon, unit.area.crs) for unit in units]
     centres = np.array([centre for centre, _ in spheres]).reshape(-1, 3)
     radii = np.array([radius for _, radius in spheres])
-    # New units are matched in the way of the version that began the region.
-    uses_strips = isinstance(config.make_kernel(), Multipass) and all(unit.strips for unit in old_units)
-    begun_since_0_2 = all(unit.begun_since_0_2 for unit in old_units)
-    half_chips = all(unit.half_chips for unit in old_units)
+    uses_strips = isinstance(config.make_kernel(), Multipass)
     members = {}
     coverage = _Coverage(outlines)
     for k, unit in enumerate(count_parts(units, len(units))):
@@ -316,7 +313,7 @@ def _share_out_ice(
         fitted = fit_cells(unit, shapes, config) if uses_strips else unit
         member = choose_cells(fitted, shapes, neighbours, config)
         if member is not None:
-            members[unit.name] = replace(member, begun_since_0_2=begun_since_0_2, half_chips=half_chips)
+            members[unit.name] = member
     return dict(sorted(members.items())), coverage.cover
 
 

@@ -38,8 +38,6 @@ _WORD = re.compile(r"[^\W\d_]{3}")
 _TABLE = Path(__file__).parents[1] / "data" / "glaciers.tsv"
 _REGION_RADIUS_KM = 150.0
 """A place lies in the region of the glaciers within this distance, if they all have the same."""
-_FORMER_BOXES = {"Humboldt Glacier": (-65.2, 79.3, -62.8, 79.95), "Fleming Glacier": (-67.24, -69.7, -65.96, -69.26)}
-"""The boxes that version 0.3.0 gave these outlets. Its runs keep them."""
 
 
 @dataclass(frozen=True)
@@ -56,10 +54,6 @@ class KnownGlacier:
     rgi6_id: str
     is_behind_fronts: bool
     """True if the point of an outlet was checked against its calving fronts."""
-
-    def has_box(self, aoi: object) -> bool:
-        """Test whether the area of a run is this glacier's box, or the one that an earlier release gave it."""
-        return isinstance(aoi, list | tuple) and tuple(aoi) in (self.box, _FORMER_BOXES.get(self.name))
 
     def has_name(self, typed: Words) -> bool:
         """Test whether these words are one of its spellings. Storbreen is no spelling of Storglaciären."""
@@ -121,7 +115,9 @@ def find_outlet(aoi: object) -> KnownGlacier | None:
     """
     if isinstance(aoi, dict) and aoi.get("type") == "Polygon":
         aoi = shape(aoi).bounds
-    return next((known for known in read_known() if known.kind == "outlet" and known.has_box(aoi)), None)
+    if not isinstance(aoi, list | tuple):
+        return None
+    return next((known for known in read_known() if known.kind == "outlet" and known.box == tuple(aoi)), None)
 
 
 def guess_region(point: shapely.Point) -> int | None:

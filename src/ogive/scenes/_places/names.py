@@ -154,9 +154,8 @@ def choose_glacier(name: Any, outlines: Any = None, *, earlier_id: Any = None) -
     name : str or (longitude, latitude)
     outlines
         As in `find_glaciers`.
-    earlier_id : str or box, optional
+    earlier_id : str, optional
         The RGI id of an earlier choice. It stays, whatever other inventories hold, if the name means it in its own.
-        So does the box that an earlier release gave the outlet of this name.
 
     Raises
     ------
@@ -168,8 +167,6 @@ def choose_glacier(name: Any, outlines: Any = None, *, earlier_id: Any = None) -
         glacier = find_glacier_at(name, outlines) if is_point(name) else _choose_by_name(name, outlines)
     if glacier.known is not None and glacier.box is not None:
         kind = glacier.known.kind
-        if glacier.known.has_box(earlier_id):
-            glacier = _make_box(replace(glacier.known, box=tuple(earlier_id)))
         remark = "The box may also hold rock, water and other ice; a mean speed of the %s needs its outline"
         log.warning("%r has no outline of its own, and stands for %s. " + remark, name, glacier, kind)
     else:
