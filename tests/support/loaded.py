@@ -10,7 +10,7 @@ import ogive
 
 from .synthetic import stores
 
-for _name in ogive.__all__:
+for _name in dir(ogive):
     getattr(ogive, _name)
 # numba loads its tables of functions before the first compiled call.
 cpu_target.target_context.refresh()

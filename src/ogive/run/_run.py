@@ -94,13 +94,13 @@ def match_pairs(prepared: PreparedRun, *, overwrite: bool = False, **options: An
             searches.will_resume = True
         n_pairs = prepared.matches.sizes["mid_date"]
         begin_step(f"reading and matching {format_count(n_pairs, 'pair')}", format_cost(cost))
-        write = partial(write_store, config, prepared.matches, resume=True, **options)
+        write = partial(write_store, config, prepared.matches)
         if is_resumed and has_outdated_matches(output):
-            write_draft(path, lambda: write(MATCHES + DRAFT_SUFFIX, overwrite=True))
+            write_draft(path, lambda: write(MATCHES + DRAFT_SUFFIX, overwrite=True, resume=True, **options))
             _save_decisions(prepared)
             recover(storage_of(path))
         else:
-            write(MATCHES, overwrite=overwrite)
+            write(MATCHES, overwrite=overwrite, resume=True, **options)
     except StoreError as error:
         OUTPUT.translate_error(error)
         raise

@@ -6,6 +6,7 @@ from typing import Any
 import xarray as xr
 
 from .._advice import advise, register_stored
+from ..core import ground
 from ..core._datasets import standard_input
 from ..core._inputs.numbers import check_number
 from ..core.kinds import Kind, register_own_kind

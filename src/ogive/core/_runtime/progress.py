@@ -234,7 +234,10 @@ def count_blocks(total: int, done: int, threads: int | None = None) -> Callable[
 def count_parts(parts: Iterable[T], total: int, done: int = 0) -> Iterator[T]:
     """Yield the parts of the current step, and add the number of finished parts to its lines."""
     progress = _step_progress.get()
-    advance = (lambda: None) if progress is None else progress.count(total, done)
+    if progress is None:
+        yield from parts
+        return
+    advance = progress.count(total, done)
     for part in parts:
         yield part
         advance()

@@ -45,9 +45,8 @@ def write_draft(path: str | Path, write: Callable[[], object]) -> None:
     text = "%s: %s. So all pairs are matched again; the old results stay until the new ones are complete"
     log.warning(text, path, find_obstacle(attrs))
     write()
-    lost = list_unreadable(locate_draft(target).name).intersection(provenance.of(attrs)["items"]) - list_unreadable(
-        path
-    )
+    readable_before = set(provenance.of(attrs)["items"]) - list_unreadable(path)
+    lost = readable_before & list_unreadable(locate_draft(target).name)
     if lost:
         remove_draft(target)
     assert_scenes_found(path, lost)
