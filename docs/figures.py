@@ -1,4 +1,4 @@
-"""The figures of the documentation: `python docs/figures.py [folder]`.
+"""The figures of the documentation: `PYTHONPATH=tests python docs/figures.py [folder]`.
 
 All come from synthetic data with known truth, but that of Yahtse Glacier, which is made only if OGIVE_DATA is set.
 """
@@ -22,8 +22,8 @@ from ogive.testing.flow_scores import EDGE, prepare_image
 from ogive.testing.glacier import Glacier
 from ogive.testing.itslive import itslive_cube
 from ogive.testing.mass import GlacierMass
-from ogive.testing.pairs import truth_pair
 from ogive.testing.velocity_cubes import velocity_cube
+from support.synthetic.pairs import truth_pair
 
 BLUE, ORANGE, PINK, GREY = "#0072B2", "#D55E00", "#CC79A7", "0.6"
 

@@ -13,7 +13,8 @@ import ogive as og
 from ogive import correct, filters, flags
 from ogive.core import grid
 from ogive.core._attrs import ATTRIBUTES, PAIR_ATTRIBUTES
-from ogive.invert import METHODS, screen
+from ogive.invert import screen
+from ogive.invert._invert import METHODS
 from ogive.products.flowline import along
 from ogive.products.overview import coarse
 from ogive.testing.velocity_cubes import velocity_cube

@@ -23,7 +23,7 @@ from ogive import flags
 from ogive.core._datasets import standard_input, variables
 from ogive.cube import quality
 from ogive.errors import GridError, ParameterError
-from ogive.invert import METHODS
+from ogive.invert._invert import METHODS
 from public_calls import (
     CALLS,
     DIMS,

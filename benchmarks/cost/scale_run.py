@@ -38,8 +38,8 @@ from ogive.cluster._dispatch import TASKS_PER_THREAD
 from ogive.cluster._execute import execute
 from ogive.core._storage import _ledger, ledger, storage_of
 from ogive.store import _tasks
-from ogive.testing.pairs import truth_pair
 from ogive.track.blocks import OUTPUTS
+from support.synthetic.pairs import truth_pair
 from support.synthetic.readers import FakeReader
 
 TILE_PX = Assumptions.size

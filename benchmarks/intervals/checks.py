@@ -12,10 +12,10 @@ from typing import Any, get_args
 import pandas as pd
 
 from ogive import validate
-from ogive.invert import METHODS
-from ogive.run.report import to_markdown
+from ogive.invert._invert import METHODS
 from ogive.testing.image_errors import Valley, make_valley
 from ogive.validate._error_check import Verdict
+from support.markdown import to_markdown
 
 IMAGES = {"across_flow": (3, 5, 9, 30), "images_hold_out": (9, 30), "series_halves": (9, 30), "ground_hold_out": (2, 9)}
 """The numbers of images with which each check is tried."""

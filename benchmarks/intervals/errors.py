@@ -21,7 +21,7 @@ from benchmarks.intervals.area_errors import DATA, site
 from benchmarks.matching.real_pairs_scenes import write_sites
 from ogive import validate
 from ogive.core import provenance
-from ogive.run.report import to_markdown
+from support.markdown import to_markdown
 
 INSIDE = "within 1.96σ [%]"
 

@@ -21,8 +21,8 @@ from benchmarks.default_runs import make_parser, run_glacier, runs_folder
 from benchmarks.maps.winter import SETS as MOUNTAINS
 from ogive.core._velocity.error_parts import COMMON, ROCK, find_parts
 from ogive.core._velocity.rock_check import read_check
-from ogive.run.report import to_markdown
 from support import DATA
+from support.markdown import to_markdown
 
 SETS = {
     "Bara Shigri": "unseen/bara_shigri",

@@ -17,8 +17,8 @@ import ogive as og
 from benchmarks.default_runs import make_parser, run_once, runs_folder
 from benchmarks.maps import stakes
 from ogive.kernels import KERNELS
-from ogive.run.report import to_markdown
 from support import DATA
+from support.markdown import to_markdown
 
 YAHTSE = "imagery/yahtse_landsat8_2016"
 DATES = ("20160718", "20160803")

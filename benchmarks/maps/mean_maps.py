@@ -37,8 +37,8 @@ from benchmarks.intervals.errors import perito_moreno
 from benchmarks.maps.mean_maps_orbits import compare_orbits
 from benchmarks.matching.real_pairs_methods import WORKER
 from ogive.core.grid import YEAR_DAYS
-from ogive.run.report import to_markdown
 from support import DATA
+from support.markdown import to_markdown
 
 SWISS = {
     "Oberaletsch": "oberaletsch",

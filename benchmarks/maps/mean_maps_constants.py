@@ -27,7 +27,7 @@ import ogive as og
 from benchmarks.default_runs import make_parser, runs_folder
 from benchmarks.maps.mean_maps import SWISS, run_swiss, score_swiss
 from benchmarks.maps.mean_maps_orbits import split_by_orbit
-from ogive.run.report import to_markdown
+from support.markdown import to_markdown
 
 PACKAGE = "ogive.invert._mean_fit"
 CANDIDATES = {

@@ -30,8 +30,8 @@ import ogive as og
 from benchmarks.default_runs import make_parser, run_once, runs_folder
 from benchmarks.matching.real_pairs_methods import WORKER
 from ogive.core.grid import YEAR_DAYS
-from ogive.run.report import to_markdown
 from support import DATA
+from support.markdown import to_markdown
 
 SERIES = {"2009–10": "outlets/jakobshavn_2009", "2010–11": "outlets/jakobshavn_2011"}
 ITS_LIVE = "timeseries/itslive_v2_point_jakobshavn_69.1117_-49.4604.csv"

@@ -31,8 +31,8 @@ import ogive as og
 from benchmarks.default_runs import make_parser, run_glacier, runs_folder
 from benchmarks.maps.mean_maps import take_median, track_with_autorift
 from ogive.core.grid import YEAR_DAYS
-from ogive.run.report import to_markdown
 from support import DATA
+from support.markdown import to_markdown
 
 GLAMOS = DATA / "truth/glamos_stakes"
 GLACIERS = {

@@ -15,8 +15,8 @@ import xarray as xr
 
 import ogive as og
 from benchmarks.default_runs import make_parser, runs_folder
-from ogive.run.report import to_markdown
 from support import DATA
+from support.markdown import to_markdown
 
 SETS = {
     "Planchón, all": "imagery/still_s2_planchon",

@@ -14,8 +14,8 @@ import pyproj
 import ogive as og
 from benchmarks.default_runs import make_parser, run_glacier, run_once, runs_folder
 from benchmarks.maps import mean_maps, stakes
-from ogive.run.report import to_markdown
 from support import DATA
+from support.markdown import to_markdown
 
 YEARS = {"Rhone": (2016, 2017, 2018)} | dict.fromkeys(("Oberaletsch", "Fiescher", "Obers Ischmeer"), (2017, 2018))
 

@@ -18,7 +18,7 @@ from benchmarks.matching.speed import Setting, least
 from benchmarks.report import Limit, Row, Table
 from ogive.errors import OgiveError
 from ogive.kernels import NCC
-from ogive.testing.pairs import TruthPair
+from support.synthetic.pairs import TruthPair
 
 NCC32 = NCC(chip=32, search=8, step=8, backend="numba")
 """The defaults, with a search of 8 px."""

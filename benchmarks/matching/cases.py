@@ -13,8 +13,8 @@ from numpy.typing import NDArray
 from scipy import ndimage
 
 from ogive.kernels import NCC, enhance
-from ogive.testing.pairs import TruthPair, truth_pair
 from support import DATA
+from support.synthetic.pairs import TruthPair, truth_pair
 
 ALPINE = DATA / "imagery" / "everest_landsat7_20001030" / "LE71400412000304SGS00_B4.tif"
 """Texture of case P4."""

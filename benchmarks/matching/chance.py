@@ -19,8 +19,8 @@ from scipy import ndimage
 from benchmarks.matching.real_pairs_scenes import BERLIN, CLEAR, ICE_STREAM, OVERCAST, YAHTSE, write_sites
 from ogive.kernels import Multipass
 from ogive.kernels._multipass import rigid
-from ogive.run.report import to_markdown
 from support import DATA
+from support.markdown import to_markdown
 
 PATCH_CELLS = (6, 8, 10, 12, 14)
 REAL = {

@@ -27,6 +27,8 @@ from benchmarks.report import Limit, Row, Table
 from ogive import flags, run, store
 from ogive.kernels import KERNELS, Kernel
 from ogive.run import demo
+from ogive.run._steps.extent import ice_mask
+from ogive.run._steps.stable import stable_mask
 from ogive.scenes.local import local_items, write_items
 from ogive.testing.flow_pairs import FlowPair, flow_pair
 from ogive.testing.flow_scores import figures, prepare_image
@@ -236,7 +238,7 @@ def yahtse() -> Table:
                 progress=False,
             )
             one = store.open_velocity(done.velocity).isel(mid_date=0).compute()
-            trunk, still = run.ice_mask(config, one), run.stable_mask(config, one)
+            trunk, still = ice_mask(config, one), stable_mask(config, one)
             scale = float(one["date_dt"]) / 365 / 15
             vx, vy = (one[c].values * scale for c in ("vx", "vy"))
             speeds[matcher] = vx, vy

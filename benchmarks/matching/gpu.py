@@ -36,8 +36,8 @@ from ogive.kernels._gpu import ncc
 from ogive.kernels._gpu import source as _gpu_source
 from ogive.kernels._gpu.device import GpuError
 from ogive.kernels._gpu.scenes import SHELF
-from ogive.testing.pairs import truth_pair
 from support.cuda import Cpu, kernels_in
+from support.synthetic.pairs import truth_pair
 
 USUAL = NCC(chip=32, search=8, step=8, backend="cupy")
 MATCHES = {

@@ -23,8 +23,8 @@ from benchmarks.maps.mean_maps import match_with_autorift
 from benchmarks.maps.outlets import is_always_glacier
 from ogive.core.grid import YEAR_DAYS
 from ogive.kernels import NCC, OrientationCorrelation
-from ogive.run.report import to_markdown
 from support import DATA
+from support.markdown import to_markdown
 
 SETS = {
     "Jakobshavn, 2009–10": "outlets/jakobshavn_2009",

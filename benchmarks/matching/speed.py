@@ -24,8 +24,8 @@ from benchmarks.matching import cases, peers
 from benchmarks.matching.cases import FILTER, Image, Vectors
 from benchmarks.report import RATIO, Limit, Row, Table
 from ogive.kernels import NCC, _neighbours, enhance
-from ogive.testing.pairs import TruthPair
 from ogive.track import blocks
+from support.synthetic.pairs import TruthPair
 
 PLAIN = NCC(chip=32, search=8, step=8, enhance="none", refine="quadric", backend="numba")
 """Whole pixels and the quadric; images are filtered beforehand."""

@@ -2,7 +2,7 @@
 
 Everything that a figure is compared with runs in the same process, in turn: OpenCV, scikit-image and OpenPIV (the
 extra `bench`), each with one thread, in CPU seconds, the least of the repeats. Ratios are good to about a tenth,
-absolute speeds are those of the machine. Truth is exact (`ogive.testing.truth_pair`). A row with a target says whether
+absolute speeds are those of the machine. Truth is exact (`support.synthetic.pairs`). A row with a target says whether
 it is met; only the ratios of an earlier run (`--check`) decide on the exit status.
 """
 

@@ -16,8 +16,8 @@ import xarray as xr
 import ogive as og
 from ogive import run
 from ogive.invert._first_map import skip_first_map
-from ogive.run.report import to_markdown
 from support import DATA
+from support.markdown import to_markdown
 
 KASKAWULSH = DATA / "truth/kaskawulsh_gnss"
 DEFAULT = "Default run"

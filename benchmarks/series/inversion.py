@@ -1,6 +1,6 @@
 """Benchmarks of the inversion: `python -m benchmarks.series.inversion` prints tables, in about five minutes.
 
-Nine synthetic cubes whose truth is exact (`ogive.testing.velocity_cube`), every method of `ogive.invert`, and TICOI
+Nine synthetic cubes whose truth is exact (`ogive.testing.velocity_cubes`), every method of `ogive.invert`, and TICOI
 (the extra `interop`) in the same process, on one thread, in CPU seconds, the least of the repeats. Ratios are good to
 about a tenth, absolute speeds are those of the machine. A row with a target says whether it is met.
 
@@ -22,7 +22,9 @@ import numpy as np
 from benchmarks import report
 from benchmarks.report import Limit, Row, Table
 from benchmarks.series import series_cases as cases
-from ogive.invert import METHODS, Method, Screening
+from ogive.invert import Screening
+from ogive.invert._invert import METHODS
+from ogive.invert._observations import Method
 from ogive.invert.annual import ANNUAL, AnnualOptions
 from ogive.invert.ticoi import TICOI, TicoiOptions
 from ogive.testing.velocity_cubes import CUBES

@@ -21,7 +21,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ogive.export import to_itslive
-from ogive.invert import Observations
+from ogive.invert._observations import Observations
 from ogive.invert._pairs import read_pair_fields
 from ogive.testing.velocity_cubes import VelocityTruth, velocity_cube
 

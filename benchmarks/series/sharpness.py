@@ -20,8 +20,8 @@ import xarray as xr
 import ogive as og
 from benchmarks.series import real_noise
 from benchmarks.series.real_noise import DATES, DAY
-from ogive.run.report import to_markdown
 from support import DATA
+from support.markdown import to_markdown
 from support.series import invert_by_cell
 
 SPEEDS = (30, 100)

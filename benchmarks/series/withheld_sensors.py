@@ -24,8 +24,8 @@ import xarray as xr
 
 import ogive as og
 from benchmarks.series.series_cases import AUTHOR, SETTINGS
-from ogive.run.report import to_markdown
 from support import DATA, holdout
+from support.markdown import to_markdown
 
 ALASKA = "kinds/itslive_points_alaska"
 POINTS = holdout.POINTS | {name: f"{ALASKA}/{name}.csv" for name in ("agassiz", "seward", "yahtse")}

@@ -15,9 +15,10 @@ from scipy import ndimage
 
 from ogive import structure
 from ogive.core.grid import georeference
-from ogive.testing.fractures import Rift, crevasse_field
+from ogive.testing.fractures import crevasse_field
 from ogive.testing.textures import fractal
 from support import DATA
+from support.synthetic.rifts import Rift
 
 TOLERANCE = np.hypot(*np.mgrid[-2:3, -2:3]) <= 2
 """A found pixel and a true one match within 2 px."""

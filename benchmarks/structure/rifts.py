@@ -11,7 +11,7 @@ import numpy as np
 import pandas as pd
 
 from ogive.structure import track_rift
-from ogive.testing.fractures import Rift
+from support.synthetic.rifts import Rift
 
 WORLDS: dict[str, dict[str, Any]] = {
     "wedge": {},

@@ -31,7 +31,6 @@ from .clean._filtering import (
     apply_plan,
     check_parameters,
     plan_filter,
-    rejections,
 )
 from .clean._patches import AREA
 from .core._datasets import standard_input
@@ -380,45 +379,3 @@ def speed_limit(velocity: xr.Dataset, maximum: float) -> xr.Dataset:
     too_fast = velocity["vx"] ** 2 + velocity["vy"] ** 2 > maximum**2
     velocity = record(velocity, "filters.speed_limit", maximum=float(maximum))
     return add_flags(velocity, too_fast.variable * np.uint16(flags.OUTLIER))
-
-
-def neighbour_test(
-    dx: NDArray[np.float64],
-    dy: NDArray[np.float64],
-    stride: NDArray[np.int64],
-    *,
-    half: int = 2,
-    scaled: bool = True,
-    threshold: float = 2.0,
-    noise: float = 1.0,
-    min_neighbours: int = 5,
-) -> NDArray[np.uint16]:
-    """Return the flag bits of the local median test.
-
-    Parameters
-    ----------
-    dx, dy : (pairs, y, x) float64
-        Displacements [m], NaN where not valid.
-    stride : (pairs, y, x) int64
-        Spacing of the neighbours [cells].
-    half : int
-        Number of neighbours on each side: 2 gives a 5 x 5 window.
-    scaled : bool
-        True: |d - median| / (MAD + noise) > threshold; False: |d - median| > max(threshold MAD, noise).
-    threshold, noise, min_neighbours
-        As in `local_median`.
-
-    Returns
-    -------
-    (pairs, y, x) uint16
-        OUTLIER, FEW_NEIGHBOURS or 0; 0 where there is no vector to test.
-
-    Examples
-    --------
-    >>> d = np.zeros((1, 5, 5)); d[0, 2, 2] = 10.0
-    >>> neighbour_test(d, d, np.ones((1, 5, 5), np.int64))[0, 2].tolist()
-    [0, 0, 256, 0, 0]
-    """
-    test = neighbours.find_median_outliers if scaled else neighbours.mad
-    bound_test = partial(test, threshold=threshold, noise=noise, half=half, few=min_neighbours)
-    return rejections(dy, dx, stride, steps=[Step(bound_test, flags.OUTLIER, half)])

@@ -25,8 +25,9 @@ from .clean._registration import drop_stuck_baselines, sample_ice
 from .core._jit.cache import PACKAGE
 from .core._jit.function import Compiled
 from .errors import OgiveError
-from .invert import METHODS, AnnualOptions, Screening, invert, mean_map
+from .invert import AnnualOptions, Screening, invert, mean_map
 from .invert._end_windows import quiet_windows
+from .invert._invert import METHODS
 from .kernels import KERNELS, NCC, Multipass
 from .products.flowline import flowline
 from .products.overview import coarse

@@ -15,6 +15,7 @@ import ogive as og
 from ogive.areas._average import AT_ONCE
 from ogive.areas._footprint import footprint
 from ogive.areas._gather import gather
+from ogive.areas._write import TABLE_SUFFIXES
 from ogive.errors import MaskError, ParameterError, StoreError
 from ogive.testing.velocity_cubes import velocity_cube
 from support.areas import COLUMNS, GRID, ROWS, at, box, series
@@ -84,7 +85,7 @@ def test_every_outline_gets_a_sensible_row():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("suffix", og.areas.TABLE_SUFFIXES)
+@pytest.mark.parametrize("suffix", TABLE_SUFFIXES)
 def test_tables_come_back_from_their_files(tmp_path, suffix):
     rows = og.areas.table(DATA.drop_attrs(deep=False), awkward(), every="year")
     path = og.areas.write_table(rows, tmp_path / f"glaciers{suffix}")

@@ -21,7 +21,25 @@ import ogive as og
 from ogive import catalog
 from ogive.core.grid import geobox_of
 from ogive.errors import ItemError, ParameterError, SearchError, StoreError
+from ogive.scenes._remote.endpoints import endpoints
 from ogive.scenes._sources import _read_json
+from ogive.scenes.sensors import (
+    band_asset,
+    catalog_folder,
+    cloud_cover,
+    epsg_of,
+    mask_asset,
+    platform_of,
+    processing_baseline,
+    product_of,
+    relative_orbit,
+    scale_offset,
+    scene_geobox,
+    sensor_of,
+    sensors,
+    sun_angles,
+)
+from ogive.scenes.sensors import codes as sensor_codes
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import make_world
 from support import ROOT
@@ -81,23 +99,23 @@ def test_real_items_of_every_provider(data, source, expected):
     level, platform, band, scale, offset, epsg, pixel, orbit, codes, baseline, mask = expected.split()
     mask = None if mask == "None" else mask
     item = read_item(data, source)
-    assert catalog.product_of(item).name == level
-    assert catalog.product_of(item) in catalog.sensor_of(item).products
-    assert catalog.platform_of(item) == platform
-    assert platform.startswith(catalog.sensor_of(item).name)
-    assert catalog.band_asset(item) == band
-    assert catalog.scale_offset(item, band) == pytest.approx((float(scale), float(offset)))
-    grid = catalog.scene_geobox(item, band)
-    assert grid.crs.epsg == int(epsg) == catalog.epsg_of(item)
+    assert product_of(item).name == level
+    assert product_of(item) in sensor_of(item).products
+    assert platform_of(item) == platform
+    assert platform.startswith(sensor_of(item).name)
+    assert band_asset(item) == band
+    assert scale_offset(item, band) == pytest.approx((float(scale), float(offset)))
+    grid = scene_geobox(item, band)
+    assert grid.crs.epsg == int(epsg) == epsg_of(item)
     assert grid.resolution.x == pytest.approx(float(pixel))
     assert min(grid.shape) > 100
-    assert catalog.relative_orbit(item) == orbit
-    assert "/".join(catalog.codes(item)) == codes
-    assert catalog.processing_baseline(item) == baseline
-    assert catalog.mask_asset(item) == mask
+    assert relative_orbit(item) == orbit
+    assert "/".join(sensor_codes(item)) == codes
+    assert processing_baseline(item) == baseline
+    assert mask_asset(item) == mask
     if mask:
-        assert catalog.scale_offset(item, mask) == (1.0, 0.0)
-    assert 0 <= catalog.cloud_cover(item) <= 100
+        assert scale_offset(item, mask) == (1.0, 0.0)
+    assert 0 <= cloud_cover(item) <= 100
     assert datetime(2012, 1, 1, tzinfo=UTC) < item.datetime < datetime(2025, 1, 1, tzinfo=UTC)
 
 
@@ -110,75 +128,71 @@ def test_every_item_of_every_recording_is_understood(data):
         if path.name in ("sentinel-2-l2a.collection.json", "cop_dataspace_search.json") or path.parent.name == "dem":
             continue
         for item in _read_json(path, strict=True):
-            grid = catalog.scene_geobox(item, catalog.band_asset(item))
+            grid = scene_geobox(item, band_asset(item))
             assert grid.crs is not None
-            assert catalog.relative_orbit(item)
-            assert catalog.codes(item)[1] in {"2A", "2B", "4", "5", "7", "8", "9"}
+            assert relative_orbit(item)
+            assert sensor_codes(item)[1] in {"2A", "2B", "4", "5", "7", "8", "9"}
             count += 1
     assert count == 93 + 148 + 12 + 20 + 1 + 5 + 5
 
 
 def test_odata_answer_of_cdse_has_everything_but_bands(data):
     item = read_item(data, "eodag_provider_responses/cop_dataspace_search.json")
-    assert catalog.sensor_of(item).name == "sentinel-2"
-    assert catalog.product_of(item).name == "sentinel-2-l1c"
+    assert sensor_of(item).name == "sentinel-2"
+    assert product_of(item).name == "sentinel-2-l1c"
     assert item.properties["s2:mgrs_tile"] == "54PXA"
-    assert catalog.epsg_of(item) == 32654
+    assert epsg_of(item) == 32654
     assert item.datetime == datetime(2020, 8, 8, 1, 3, 11, 24000, tzinfo=UTC)
-    assert catalog.relative_orbit(item) == "R045"
-    assert catalog.processing_baseline(item) == "05.00"
-    assert catalog.cloud_cover(item) == pytest.approx(95.1367, abs=1e-3)
+    assert relative_orbit(item) == "R045"
+    assert processing_baseline(item) == "05.00"
+    assert cloud_cover(item) == pytest.approx(95.1367, abs=1e-3)
     with pytest.raises(ItemError, match="has no band 'nir'"):
-        catalog.band_asset(item)
+        band_asset(item)
 
 
 @pytest.mark.slow
 def test_pan_grid_is_that_of_the_asset_not_of_the_item(data):
     item = read_item(data, USGS)
-    assert catalog.scene_geobox(item, "pan") == GeoBox(
-        (15341, 15061), Affine(15, 0, 673192.5, 0, -15, 3152107.5), "EPSG:32645"
-    )
-    assert catalog.scene_geobox(item, "qa_pixel") == GeoBox(
-        (7671, 7531), Affine(30, 0, 673185, 0, -30, 3152115), "EPSG:32645"
-    )
+    assert scene_geobox(item, "pan") == GeoBox((15341, 15061), Affine(15, 0, 673192.5, 0, -15, 3152107.5), "EPSG:32645")
+    assert scene_geobox(item, "qa_pixel") == GeoBox((7671, 7531), Affine(30, 0, 673185, 0, -30, 3152115), "EPSG:32645")
     del item.assets["pan"].extra_fields["proj:transform"]
     with pytest.raises(ItemError, match=r"proj:transform of its own.* 15 m"):
-        catalog.scene_geobox(item, "pan")
+        scene_geobox(item, "pan")
 
 
 def test_sun_of_planetary_computer_comes_from_the_zenith(data):
-    azimuth, elevation = catalog.sun_angles(read_item(data, "planetary_computer/sentinel-2-l2a-pc.json"))
+    azimuth, elevation = sun_angles(read_item(data, "planetary_computer/sentinel-2-l2a-pc.json"))
     assert azimuth == pytest.approx(247.347, abs=1e-3)
     assert elevation == pytest.approx(90 - 75.16447, abs=1e-4)
 
 
 def test_unknown_fields_are_nan_or_empty():
     item = make()
-    assert all(math.isnan(angle) for angle in catalog.sun_angles(item))
-    assert math.isnan(catalog.cloud_cover(item))
-    assert math.isnan(catalog.cloud_cover(make(**{"eo:cloud_cover": -1})))
-    assert catalog.cloud_cover(make(**{"eo:cloud_cover": 0})) == 0
-    assert catalog.relative_orbit(item) == ""
-    assert catalog.processing_baseline(item) == ""
-    assert catalog.epsg_of(item) is None
-    assert catalog.mask_asset(item) is None
+    assert all(math.isnan(angle) for angle in sun_angles(item))
+    assert math.isnan(cloud_cover(item))
+    assert math.isnan(cloud_cover(make(**{"eo:cloud_cover": -1})))
+    assert cloud_cover(make(**{"eo:cloud_cover": 0})) == 0
+    assert relative_orbit(item) == ""
+    assert processing_baseline(item) == ""
+    assert epsg_of(item) is None
+    assert mask_asset(item) is None
 
 
 def test_sensor_by_platform_constellation_and_id():
-    assert catalog.sensor_of(make("x", platform="Sentinel-2B")).name == "sentinel-2"
-    assert catalog.sensor_of(make("x", platform="LANDSAT_7")).name == "landsat"
-    assert catalog.sensor_of(make("x", constellation="Sentinel 2")).name == "sentinel-2"
-    assert catalog.sensor_of(make("LE07_L1TP_138041_20220802_20220902_02_T1")).name == "landsat"
-    assert catalog.codes(make("LO08_L1TP_138041_20220802_20220902_02_T1")) == ("L", "8", "O")
-    assert catalog.codes(make("LC80630182016200LGN00")) == ("L", "8", "C")
-    assert catalog.relative_orbit(make("LC80630182016200LGN00")) == "063018"
-    assert catalog.platform_of(make("S2C_32TPS_20250705_0_L2A")) == "sentinel-2c"
+    assert sensor_of(make("x", platform="Sentinel-2B")).name == "sentinel-2"
+    assert sensor_of(make("x", platform="LANDSAT_7")).name == "landsat"
+    assert sensor_of(make("x", constellation="Sentinel 2")).name == "sentinel-2"
+    assert sensor_of(make("LE07_L1TP_138041_20220802_20220902_02_T1")).name == "landsat"
+    assert sensor_codes(make("LO08_L1TP_138041_20220802_20220902_02_T1")) == ("L", "8", "O")
+    assert sensor_codes(make("LC80630182016200LGN00")) == ("L", "8", "C")
+    assert relative_orbit(make("LC80630182016200LGN00")) == "063018"
+    assert platform_of(make("S2C_32TPS_20250705_0_L2A")) == "sentinel-2c"
     with pytest.raises(ItemError, match=r"known sensor.*sentinel-1a"):
-        catalog.sensor_of(make("S1A_IW", platform="sentinel-1a", constellation="sentinel-1"))
+        sensor_of(make("S1A_IW", platform="sentinel-1a", constellation="sentinel-1"))
     with pytest.raises(ItemError, match="field 'platform'"):
-        catalog.platform_of(make("x", constellation="sentinel-2"))
+        platform_of(make("x", constellation="sentinel-2"))
     with pytest.raises(ItemError, match="must be one of"):
-        catalog.product_of(make("x", platform="landsat-8"))
+        product_of(make("x", platform="landsat-8"))
 
 
 @pytest.mark.parametrize(
@@ -201,18 +215,18 @@ def test_sentinel2_offset(collection, baseline, when, flag, declared, offset):
     item = make(when=datetime(when, 6, 1, tzinfo=UTC), collection=collection, assets=["nir", "scl"], **props)
     if declared is not None:
         item.assets["nir"].extra_fields["raster:bands"] = [{"scale": 1e-4, "offset": declared}]
-    assert catalog.scale_offset(item, "nir") == pytest.approx((1e-4, offset), abs=1e-12)
-    assert catalog.scale_offset(item, "scl") == (1.0, 0.0)
+    assert scale_offset(item, "nir") == pytest.approx((1e-4, offset), abs=1e-12)
+    assert scale_offset(item, "scl") == (1.0, 0.0)
 
 
 def test_landsat_radiometry():
     item = make("LE07_L1TP_138041_20220802_20220902_02_T1", assets=["pan"], collection="landsat-c2-l1")
-    assert catalog.scale_offset(item, "pan") == (1.0, 0.0)
+    assert scale_offset(item, "pan") == (1.0, 0.0)
     item.assets["pan"].extra_fields["raster:bands"] = [{"scale": 1.9e-3, "offset": -0.01}]
-    assert catalog.scale_offset(item, "pan") == (1.9e-3, -0.01)
+    assert scale_offset(item, "pan") == (1.9e-3, -0.01)
     # STAC 1.1 writes the fields on the asset itself.
     item.assets["pan"].extra_fields = {"raster:scale": 2e-3, "raster:offset": -0.02}
-    assert catalog.scale_offset(item, "pan") == (2e-3, -0.02)
+    assert scale_offset(item, "pan") == (2e-3, -0.02)
 
 
 def test_band_numbers_depend_on_the_platform():
@@ -220,18 +234,18 @@ def test_band_numbers_depend_on_the_platform():
     oli = make("LC08_L1TP_138041_20220802_20220902_02_T1", assets=keys)
     etm = make("LE07_L1TP_138041_20220802_20220902_02_T1", assets=keys)
     tm = make("LT05_L1TP_138041_20110802_20220902_02_T1", assets=keys[:7])
-    assert [catalog.band_asset(oli, b) for b in ("red", "nir", "swir16", None)] == ["B4", "B5", "B6", "B8"]
-    assert [catalog.band_asset(etm, b) for b in ("red", "nir", "swir16", None)] == ["B3", "B4", "B5", "B8"]
-    assert catalog.band_asset(tm) == "B4"
-    assert catalog.band_asset(oli, "B2") == "B2"
+    assert [band_asset(oli, b) for b in ("red", "nir", "swir16", None)] == ["B4", "B5", "B6", "B8"]
+    assert [band_asset(etm, b) for b in ("red", "nir", "swir16", None)] == ["B3", "B4", "B5", "B8"]
+    assert band_asset(tm) == "B4"
+    assert band_asset(oli, "B2") == "B2"
 
 
 def test_band_by_common_name_of_the_asset_and_missing_band():
     item = make(assets=["first", "second"])
     item.assets["second"].extra_fields["eo:bands"] = [{"name": "B08", "common_name": "nir"}]
-    assert catalog.band_asset(item) == "second"
+    assert band_asset(item) == "second"
     with pytest.raises(ItemError, match=r"no band 'red'.*'first', 'second'"):
-        catalog.band_asset(item, "red")
+        band_asset(item, "red")
 
 
 @pytest.mark.parametrize("field", ["proj:transform", "proj:shape", "proj:code"])
@@ -239,12 +253,12 @@ def test_grid_names_the_missing_field(field):
     fields = {"proj:transform": [10, 0, 6e5, 0, -10, 5e6], "proj:shape": [100, 80], "proj:code": "EPSG:32632"}
     item = make(assets=["nir"])
     item.assets["nir"].extra_fields |= fields
-    assert catalog.scene_geobox(item, "nir").shape == (100, 80)
+    assert scene_geobox(item, "nir").shape == (100, 80)
     del item.assets["nir"].extra_fields[field]
     with pytest.raises(ItemError, match=f"needs {field} "):
-        catalog.scene_geobox(item, "nir")
+        scene_geobox(item, "nir")
     with pytest.raises(ItemError, match="must have the asset"):
-        catalog.scene_geobox(item, "B99")
+        scene_geobox(item, "B99")
 
 
 @pytest.mark.slow
@@ -267,12 +281,12 @@ def test_grid_from_fields_is_exact(height, width, pixel, left, top, zone, spelli
     item = make(assets=["nir"])
     (item.properties if on_item else item.assets["nir"].extra_fields).update(fields)
     expected = GeoBox((height, width), Affine(*transform[:6]), f"EPSG:{32600 + zone}")
-    assert catalog.scene_geobox(item, "nir") == expected
+    assert scene_geobox(item, "nir") == expected
 
 
 def test_sensor_files_hold_numbers_and_unique_collections():
     seen = []
-    for sensor in catalog.sensors().values():
+    for sensor in sensors().values():
         for product in sensor.products:
             assert isinstance(product.scale, float)
             assert isinstance(product.offset, float)
@@ -280,8 +294,8 @@ def test_sensor_files_hold_numbers_and_unique_collections():
         for platform in sensor.platforms.values():
             assert all(isinstance(code, str) for code in platform.codes)
     assert len(seen) == len(set(seen)) > 8
-    levels = {product.name for sensor in catalog.sensors().values() for product in sensor.products}
-    for endpoint in catalog.endpoints().values():
+    levels = {product.name for sensor in sensors().values() for product in sensor.products}
+    for endpoint in endpoints().values():
         assert endpoint.url.startswith("https://")
         assert set(endpoint.collections) <= levels
         assert set(endpoint.collections.values()) <= set(seen)
@@ -289,8 +303,8 @@ def test_sensor_files_hold_numbers_and_unique_collections():
 
 def test_shipped_catalogs_open():
     stac = catalog.open_catalog("stac")
-    assert set(stac) == set(catalog.endpoints()) >= {"earth-search", "planetary-computer", "usgs", "cdse"}
-    assert stac["usgs"].data.url == catalog.endpoints()["usgs"].url
+    assert set(stac) == set(endpoints()) >= {"earth-search", "planetary-computer", "usgs", "cdse"}
+    assert stac["usgs"].data.url == endpoints()["usgs"].url
     assert "rgi70" in list(catalog.open_catalog("products"))
     with pytest.raises(SearchError, match=r"catalog 'stak'.*products"):
         catalog.open_catalog("stak")
@@ -376,7 +390,7 @@ def test_what_a_catalog_has_nothing_for_is_refused_when_it_is_opened(parameters,
 
 
 def test_every_default_is_there():
-    doc = yaml.safe_load((catalog.catalog_folder() / "products.yaml").read_text())
+    doc = yaml.safe_load((catalog_folder() / "products.yaml").read_text())
     said = doc["metadata"]["user_parameters"]
     assert set(said) == {"itslive_region", "itslive_year"}
     for key in said:
@@ -559,7 +573,7 @@ def test_catalog_that_is_no_catalog(text, tmp_path):
 
 def test_catalogs_inside_the_package_win(tmp_path, monkeypatch):
     package = tmp_path / "ogive"
-    shutil.copytree(catalog.catalog_folder(), package / "catalogs")
+    shutil.copytree(catalog_folder(), package / "catalogs")
     monkeypatch.setattr("ogive.core._sensor_files.resources.files", lambda name: package)
-    assert catalog.catalog_folder() == package / "catalogs"
-    assert set(catalog.open_catalog("stac")) == set(catalog.endpoints())
+    assert catalog_folder() == package / "catalogs"
+    assert set(catalog.open_catalog("stac")) == set(endpoints())

@@ -12,19 +12,10 @@ from hypothesis import strategies as st
 from ogive import flags
 from ogive.clean._filtering import Step, rejections
 from ogive.errors import ParameterError
-from ogive.filters import (
-    agreement,
-    correlation,
-    fill,
-    local_median,
-    neighbour_test,
-    outliers,
-    speed_limit,
-    vector_median,
-)
+from ogive.filters import agreement, correlation, fill, local_median, outliers, speed_limit, vector_median
 from ogive.kernels import NCC
 from ogive.kernels import _neighbours as neighbours
-from support.matching import cached_pair
+from support.matching import cached_pair, neighbour_test
 from support.velocities import noisy_flow
 
 ANY_PEAK = {"min_correlation": 0.0, "max_peak_ratio": 1.0}

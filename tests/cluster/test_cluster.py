@@ -29,6 +29,7 @@ import ogive as og
 from ogive import cluster, options, store
 from ogive.cluster import _backlog, _connect, _dispatch, _gateway, _message_log
 from ogive.cluster._affinity import Rows
+from ogive.cluster._connect import SCHEDULER, differences
 from ogive.cluster._execute import execute
 from ogive.errors import ClusterError, ParameterError, StoreError
 from support.error_fields import raises_with
@@ -206,7 +207,7 @@ class FakeClient:
 def test_a_silent_worker_keeps_back_no_other_and_is_asked_once() -> None:
     here = ".".join(python_version().split(".")[:2])
     client = FakeClient()
-    found = cluster.differences(client, {"patch", "old", "silent", cluster.SCHEDULER}, timeout=5)
+    found = differences(client, {"patch", "old", "silent", SCHEDULER}, timeout=5)
     numba = f"no numba (here {version('numba')})"
     silent = ["no answer within 5 s"]
     assert found == {"old": [f"python 3.7.1 (here {here})"], "silent": silent, "scheduler": [numba]}

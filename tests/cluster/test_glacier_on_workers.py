@@ -14,6 +14,7 @@ import xarray as xr
 import ogive as og
 from ogive import run
 from ogive.run._steps.series import plan_series
+from ogive.run.config import MAP, SERIES, VELOCITY
 from support import programs
 from support.buckets import bucket_server
 from support.gateway import gateway_server
@@ -55,17 +56,17 @@ def folder(tmp_path_factory):
 
 
 def assert_same_bits(folder, output):
-    for name in (run.VELOCITY, run.MAP, run.SERIES):
+    for name in (VELOCITY, MAP, SERIES):
         xr.testing.assert_equal(og.open_velocity(f"{output}/{name}"), og.open_velocity(folder / "threads" / name))
 
 
 def test_empty_columns_have_no_file_and_read_like_computed_ones(folder, tmp_path):
-    path = folder / "threads" / run.SERIES
+    path = folder / "threads" / SERIES
     stored = og.open_velocity(path)
     assert (len(list(path.glob("vx/c/*/*/*"))), stored["vx"].data.npartitions) == (4, 6)
     assert og.verify(path).empty
     config = run.load(folder / "threads" / "run.json")
-    series = plan_series(config, og.open_velocity(folder / "threads" / run.VELOCITY)).series
+    series = plan_series(config, og.open_velocity(folder / "threads" / VELOCITY)).series
     whole = og.write(series, tmp_path / "whole.zarr", progress=False)
     xr.testing.assert_equal(stored, og.open_velocity(whole))
     xr.testing.assert_equal(xr.open_zarr(path), xr.open_zarr(whole))

@@ -19,7 +19,7 @@ from ogive import flags, run
 from ogive.core._runtime import unreadable
 from ogive.errors import ClusterError, StoreError
 from ogive.run import summary
-from ogive.run.config import FILTERED
+from ogive.run.config import FILTERED, MATCHES, SERIES, VELOCITY
 from support.chaos import archive
 from support.pods import HOME, pods, worker
 from support.runs import plain_report
@@ -163,10 +163,10 @@ def test_a_run_file_works_from_the_shared_folder(client, shared, monkeypatch) ->
     assert og.explain(run.prepare(config)[1], client, calibrate=True).blocks
     seen: list[str] = []
     run.run(config, client=client, progress=False, watch=lambda path, row: seen.append(Path(path).name))
-    assert set(seen) == {run.MATCHES, FILTERED, run.VELOCITY, run.SERIES}
-    assert np.isfinite(og.open_velocity(shared / "result" / run.SERIES)["vx"].values).mean() > 0.5
+    assert set(seen) == {MATCHES, FILTERED, VELOCITY, SERIES}
+    assert np.isfinite(og.open_velocity(shared / "result" / SERIES)["vx"].values).mean() > 0.5
     in_the_home = config.model_copy(update={"output": str(HOME / "result")})
-    with pytest.raises(ClusterError, match=f"^{HOME / 'result' / run.MATCHES}: workers must see"):
+    with pytest.raises(ClusterError, match=f"^{HOME / 'result' / MATCHES}: workers must see"):
         run.run(in_the_home, client=client, progress=False)
 
 

@@ -15,6 +15,7 @@ from ogive.core.blocks import BlockCost, BlockJob, find_jobs
 from ogive.errors import ClusterError, StoreError
 from ogive.store import search_warning
 from ogive.store._preflight.shared_files import find_scene_files
+from ogive.store._resume import fingerprint
 from ogive.store._runner import resources_of
 from ogive.store.explain import TASK, UNUSED, assert_fits
 from ogive.testing.velocity_cubes import velocity_cube
@@ -121,7 +122,7 @@ def test_a_stated_identity_replaces_attributes_but_not_code() -> None:
         def __call__(self, block):
             return self.factor * block + 1
 
-    usual, larger, shifted = (og.store.fingerprint(apply(job)) for job in (Stated(), Stated(2.0, 10**9), Shifted()))
+    usual, larger, shifted = (fingerprint(apply(job)) for job in (Stated(), Stated(2.0, 10**9), Shifted()))
     assert usual == larger != shifted
 
 

@@ -12,6 +12,7 @@ from ogive.errors import SearchError
 from ogive.kernels import KERNELS
 from ogive.parameters import Parameter, parameters
 from ogive.run import runfile
+from ogive.run.config import CubeSection, InvertSection, SearchSection, StableSection
 from ogive.run.summary import FILTERS
 from support.runs import counted_run, run_file
 
@@ -19,7 +20,7 @@ SOURCES: dict[str, Any] = {
     **KERNELS,
     **{name: getattr(filters, name) for name in FILTERS},
     "pairs": og.PairRules,
-    **{kind.__name__: kind for kind in (run.SearchSection, run.CubeSection, run.StableSection, run.InvertSection)},
+    **{kind.__name__: kind for kind in (SearchSection, CubeSection, StableSection, InvertSection)},
 }
 
 

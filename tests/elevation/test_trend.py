@@ -12,7 +12,7 @@ from ogive.elevation._trend import model
 from ogive.errors import GridError, ParameterError, StoreError
 from support import programs
 from support.dem_stacks import make_stack
-from support.trend_lines import fit_lines
+from support.models.trend import fit_lines
 
 SIZE = 100
 ROWS, COLUMNS = np.mgrid[:SIZE, :SIZE]

@@ -27,6 +27,7 @@ from ogive.explore.running import Running
 from ogive.explore.scenes import Scenes
 from ogive.explore.where import Where
 from ogive.kernels import KERNELS
+from ogive.run.config import MATCHES, pair_rules
 from ogive.testing.plan import WorldSpec
 from ogive.testing.radar import write_rtc
 from ogive.testing.scenes import World, make_world
@@ -189,7 +190,7 @@ def test_pairs_follow_the_controls(app: App) -> None:
     app.pairs.controls["max_per_scene"].value = 2
     expected = og.make_pairs(app.session.items, days=(10, 60), max_per_scene=2)
     pd.testing.assert_frame_equal(app.session.pairs, expected)
-    assert run.pair_rules(app.session.config.pairs) == og.PairRules(days=(10.0, 60.0), max_per_scene=2)
+    assert pair_rules(app.session.config.pairs) == og.PairRules(days=(10.0, 60.0), max_per_scene=2)
     cost = og.explain(run.prepare(app.session.config, check=False)[1])
     assert "<br>".join(describe_cost(cost)) in app.pairs.count.value
     assert app.pairs.picture.widget.value[:4] == b"\x89PNG"
@@ -219,7 +220,7 @@ def test_every_pair_rule_has_a_control(app: App) -> None:
         app.pairs.controls[name].value = value
     for part, month in zip(app.pairs.controls["season"].children, (5, 9), strict=True):
         part.value = month
-    rules = run.pair_rules(app.pairs.rules())
+    rules = pair_rules(app.pairs.rules())
     assert rules == og.PairRules(**{**changes, "days": (5.0, 100.0), "season": (5, 9)})
 
 
@@ -489,7 +490,7 @@ def test_stop_leaves_a_store_that_the_same_button_finishes(tmp_path: Path, monke
         app.finish()
         assert "is stopped" in app.running.notice.text
         assert not app.errors
-        path = Path(app.session.config.output) / run.MATCHES
+        path = Path(app.session.config.output) / MATCHES
         count = og.status(path)
         assert 1 <= count["done"] < count["blocks"]
         assert not app.running.start_button.disabled
@@ -554,7 +555,7 @@ def test_failed_blocks_are_shown_with_their_reason(tmp_path: Path) -> None:
             app.finish()
     assert "blocks failed" in app.running.notice.text
     assert "failed" in app.running.told.value
-    path = Path(app.session.config.output) / run.MATCHES
+    path = Path(app.session.config.output) / MATCHES
     figure = view.block_map(path)
     failed = og.status(path)["failed"]
     assert failed > 0

@@ -12,6 +12,7 @@ import ogive as og
 from ogive.explore._explorer import Explorer
 from ogive.explore._widgets.areas import Picture
 from ogive.run._points import choose_points
+from ogive.run._reporting import open_results
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import World, make_world
 from support.runs import plain_report
@@ -99,7 +100,7 @@ def find_first_point(source: Path) -> tuple[float, float]:
 
 
 def test_a_run_opens_on_the_point_of_its_report(folder: Path) -> None:
-    config, _, series = og.run.open_results(folder)
+    config, _, series = open_results(folder)
     assert find_first_point(folder) == choose_points(config, og.open_velocity(folder / "map.zarr"), series)["A"]
 
 

@@ -103,7 +103,6 @@ def test_glaciers_are_found_by_name(tmp_path: Path) -> None:
     where.text.value = "Aletsch"
     assert where.session.aoi.equals(shapes[2])
     assert [name for name, _ in where.matches.options] == [names[2], names[1]]
-    assert len(where.drawn_outlines.find_by_name("Aletsch")) == 2
     where.text.value = "Baltoro"
     assert "neither a file nor a name" in where.notice.text
 

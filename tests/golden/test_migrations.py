@@ -11,6 +11,7 @@ import pytest
 import xarray as xr
 
 import ogive as og
+from ogive.core import provenance
 from ogive.errors import StoreError
 from ogive.invert import AdaptiveOptions
 from ogive.store._identity.metadata import kernel_changes
@@ -65,6 +66,12 @@ def test_a_series_names_the_options_of_today() -> None:
     parameters = json.loads(og.open_store("series.zarr").attrs["parameters"])
     options = json.loads(json.dumps(asdict(AdaptiveOptions())))
     assert parameters == options | {name: parameters[name] for name in ("every", "length", "screening", "guided")}
+
+
+def test_a_series_records_the_map_that_has_corrected_its_pairs() -> None:
+    unpack("results-2770afcc.zip.xz")
+    assert provenance.find_step(xr.open_zarr("no-rock/series.zarr"), "apply_mean_map") is None
+    assert provenance.read(og.open_store("no-rock/series.zarr"))["steps"][-1] == {"step": "apply_mean_map"}
 
 
 def test_the_warning_of_a_store_is_read() -> None:

@@ -7,7 +7,8 @@ import pandas as pd
 import pytest
 import xarray as xr
 
-from ogive.invert import AdaptiveOptions, Observations
+from ogive.invert import AdaptiveOptions
+from ogive.invert._observations import Observations
 from ogive.invert.adaptive import adaptive
 from ogive.testing.velocity_cubes import CUBES, velocity_cube
 from support.series import invert_by_cell

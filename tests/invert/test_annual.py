@@ -10,7 +10,7 @@ from scipy.ndimage import median_filter
 
 from ogive import flags
 from ogive.errors import ParameterError
-from ogive.invert import Observations
+from ogive.invert._observations import Observations
 from ogive.invert.annual import VARIABLES, AnnualOptions, decimal_year, default_screening
 from ogive.invert.annual import annual as estimate
 from ogive.testing.velocity_cubes import velocity_cube

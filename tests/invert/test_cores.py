@@ -12,6 +12,7 @@ import xarray as xr
 import ogive as og
 from ogive import run
 from ogive.invert._mean_fit.blocks import CellFitter
+from ogive.run._run import client_of
 from ogive.run._steps.mean import estimate_run_map
 from ogive.testing.velocity_cubes import velocity_cube
 
@@ -90,6 +91,6 @@ def test_a_run_with_one_worker_fits_on_one_thread(glacier, monkeypatch, tmp_path
     of_map = watch_threads(monkeypatch, cells, "fit_cells")
     of_series = watch_threads(monkeypatch, _invert, "_invert_cells")
     estimate_run_map(config, glacier)
-    with run.client_of(config):
+    with client_of(config):
         og.invert(glacier)
     assert of_map == of_series == {threading.get_ident()}

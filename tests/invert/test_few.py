@@ -6,7 +6,9 @@ import numpy as np
 import pytest
 
 from ogive import flags
-from ogive.invert import METHODS, AdaptiveOptions, Observations, Screening
+from ogive.invert import AdaptiveOptions, Screening
+from ogive.invert._invert import METHODS
+from ogive.invert._observations import Observations
 from ogive.invert.adaptive import adaptive
 
 EDGES = np.array([[0.0, 30.0], [30.0, 60.0], [60.0, 90.0]])

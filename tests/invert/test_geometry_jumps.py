@@ -8,7 +8,9 @@ import numpy as np
 import pytest
 import xarray as xr
 
-from ogive.invert import METHODS, AdaptiveOptions, Observations
+from ogive.invert import AdaptiveOptions
+from ogive.invert._invert import METHODS
+from ogive.invert._observations import Observations
 from ogive.invert._series_fit import block
 from ogive.invert.adaptive import adaptive
 from ogive.scenes.sensors._geometry import COPERNICUS_DEM, DURING_CHANGE, JUMP_M, PLANET_DEM

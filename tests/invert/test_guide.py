@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 from ogive import open_velocity, write
 from ogive.core import grid
 from ogive.errors import ParameterError
-from ogive.invert import METHODS
 from ogive.invert._guide import MAX_KAPPA_RATIO, OFFSETS, PHASE_SLOPE_RAD, WEIGHTS, combine_seasons, smoothness, timing
+from ogive.invert._invert import METHODS
 from ogive.invert._series import Seasons
 from ogive.testing.velocity_cubes import velocity_cube
 from support.error_fields import raises_with

@@ -14,7 +14,10 @@ from hypothesis import strategies as st
 
 from ogive import flags
 from ogive.errors import ParameterError
-from ogive.invert import METHODS, Method, Observations, invert, windows
+from ogive.invert import invert
+from ogive.invert._invert import METHODS
+from ogive.invert._observations import Method, Observations
+from ogive.invert._windows import windows
 from ogive.testing.velocity_cubes import velocity_cube
 
 FINGERPRINTS = {

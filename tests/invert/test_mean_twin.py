@@ -3,13 +3,14 @@
 import numpy as np
 import pytest
 
-from ogive.invert._mean_fit import cells, gains, reference, sample
+from ogive.invert._mean_fit import cells, gains, sample
 from ogive.invert._mean_fit.classes import classify
 from ogive.invert._mean_fit.model import Estimate, Gain, Model, Vectors, make_priors
 from ogive.invert._mean_fit.neighbours import Estimates, Ties, pool_neighbours
 from ogive.invert._mean_fit.offsets import build_network
 from ogive.invert._mean_fit.pairs import describe_pairs
 from ogive.invert._mean_fit.weights import measure_path_years, solve_weights
+from support.models import mean_map as reference
 
 SIZES = Model(
     image_variance=0.8,

@@ -12,7 +12,8 @@ from hypothesis import strategies as st
 from ogive import open_velocity
 from ogive.core._velocity.error_parts import OFFSETS, add_part
 from ogive.errors import ParameterError
-from ogive.invert import AdaptiveOptions, Observations, Screening, screen
+from ogive.invert import AdaptiveOptions, Screening, screen
+from ogive.invert._observations import Observations
 from ogive.invert._pairs import read_pair_fields
 from ogive.invert._screen import find_reasons
 from ogive.invert.adaptive import adaptive, screen_with_fit

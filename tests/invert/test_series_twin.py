@@ -8,9 +8,9 @@ import pytest
 from scipy import stats
 
 from ogive.core.grid import YEAR_DAYS
-from ogive.invert import AdaptiveOptions, Observations, Screening
-from ogive.invert._observations import RADARS, REFERENCE_GROUP
-from ogive.invert._series_fit import classes, model, read, reference, system, timing, variances
+from ogive.invert import AdaptiveOptions, Screening
+from ogive.invert._observations import RADARS, REFERENCE_GROUP, Observations
+from ogive.invert._series_fit import classes, model, read, system, timing, variances
 from ogive.invert._series_fit.block import fit_block
 from ogive.invert._series_fit.cell import build_cell, collect_pairs
 from ogive.invert._series_fit.extra_errors import ExtraErrors, measure_roughness
@@ -18,6 +18,7 @@ from ogive.invert._series_fit.network import describe_network
 from ogive.invert._series_fit.passes import Findings, fit_cell
 from ogive.invert.adaptive import settings_of
 from ogive.invert.screening import rules_of, screen_pixels
+from support.models import series as reference
 
 CELLS = {
     "one sensor": ((REFERENCE_GROUP,), 10.0),

@@ -12,7 +12,7 @@ from scipy.signal import savgol_filter
 
 from ogive import export, flags
 from ogive.core._velocity.error_parts import drift_fraction
-from ogive.invert import Observations
+from ogive.invert._observations import Observations
 from ogive.invert._pairs import read_pair_fields
 from ogive.invert._ticoi_fit.prior import savitzky_golay
 from ogive.invert.ticoi import TICOI, TicoiOptions, ticoi

@@ -24,11 +24,10 @@ from ogive.kernels._dense_flow import solver
 from ogive.kernels._dense_flow.features import features
 from ogive.kernels._dense_flow.quality import WIDEST
 from ogive.testing.flow_pairs import LEVELS, FlowPair, flow_pair
-from ogive.testing.pairs import truth_pair
-from ogive.testing.textures import fractal_scene
 from support import ROOT, long
 from support.matching import match_all as match
 from support.matching import moved, share_of_same_tiles
+from support.synthetic.pairs import fractal_scene, truth_pair
 
 cached_pair = functools.cache(flow_pair)
 F = np.float32

@@ -25,9 +25,9 @@ from ogive.kernels import FlowNet, HornSchunck
 from ogive.kernels._networks import cost_volume, weights
 from ogive.testing.flow_pairs import LEVELS, flow_pair
 from ogive.testing.flow_scores import figures, prepare_image
-from ogive.testing.textures import fractal_scene
 from support.matching import match_all as match
 from support.matching import moved, share_of_same_tiles
+from support.synthetic.pairs import fractal_scene
 
 F = np.float32
 

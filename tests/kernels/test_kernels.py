@@ -18,24 +18,15 @@ from numpy.typing import NDArray
 
 from ogive import flags
 from ogive.errors import ParameterError
-from ogive.kernels import (
-    KERNELS,
-    NCC,
-    Custom,
-    FlowNet,
-    Kernel,
-    Multiband,
-    Multipass,
-    OrientationCorrelation,
-    PhaseCorrelation,
-)
+from ogive.kernels import KERNELS, NCC, Custom, FlowNet, Kernel, Multipass, OrientationCorrelation, PhaseCorrelation
+from ogive.kernels._contract import Multiband
 from ogive.kernels.ncc import MIN_COMMON
-from ogive.testing.textures import fractal_scene
 from ogive.track.blocks import OUTPUTS, outputs
 from support import LONG
 from support.backends import GpuCodeOnCpu
 from support.error_fields import raises_with
 from support.matching import Answers, match
+from support.synthetic.pairs import fractal_scene
 
 # Small chips on self-similar texture have high second peaks; the limit is not what is tested here.
 ANY_RATIO: dict[str, Any] = {"max_peak_ratio": 1.0}

@@ -14,9 +14,9 @@ from ogive.errors import ParameterError
 from ogive.kernels import NCC, Multipass
 from ogive.kernels._multipass.plan import Plan
 from ogive.kernels._strips.texture import Outline, add_texture
-from ogive.testing.pairs import truth_pair
 from support import long
 from support.cuda import Cpu
+from support.synthetic.pairs import truth_pair
 
 SIZE = 400
 Y, X = np.mgrid[:SIZE, :SIZE].astype(float)

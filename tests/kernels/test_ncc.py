@@ -20,10 +20,9 @@ from ogive.kernels._correlation.geometry import Geometry, Pass, SearchScene
 from ogive.kernels._correlation.products import ShiftRange
 from ogive.kernels._correlation.search import Pair
 from ogive.kernels.subpixel import quadric
-from ogive.testing.pairs import TruthPair, truth_pair
-from ogive.testing.textures import fractal_scene
 from support.backends import GpuCodeOnCpu
 from support.matching import cached_pair, errors, match, score
+from support.synthetic.pairs import TruthPair, fractal_scene, truth_pair
 
 FIXTURES = Path("velocity", "autorift_jl_fixtures")
 

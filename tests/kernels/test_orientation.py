@@ -15,8 +15,8 @@ from ogive import flags
 from ogive.errors import ParameterError
 from ogive.kernels import NCC
 from ogive.kernels.orientation import OrientationCorrelation, directions
-from ogive.testing.textures import fractal_scene
 from support.matching import cached_pair, score
+from support.synthetic.pairs import fractal_scene
 
 # (chip, step, search): powers of two, one block, blocks of 1 px, odd, chip < step.
 GEOMETRIES = [(16, 8, 3), (8, 8, 5), (12, 8, 2), (9, 5, 3), (21, 7, 2), (10, 16, 3)]

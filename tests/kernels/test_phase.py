@@ -11,9 +11,8 @@ from ogive import flags
 from ogive.errors import ParameterError
 from ogive.kernels import NCC, phase
 from ogive.kernels.phase import PhaseCorrelation
-from ogive.testing.pairs import truth_pair
-from ogive.testing.textures import fractal_scene
 from support.matching import cached_pair, errors, score
+from support.synthetic.pairs import fractal_scene, truth_pair
 
 # --- accuracy ---
 

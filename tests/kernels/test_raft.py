@@ -25,10 +25,10 @@ from ogive.kernels._networks import weights as _flow_weights
 from ogive.kernels._networks.raft_lookup import CELL, RADIUS, SEEN, SPACINGS
 from ogive.testing.flow_pairs import flow_pair
 from ogive.testing.flow_scores import figures
-from ogive.testing.textures import fractal_scene
 from support import long
 from support.matching import match_all as match
 from support.matching import share_of_same_tiles
+from support.synthetic.pairs import fractal_scene
 
 F = np.float32
 ALONE = Raft(search=6, finish=False)

@@ -10,7 +10,6 @@ import pytest
 from numpy.typing import NDArray
 from scipy import ndimage
 
-from ogive import filters
 from ogive.core._jit.simd import WIDTH
 from ogive.kernels import NCC, enhance
 from ogive.kernels._refinement import gradient as _strain
@@ -20,9 +19,8 @@ from ogive.kernels._refinement.affine import SMALLEST
 from ogive.kernels._refinement.icgn import planes
 from ogive.kernels._refinement.refine import PIXELS, reach, refine
 from ogive.kernels._refinement.scene import RefinementScene, gradients, prepare, spline
-from ogive.testing.pairs import TruthPair, uniform_field
-from ogive.testing.textures import fractal_scene
-from support.matching import cached_pair, nmad
+from support.matching import cached_pair, neighbour_test, nmad
+from support.synthetic.pairs import TruthPair, fractal_scene, uniform_field
 
 EVEREST = Path("imagery", "everest_landsat7_20001030", "LE71400412000304SGS00_B4.tif")
 STRAIN = ("dxdx", "dxdy", "dydx", "dydy")
@@ -357,7 +355,7 @@ def case(pair: TruthPair, chip: int) -> Case:
     centre = kernel.halo() + (kernel.step - 1) / 2
     y, x = (centre + 8 * np.arange(n) for n in found["dy"].shape)
     stack = [found[name][None].astype(float) for name in ("dx", "dy")]
-    bits = filters.neighbour_test(*stack, np.full(stack[0].shape, max(1, chip // 16)), noise=0.2)[0]
+    bits = neighbour_test(*stack, np.full(stack[0].shape, max(1, chip // 16)), noise=0.2)[0]
     height, width = pair.image1.shape
     inner = ((y > 72) & (y < height - 72))[:, None] & (x > 72) & (x < width - 72)
     return Case(

@@ -6,9 +6,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ogive.errors import ParameterError
-from ogive.testing.pairs import NAMES, flow_field, source, truth_pair, uniform_field
-from ogive.testing.textures import Texture, fractal_scene, image_scene, power_law, spectrum
+from ogive.testing.flow_pairs import source
+from ogive.testing.textures import Texture, power_law, spectrum
 from support.matching import cached_pair
+from support.synthetic.pairs import NAMES, flow_field, fractal_scene, image_scene, truth_pair, uniform_field
 
 SUMS = {
     "P1": (8387378251, 8387633660),

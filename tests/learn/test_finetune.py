@@ -29,8 +29,8 @@ from ogive.run.demo import pair_scores
 from ogive.testing.flow_pairs import LEVELS, flow_pair
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import World, make_world
-from ogive.testing.textures import fractal_scene
 from ogive.track import blocks
+from support.synthetic.pairs import fractal_scene
 
 F = np.float32
 SPEC = WorldSpec(

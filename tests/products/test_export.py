@@ -27,6 +27,7 @@ import ogive as og
 from ogive import export, flags
 from ogive.core import grid
 from ogive.core._attrs import ATTRIBUTES
+from ogive.core._velocity.median_map import median_valid
 from ogive.errors import ParameterError, StoreError
 from ogive.formats import _itslive
 from support import programs
@@ -137,7 +138,7 @@ def expected_median(velocity: xr.Dataset, name: str) -> np.ndarray:
     )
 )
 def test_median_valid_is_the_median_of_what_is_there(values: np.ndarray) -> None:
-    got = export.median_valid(values)
+    got = median_valid(values)
     for row, median in zip(values, got):
         there = row[np.isfinite(row)]
         assert median == np.median(there) if there.size else np.isnan(median)

@@ -16,7 +16,7 @@ TABLES = ["Speed", "From files to a store", "Over HTTP", "Bytes of years", "Peer
 PEERS = {"cv2": "OpenCV", "skimage": "scikit-image", "openpiv": "OpenPIV"}
 RATIO = "x OpenCV"
 TRACKING = programs.benchmark("matching.tracking")
-SHARED_PAIRS = "import ogive.testing.pairs as p, support.matching as m; p.truth_pair = m.cached_pair\n"
+SHARED_PAIRS = "import support.synthetic.pairs as p, support.matching as m; p.truth_pair = m.cached_pair\n"
 
 
 def compared(*arguments: Any) -> tuple[int | None, str]:

@@ -14,10 +14,12 @@ import xarray as xr
 from numpy.typing import NDArray
 
 import ogive as og
-from ogive import catalog, filters, flags, validate
+from ogive import filters, flags
 from ogive.core import grid
 from ogive.kernels import Custom
 from ogive.scenes.local import local_items
+from ogive.scenes.sensors import scene_geobox
+from ogive.validate._scores import nmad
 
 pytestmark = [pytest.mark.slow, pytest.mark.real]
 PUBLISHED = np.array([1.755, -0.55])
@@ -28,7 +30,7 @@ CELL, WINDOW = 32, 256
 def cube(data: Path) -> xr.Dataset:
     items = local_items(data / "imagery/s2_berlin_arosics_2016", relative_orbit=122)
     cube = og.open_cube(items, "nir")
-    first, second = (catalog.scene_geobox(item, "nir") for item in items)
+    first, second = (scene_geobox(item, "nir") for item in items)
     # Two extents, one pixel lattice: the common area is cut out of both, nothing is resampled.
     assert first != second
     assert not cube["resampled"].any()
@@ -99,8 +101,8 @@ def test_the_published_shift(velocity: xr.Dataset) -> None:
     middle = np.array([np.nanmedian(dy), np.nanmedian(dx)])
     np.testing.assert_allclose(middle, PUBLISHED, atol=0.12)
     np.testing.assert_allclose(middle, [1.830, -0.629], atol=0.02)
-    assert validate.nmad(dy) < 0.12
-    assert validate.nmad(dx) < 0.10
+    assert nmad(dy) < 0.12
+    assert nmad(dx) < 0.10
 
 
 def plain_correlation(image1, image2, valid1, valid2):

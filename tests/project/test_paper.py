@@ -18,6 +18,7 @@ from ogive import filters, masks
 from ogive.core import grid
 from ogive.errors import GridError, MaskError, PairError, ParameterError
 from ogive.kernels import HornSchunck, enhance
+from ogive.run.config import pair_rules
 from ogive.track.pairs import CROSS_YEAR
 from support.items import make_item
 from support.sample import shared_sample
@@ -127,7 +128,7 @@ def test_summer_knows_its_hemisphere(moving) -> None:
         og.make_pairs(scenes(2, 2), CROSS_YEAR)
     with pytest.raises(ParameterError, match='or "summer"'):
         og.PairRules(season="winter")
-    assert og.run.pair_rules({"season": "summer"}).season == "summer"
+    assert pair_rules({"season": "summer"}).season == "summer"
 
 
 def test_the_explorer_keeps_the_word_summer() -> None:

@@ -97,7 +97,8 @@ def test_an_archive(tree: Path) -> None:
     follow(tree, "An archive")
     program = """
 import ogive as og
-print(og.catalog.endpoints()["myarchive"].collections["sentinel-2-l2a"], *og.catalog.table(["myarchive"])["from"])
+from ogive.scenes._remote.endpoints import endpoints
+print(endpoints()["myarchive"].collections["sentinel-2-l2a"], *og.catalog.table(["myarchive"])["from"])
 """
     assert run(tree, program).split() == ["s2-l2a", "https://stac.example.org/v1"]
 

@@ -25,6 +25,7 @@ import ogive as og
 from ogive import catalog, cli, options, run
 from ogive.errors import ItemError, OgiveError, ParameterError, ReadError, SearchError, StoreError
 from ogive.scenes.local import write_items
+from ogive.scenes.sensors import scene_geobox
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import World, make_world
 from support import ROOT, long
@@ -244,7 +245,7 @@ def test_an_image_is_a_geotiff_whatever_its_name(world: World, tmp_path: Path) -
         height, width = file.shape
     inner = f"<SourceFilename relativeToVRT='0'>{secret}</SourceFilename><SourceBand>1</SourceBand>"
     band = f"<VRTRasterBand dataType='UInt16' band='1'><SimpleSource>{inner}</SimpleSource></VRTRasterBand>"
-    box = catalog.scene_geobox(world.items[0], "nir")
+    box = scene_geobox(world.items[0], "nir")
     place = f"<SRS>{box.crs}</SRS><GeoTransform>{', '.join(map(str, box.affine.to_gdal()))}</GeoTransform>"
     evil = tmp_path / "evil.tif"
     evil.write_text(f"<VRTDataset rasterXSize='{width}' rasterYSize='{height}'>{place}{band}</VRTDataset>")

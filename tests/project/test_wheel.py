@@ -73,7 +73,7 @@ from ogive.testing.scenes import make_world
 
 assert Path(og.__file__).is_relative_to(sys.prefix), og.__file__
 assert set(catalog.sensors()) >= {"sentinel-2", "landsat"}
-assert "earth-search" in catalog.endpoints()
+assert "earth-search" in catalog.open_catalog("stac")
 card = og.kernels.FlowNet()._card
 assert all(card.path.with_suffix(suffix).is_file() for suffix, _ in card.sha256), card
 dates = {"start": "2022-07-01", "end": "2022-08-01"}

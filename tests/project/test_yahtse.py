@@ -13,6 +13,8 @@ import xarray as xr
 
 import ogive as og
 from ogive import flags, masks, run, store, validate, view
+from ogive.run._steps.extent import ice_mask
+from ogive.run._steps.stable import stable_mask
 from ogive.scenes.local import local_items, write_items
 from support import ROOT
 from support.mirror import mirror
@@ -51,7 +53,7 @@ def velocity(finished: run.RunResult) -> xr.Dataset:
 
 @pytest.fixture(scope="module")
 def trunk(config: run.RunConfig, raw: xr.Dataset) -> xr.DataArray:
-    mask = run.ice_mask(config, raw)
+    mask = ice_mask(config, raw)
     assert mask is not None
     return mask
 
@@ -66,7 +68,7 @@ def test_one_pair_of_whole_scenes(raw: xr.Dataset) -> None:
 def test_rock_stands_still_after_the_correction(
     config: run.RunConfig, raw: xr.Dataset, velocity: xr.Dataset, finished: run.RunResult
 ) -> None:
-    still = run.stable_mask(config, raw)
+    still = stable_mask(config, raw)
     assert still is not None
     before, after = (validate.static_ground(v, still).iloc[0] for v in (raw, velocity))
     assert before["count"] > 1000
@@ -87,7 +89,7 @@ def test_rock_stands_still_after_the_correction(
 def test_errors_of_single_vectors_cover_withheld_rock(
     config: run.RunConfig, raw: xr.Dataset, velocity: xr.Dataset
 ) -> None:
-    still = run.stable_mask(config, velocity)
+    still = stable_mask(config, velocity)
     assert still is not None
     scores = validate.ground_hold_out(raw, still, filtered=velocity).scores
     assert scores["count"] > 4000
@@ -100,7 +102,7 @@ def test_a_band_pass_is_no_better_on_real_rock(config: run.RunConfig, finished: 
     pairs, spread = og.make_pairs(cube, days=(15, 17)), {}
     for name in ("high_pass", "band_pass"):
         raw = og.track(cube, pairs, og.NCC(chip=32, search=8, step=16, enhance=name, min_correlation=0.35)).compute()
-        still = run.stable_mask(config, raw)
+        still = stable_mask(config, raw)
         assert still is not None
         ground = validate.static_ground(raw, still).iloc[0]
         assert ground["count"] > 200

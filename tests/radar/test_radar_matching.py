@@ -14,6 +14,7 @@ from ogive import run
 from ogive.errors import ParameterError
 from ogive.kernels import Speckle
 from ogive.run import runfile
+from ogive.run.config import VELOCITY
 from ogive.run.script import script
 from ogive.testing.radar import make_radar_world, radar_series, write_rtc
 from support.matching import match
@@ -103,7 +104,7 @@ def test_the_run_file_of_init_takes_radar_and_its_step_is_no_flow(world, tmp_pat
     config = run.load(tmp_path / "run.yaml").model_copy(update={"invert": None})
     monkeypatch.setattr(run._reporting, "_report_stores", lambda *_, **__: None)  # seconds of drawing
     run.run(config, progress=False)
-    velocity = og.open_velocity(tmp_path / "velocity" / run.VELOCITY).load()
+    velocity = og.open_velocity(tmp_path / "velocity" / VELOCITY).load()
     assert sorted(velocity["stack_count"].values) == [1, 2, 3], "one stack for each baseline"
     for error in (velocity["vx"].values - vx, velocity["vy"].values):
         on_ice = error[:, 8:16, 1:-1]

@@ -25,7 +25,10 @@ from ogive import cli, run
 from ogive.errors import ParameterError
 from ogive.run import runfile, summary
 from ogive.run._html import reasons
+from ogive.run._reporting import open_results
+from ogive.run._run import save_config
 from ogive.run._steps.sunlight import describe_sunlight
+from ogive.run.config import VELOCITY
 from ogive.run.script import script
 from ogive.scenes import local
 from ogive.testing.drifting import drifting
@@ -127,12 +130,12 @@ def test_errors_that_fail_their_check_get_a_warning(
     result: run.RunResult, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     output = shutil.copytree(result.report.parent, tmp_path / "result")
-    config = run.open_results(output)[0]
-    run.save_config(run.RunConfig(**config.model_dump(exclude={"areas", "change", "invert"}), invert=None), output)
+    config = open_results(output)[0]
+    save_config(run.RunConfig(**config.model_dump(exclude={"areas", "change", "invert"}), invert=None), output)
     velocity = result.open_velocity()
     names = [name for name in velocity.data_vars if str(name).endswith(("_error", "_error_px"))]
     flattering = velocity.assign({name: (velocity[name] / 10).assign_attrs(velocity[name].attrs) for name in names})
-    og.write(flattering, output / run.VELOCITY, overwrite=True, progress=False)
+    og.write(flattering, output / VELOCITY, overwrite=True, progress=False)
     with caplog.at_level(logging.WARNING, "ogive"):
         printed = " ".join(invoke("report", output).stdout.split())
     assert "Take care: the errors of single pairs are too small" in printed

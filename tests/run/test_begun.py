@@ -14,6 +14,7 @@ from ogive import run
 from ogive.cube import _bands, _open
 from ogive.errors import OgiveError, ParameterError
 from ogive.run._steps.alignment import ALIGNMENT, load_alignment
+from ogive.run.config import MATCHES
 from support.own_scenes import save, sentinel, texture
 
 pytestmark = pytest.mark.slow
@@ -112,7 +113,7 @@ def test_matches_that_name_no_band_are_guarded_by_the_saved_settings(tmp_path, m
     with monkeypatch.context() as patch:
         patch.setattr(_open, "band_attributes", lambda *_, **__: {})
         start(settings(tmp_path))
-    assert _bands.PREFIX not in og.open_velocity(tmp_path / "result" / run.MATCHES).attrs["provenance"]
+    assert _bands.PREFIX not in og.open_velocity(tmp_path / "result" / MATCHES).attrs["provenance"]
     acquire(tmp_path, 2)
     with pytest.raises(ParameterError, match=r"cube\.band"):
         update(settings(tmp_path, cube={"band": "red"}))
@@ -123,7 +124,7 @@ def test_the_same_pixels_in_other_words_are_accepted(job, caplog):
     acquire(job, 2)
     update(settings(job, cube={"band": "nir", "resolution": 10}))
     update(settings(job))
-    assert og.open_velocity(job / "result" / run.MATCHES).sizes["mid_date"] == 3
+    assert og.open_velocity(job / "result" / MATCHES).sizes["mid_date"] == 3
     assert not warnings_with(caplog, "Fix: make a new run") + warnings_with(caplog, "have changed")
 
 
@@ -174,7 +175,7 @@ def on_outlines(folder, search=None):
 
 def stream_centres(folder):
     """Where each pair has its ice, east of x = 600000."""
-    matches = og.open_velocity(folder / "result" / run.MATCHES).compute()
+    matches = og.open_velocity(folder / "result" / MATCHES).compute()
     assert float(np.abs(matches["vx"]).median(("y", "x")).max()) < 0.3
     moving = matches["vy"].median("y") < -1.5
     return [float(matches["x"][row].mean()) - 600000 for row in moving.values]

@@ -16,7 +16,9 @@ from ogive.errors import ParameterError
 from ogive.run import summary
 from ogive.run._defaults.choices import Choices
 from ogive.run._defaults.thinning import thin_run_pairs
+from ogive.run._prepare import pairs_of
 from ogive.run._steps.cells import ROCK_CELLS, choose_cells
+from ogive.run._steps.stable import stable_mask
 from ogive.track.ladder import ladder_pairs
 from support.runs import plain_report, skip_error_check
 from support.synthetic import lattice
@@ -97,7 +99,7 @@ def test_only_an_outline_limits_the_cells(valley):
     config = run.RunConfig(search=query, cube={"buffer": 6000}, **sections)
     cube, grid = run.prepare(config, check=False)
     cells = cube.encoding["cells"]
-    rock = cells & run.stable_mask(config, grid).values
+    rock = cells & stable_mask(config, grid).values
     assert 0.7 * ROCK_CELLS < rock.sum() < 1.3 * ROCK_CELLS
 
     def choose(**changes):
@@ -130,7 +132,7 @@ def test_a_dense_run_is_thinned_in_each_orbit_and_a_new_image_adds_pairs():
     cube, choices = og.open_cube(items, aoi=(6.9, 45.9, 6.92, 45.92)), Choices()
 
     def choose(scenes, matched=()):
-        pairs = run.pairs_of(run.RunConfig(), scenes, choices=choices, matched=matched)
+        pairs = pairs_of(run.RunConfig(), scenes, choices=choices, matched=matched)
         return set(zip(pairs["id1"], pairs["id2"], strict=True))
 
     chosen, ladder = choose(cube), ladder_pairs(cube)

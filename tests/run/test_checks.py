@@ -8,8 +8,8 @@ from PIL import Image
 
 import ogive as og
 from ogive.run._steps.checks import check_errors
-from ogive.run.report import to_markdown
 from ogive.testing.image_errors import make_valley
+from support.markdown import to_markdown
 
 
 def test_many_images_are_checked_across_the_flow():

@@ -22,6 +22,8 @@ from ogive import cli, run, store
 from ogive.errors import PairError, ParameterError, StoreError
 from ogive.run import runfile, summary
 from ogive.run._defaults import choices, survey
+from ogive.run._steps.stable import find_ground, stable_mask
+from ogive.run.config import MAP, MATCHES, SERIES, VELOCITY, pair_rules
 from ogive.run.script import script
 from ogive.track.ladder import ANNUAL, DAILY, ladder_pairs
 from support import long, programs
@@ -153,7 +155,7 @@ def test_pairs_beyond_a_given_search_do_no_harm_and_given_pairs_stay(tmp_path: P
     is_annual = pairs["date_dt"] >= ANNUAL.shortest
     assert is_annual.any()
     assert (pairs["vx"].isnull() == is_annual).all()
-    mean = og.open_store(tmp_path / "result" / run.MAP).isel(inner_ice)
+    mean = og.open_store(tmp_path / "result" / MAP).isel(inner_ice)
     assert mean["vx"].values == pytest.approx(600, rel=0.05)
 
 
@@ -199,7 +201,7 @@ def test_a_period_shorter_than_a_window_gives_no_series_until_an_update(tmp_path
     with mock.patch("ogive.view.layer_map") as draw:
         exec(script(config_of(tmp_path)), {"__name__": "__main__"})
     assert "mid_date" in draw.call_args.args[0].dims
-    assert not (tmp_path / "result" / run.SERIES).exists()
+    assert not (tmp_path / "result" / SERIES).exists()
     write_images(tmp_path / "images", [32], valley(900.0))
     assert speed_of(og.update(tmp_path / "result", progress=False).open_series()) == pytest.approx(900, rel=0.02)
 
@@ -225,24 +227,24 @@ def test_stable_ground_is_found_and_corrects_the_pairs(finished: Path) -> None:
     errors = [[abs(speed_of(ds.isel(mid_date=k)) - 900) for k in range(3)] for ds in (raw, velocity)]
     assert min(errors[0]) > 20
     assert max(errors[1]) < 10
-    assert not run.stable_mask(config_of(finished), raw)[ICE.start // 8 + 1 : ICE.stop // 8 - 1].any()
+    assert not stable_mask(config_of(finished), raw)[ICE.start // 8 + 1 : ICE.stop // 8 - 1].any()
     topics = ["Matching", "Narrow ice", "Pairs", "Stable ground", "Registration", "Time series", "Mean map"]
     assert list(result.notes) == [*topics, "Calving front", "Errors"]
 
 
 @pytest.mark.slow
 def test_found_ground_is_neither_water_nor_steep(finished: Path, tmp_path: Path) -> None:
-    raw = store.open_velocity(finished / "result" / run.MATCHES)
+    raw = store.open_velocity(finished / "result" / MATCHES)
     gpd.GeoSeries([box(420000, 5149300, 420800, 5150000)], crs=32632).to_file(tmp_path / "lake.gpkg")
     with rasterio.open(next((finished / "images").iterdir())) as image:
         profile = image.profile
     with rasterio.open(tmp_path / "dem.tif", "w", **profile) as dem:
         dem.write(np.tile(10 * np.clip(np.arange(256) - 200, 0, None), (256, 1)).astype("uint16"), 1)
     lake, cliff = np.s_[:8, :10], np.s_[:, 27:]
-    plain = run.find_ground(raw).values
+    plain = find_ground(raw).values
     assert plain[lake].any()
     assert plain[cliff].any()
-    mask = run.find_ground(raw, water=tmp_path / "lake.gpkg", dem=tmp_path / "dem.tif", buffer=0).values
+    mask = find_ground(raw, water=tmp_path / "lake.gpkg", dem=tmp_path / "dem.tif", buffer=0).values
     assert (mask.any(), mask[lake].any(), mask[cliff].any()) == (True, False, False)
     with pytest.raises(og.OgiveError, match=r"missing\.gpkg"):
         run.prepare(config_of(finished, stable={"water": "missing.gpkg"}), check=False)
@@ -307,7 +309,7 @@ def test_an_interrupted_run_keeps_its_choices(finished: Path, tmp_path: Path) ->
     assert not (tmp_path / "result" / "run.json").exists()
     with mock.patch.object(run._prepare, "survey_speed", side_effect=AssertionError("chosen already")):
         measure(tmp_path)
-    for name in (run.MATCHES, run.VELOCITY, run.SERIES):
+    for name in (MATCHES, VELOCITY, SERIES):
         assert contents(tmp_path / "result" / name) == contents(finished / "result" / name)
     with pytest.raises(StoreError, match=r"another job.*Fix: choose another output, or pass overwrite=True"):
         measure(tmp_path, kernel={"chip": 16})
@@ -319,7 +321,7 @@ def test_an_update_keeps_old_pairs_and_measures_a_surge(finished: Path, tmp_path
     # From day 30 to day 40 the ice moves ten times as far as before.
     write_images(folder / "images", [40], valley(900.0 * 130 / 40), offset=0.6)
     after = og.update(config_of(folder), progress=False).open_velocity()
-    before = store.open_velocity(finished / "result" / run.VELOCITY)
+    before = store.open_velocity(finished / "result" / VELOCITY)
     # Ground and map are found again, which may change the shifts a little, and reject a few other vectors.
     old_pairs = after.sel(mid_date=before["mid_date"])
     for name in ("vx", "vy"):
@@ -339,11 +341,11 @@ def test_a_pair_that_lost_its_place_can_still_be_repaired(tmp_path: Path) -> Non
     measure(tmp_path, **quick)
     write_images(tmp_path / "images", [14], valley(900.0))
     og.update(tmp_path / "result", progress=False)
-    next(path for path in (tmp_path / "result" / run.MATCHES / "vx" / "c").rglob("*") if path.is_file()).unlink()
-    assert len(store.verify(tmp_path / "result" / run.MATCHES, repair=True))
+    next(path for path in (tmp_path / "result" / MATCHES / "vx" / "c").rglob("*") if path.is_file()).unlink()
+    assert len(store.verify(tmp_path / "result" / MATCHES, repair=True))
     velocity = og.update(tmp_path / "result", progress=False).open_velocity()
     assert {14, 20, 24} <= set(velocity["date_dt"].values)
-    assert store.verify(tmp_path / "result" / run.MATCHES).empty
+    assert store.verify(tmp_path / "result" / MATCHES).empty
 
 
 @pytest.mark.long
@@ -354,7 +356,7 @@ def test_a_cluster_and_the_program_of_a_session_give_the_same_stores(finished: P
     text = script(config_of(tmp_path)).replace(str(tmp_path / "result"), str(tmp_path / "again"))
     (tmp_path / "session.py").write_text(text)
     programs.script(tmp_path / "session.py", folder=tmp_path)
-    for name in (run.MATCHES, run.VELOCITY, run.SERIES):
+    for name in (MATCHES, VELOCITY, SERIES):
         assert contents(tmp_path / "result" / name) == contents(finished / "result" / name)
         assert contents(tmp_path / "again" / name) == contents(finished / "result" / name)
 
@@ -374,7 +376,7 @@ def test_measure_takes_what_search_and_a_run_file_take(tmp_path: Path) -> None:
         settings = {"kernel": og.NCC(search=8), "pairs": og.PairRules(days=(1, 20)), "limit": 2, "invert": None}
         og.measure(source=og.local_items(images), progress=False, **settings)
     config = started.call_args.args[0]
-    assert (config.make_kernel(), run.pair_rules(config.pairs)) == (settings["kernel"], settings["pairs"])
+    assert (config.make_kernel(), pair_rules(config.pairs)) == (settings["kernel"], settings["pairs"])
     assert (config.invert, len(started.call_args.kwargs["items"])) == (None, 2)
 
 

@@ -12,10 +12,10 @@ from odc.geo.geobox import GeoBox
 from scipy import ndimage
 
 import ogive as og
-from ogive import flags, run
+from ogive import flags
 from ogive.errors import MaskError
 from ogive.run import summary
-from ogive.run._steps.extent import ice_outlines
+from ogive.run._steps.extent import ice_mask, ice_outlines
 from ogive.run.config import RunConfig
 from support.runs import answer_only, plain_report
 from support.valley import LEFT, TEXTURE, TOP, Valley, write
@@ -114,7 +114,7 @@ def test_random_matches_are_water_only_where_the_ice_ends(fjord, rows, is_water)
     layers = {"flag": flag, "vx": np.where(flag, np.nan, 0.0), "vy": np.where(flag, np.nan, -365.0)}
     mean = xr.Dataset({k: (("y", "x"), v) for k, v in layers.items()}, og.grid.georeference(PIXELS.zoom_out(8)))
     config = RunConfig(stable={"ice": str(fjord / "rgi.gpkg")})
-    assert run.ice_mask(config, mean).sum() == (160 if is_water else 240)
+    assert ice_mask(config, mean).sum() == (160 if is_water else 240)
     assert ice_outlines(config, mean).area.sum() == pytest.approx(6400 * (160 if is_water else 240), rel=1e-3)
 
 

@@ -20,6 +20,7 @@ from ogive import run
 from ogive.cli._stores import status
 from ogive.core._storage.objects import Folder
 from ogive.errors import ParameterError, StoreError
+from ogive.run.config import SERIES, VELOCITY
 from ogive.scenes.local import write_items
 from support.error_fields import raises_with
 from support.runs import answer_only
@@ -112,7 +113,7 @@ def test_results_without_matches_and_images_are_replaced_only_on_request(result)
 def test_a_rerun_needs_no_images(result, caplog) -> None:
     first = result.open_velocity().load()
     shutil.rmtree("images")
-    for name in (run.VELOCITY, run.SERIES):
+    for name in (VELOCITY, SERIES):
         shutil.rmtree(f"out/{name}")
     again = measure(invert={"every": "45D"})
     xr.testing.assert_identical(again.open_velocity(), first)

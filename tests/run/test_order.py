@@ -60,5 +60,5 @@ def test_a_begun_run_keeps_the_order_of_its_store(tmp_path, monkeypatch, earlier
         patch.setattr(stored_pairs, "order_for_blocks", lambda _, pairs: np.argsort(earlier_key(pairs), kind="stable"))
         begun, old_order = list_pairs(config)
     (tmp_path / "run").mkdir()
-    og.write(begun, tmp_path / "run" / runs.MATCHES, progress=False)
+    og.write(begun, tmp_path / "run" / "matches.zarr", progress=False)
     assert list_pairs(config)[1].tolist() == old_order.tolist() != new_order.tolist()

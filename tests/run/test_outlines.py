@@ -12,6 +12,7 @@ import ogive as og
 from ogive import run
 from ogive.core import provenance
 from ogive.errors import OgiveError
+from ogive.run._steps.stable import stable_mask
 from ogive.run.update import update
 from support.runs import answer_only
 from support.synthetic.stores import contents
@@ -44,7 +45,7 @@ def resolve(valley, area=None, **settings):
 
     def prepare(config, *_, **__):
         config, cube, matching, _ = run.prepare_run(config)
-        stable = run.stable_mask(config, matching)
+        stable = stable_mask(config, matching)
         return (
             provenance.read(matching)["ice"],
             stable is not None and stable.values.tobytes(),

@@ -17,6 +17,7 @@ from ogive.run import summary
 from ogive.run._paper import Methods, methods, phrases
 from ogive.run._paper.document import load_references, parse_bibtex
 from ogive.run._steps.alignment import Alignment, Shift, save_alignment
+from ogive.scenes.sensors import sensors
 from ogive.track import describe_kernel
 from support.synthetic.stores import lazy_velocity
 
@@ -47,7 +48,7 @@ def test_every_other_method_has_its_sentence():
 
 def test_the_package_cites_all_its_references_and_no_others():
     source = "".join(path.read_text(encoding="utf-8") for path in (ROOT / "src/ogive/run/_paper").glob("*.py"))
-    of_sensors = {key for sensor in og.catalog.sensors().values() for key in parse_bibtex(sensor.citation.bibtex)}
+    of_sensors = {key for sensor in sensors().values() for key in parse_bibtex(sensor.citation.bibtex)}
     assert of_sensors >= {"drusch2012", "torres2012", "wulder2022"}
     assert set(re.findall(r'[@"]([a-z]+\d{4}|ogive)\b', source)) | of_sensors == set(load_references())
 

@@ -16,7 +16,8 @@ import ogive as og
 from ogive.core import grid
 from ogive.core._datasets.entry import standard_input
 from ogive.cube._open import read_thumbnail
-from ogive.run import RunConfig, RunResult, open_results
+from ogive.run import RunConfig, RunResult
+from ogive.run._reporting import open_results
 from ogive.run._steps import place
 from ogive.run._steps.mean import write_map
 from ogive.store._run_place import list_place_files, read_place_name, read_scene, write_place_name

@@ -13,7 +13,8 @@ from hypothesis import strategies as st
 from matplotlib.figure import Figure
 
 from ogive.errors import ParameterError, StoreError
-from ogive.run.report import format_value, to_markdown, write_report
+from ogive.run.report import format_value, write_report
+from support.markdown import to_markdown
 
 VOID = {"meta", "img", "br", "link", "input", "hr"}
 

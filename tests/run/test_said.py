@@ -13,6 +13,7 @@ from ogive import limits, run
 from ogive.core._inputs.text import load_plain_yaml
 from ogive.errors import OgiveError, ParameterError
 from ogive.run import runfile
+from ogive.run.config import pair_rules
 
 
 @pytest.fixture
@@ -86,7 +87,7 @@ def test_dates_of_python_are_taken() -> None:
     ],
 )
 def test_rules_for_pairs_as_people_write_them(said: Any, given: str, name: str, value: Any) -> None:
-    assert getattr(run.pair_rules(said(f"pairs:\n  {given}").pairs), name) == value
+    assert getattr(pair_rules(said(f"pairs:\n  {given}").pairs), name) == value
 
 
 def test_a_line_without_a_value_is_as_usual(said: Any) -> None:
@@ -100,7 +101,7 @@ def test_a_line_without_a_value_is_as_usual(said: Any) -> None:
     config = said("invert: null\nfilters:\n  outliers:\n  correlation: {minimum: 0.5}\npairs:\n  days:\n")
     assert config.invert is None
     assert config.filters == {"outliers": {}, "correlation": {"minimum": 0.5}}
-    assert run.pair_rules(config.pairs) == run.pair_rules({})
+    assert pair_rules(config.pairs) == pair_rules({})
 
 
 @pytest.mark.parametrize(
@@ -170,7 +171,7 @@ def test_the_cure_for_usual_slips(said: Any, text: str, named: str) -> None:
 @pytest.mark.parametrize("name", ["days", "max_cloud", "same_orbit"])
 def test_a_blank_rule_for_pairs_is_named(name: str) -> None:
     with pytest.raises(ParameterError, match=f"^{name}:"):
-        run.pair_rules({name: " "})
+        pair_rules({name: " "})
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "cp1252"])

@@ -12,7 +12,7 @@ from shapely import box
 import ogive as og
 from ogive import run
 from ogive.run import summary
-from ogive.run.config import RunConfig
+from ogive.run.config import VELOCITY, RunConfig
 from ogive.run.script import View, script
 from ogive.testing.plan import WorldSpec
 from ogive.testing.radar import make_radar_world
@@ -106,7 +106,7 @@ def test_a_program_that_is_printed_before_the_run_writes_its_stores(tmp_path: Pa
     with mock.patch.object(run._reporting, "_report_stores"), mock.patch("ogive.view.layer_map"):
         exec(script(RunConfig(output=str(by_script), **settings)), {"__name__": "__main__"})
         run.run(RunConfig(output=str(by_run), **settings), progress=False)
-    velocity = og.open_velocity(by_script / run.VELOCITY)
+    velocity = og.open_velocity(by_script / VELOCITY)
     assert (velocity["vx"] > 100).sum() > 30
     assert step in velocity.attrs["provenance"]
     assert {path.name for path in by_script.iterdir()} == {path.name for path in by_run.iterdir()}

@@ -25,13 +25,14 @@ from ogive.run._analyses.base import Results
 from ogive.run._analyses.structure import analysis, report
 from ogive.run._schema.structure import StructureSection
 from ogive.run._steps.checks import RunCheck
+from ogive.run.config import MATCHES
 from ogive.run.script import script
-from ogive.testing.fractures import Rift
 from support import long
 from support.advice import assert_can_be_followed
 from support.runs import plain_report
 from support.synthetic.bands import GLACIER, make_valley
 from support.synthetic.calving import Fjord
+from support.synthetic.rifts import Rift
 from support.synthetic.stores import contents
 
 pytestmark = pytest.mark.slow
@@ -187,7 +188,7 @@ def test_a_finished_run_is_left_alone_and_its_stores_are_known(result: run.RunRe
 @pytest.mark.long
 def test_changing_the_section_matches_nothing_and_leaves_nothing_stale(restored: Path, caplog) -> None:
     output = restored / "velocity"
-    matches = times_of(output / run.MATCHES)
+    matches = times_of(output / MATCHES)
     run.analyse(run.load(change(restored, {"fractures": "2020-06"})), progress=False)
     assert "not flagged by the calving fronts of these settings" in caplog.text
     assert og.store.open_store(output / "fractures.zarr").sizes["time"] == 2
@@ -204,7 +205,7 @@ def test_changing_the_section_matches_nothing_and_leaves_nothing_stale(restored:
     assert count_beyond(traced.open_velocity()) == 0
     assert traced.open_strain().sizes["time"] == traced.open_series().sizes["time"]
     assert "(from traced.gpkg) retreated" in traced.notes["Structure"]
-    assert times_of(output / run.MATCHES) == matches
+    assert times_of(output / MATCHES) == matches
 
 
 @pytest.mark.long

@@ -18,6 +18,7 @@ import ogive as og
 from ogive import run, store
 from ogive.cli import app
 from ogive.errors import OgiveError, ParameterError, StoreError
+from ogive.run.config import MAP, MATCHES, SERIES, VELOCITY
 from support import long
 from support.runs import INVERTED, READER, counted_run, run_file, skip_error_check, unreadable
 from support.synthetic.stores import contents
@@ -112,7 +113,7 @@ def assert_same_store(ours: Path, theirs: Path) -> None:
 
 
 @pytest.mark.parametrize("command", [run.run, og.update])
-@pytest.mark.parametrize("names", [[run.MATCHES, run.VELOCITY, run.MAP, run.SERIES], *long([run.MAP, run.SERIES])])
+@pytest.mark.parametrize("names", [[MATCHES, VELOCITY, MAP, SERIES], *long([MAP, SERIES])])
 def test_lost_chunks_are_computed_again(job: Path, finished: Path, command: Any, names: list[str]) -> None:
     for name in names:
         shutil.rmtree(job / "result" / name / "vx" / "c")
@@ -131,7 +132,7 @@ def test_a_run_whose_old_files_have_expired_is_repaired(
     for file in [file for file in output.rglob("*") if file.is_file() and file.stat().st_mtime_ns <= limit]:
         file.unlink()
     run.run(run.load(job / "run.yaml"), progress=False, overwrite=overwrite)
-    for name in (run.MATCHES, run.VELOCITY, run.MAP, run.SERIES):
+    for name in (MATCHES, VELOCITY, MAP, SERIES):
         assert_same_store(output / name, finished / name)
 
 
@@ -150,7 +151,7 @@ def files(folder: Path) -> dict[Path, int]:
 def test_new_scenes_before_between_and_after(job: Path, complete: Path) -> None:
     path = run_file(job, [LATE, *FIRST, BETWEEN, BEFORE])
     result = update(path)
-    for name in (run.MATCHES, run.VELOCITY):
+    for name in (MATCHES, VELOCITY):
         ours = store.open_velocity(job / "result" / name)
         assert sorted(ours["pair_id"].values) == list(range(ours.sizes["mid_date"]))
         xr.testing.assert_identical(by_pair(job / "result" / name), by_pair(complete / name))
@@ -163,7 +164,7 @@ def test_new_scenes_before_between_and_after(job: Path, complete: Path) -> None:
         "count"
     ]
     assert result.series is not None
-    ours, theirs = (store.open_velocity(p).compute() for p in (result.series, complete / run.SERIES))
+    ours, theirs = (store.open_velocity(p).compute() for p in (result.series, complete / SERIES))
     xr.testing.assert_equal(ours["vx"], theirs["vx"])
     assert ours["n_pairs"].equals(theirs["n_pairs"])
     assert len(result.tables["Pairs"]) == len(store.open_velocity(result.matches)["mid_date"])
@@ -171,8 +172,8 @@ def test_new_scenes_before_between_and_after(job: Path, complete: Path) -> None:
 
 
 def test_only_new_pairs_are_matched(finished: Path, extended: Extended) -> None:
-    count = store.open_velocity(finished / run.MATCHES).sizes["mid_date"]
-    after = store.open_velocity(extended.result / run.MATCHES)
+    count = store.open_velocity(finished / MATCHES).sizes["mid_date"]
+    after = store.open_velocity(extended.result / MATCHES)
     more = after.sizes["mid_date"] - count
     assert more == len(FIRST)
     assert all("with_a_long_name" in name for name in after["image_id2"].values[count:])
@@ -181,7 +182,7 @@ def test_only_new_pairs_are_matched(finished: Path, extended: Extended) -> None:
     looks = [r for r in extended.reads if max(r[1]) <= 33]
     assert len(looks) == 1
     assert len(extended.reads) - 1 <= tiles * (more + batches)
-    then, now = (contents(result / run.MATCHES) for result in (finished, extended.result))
+    then, now = (contents(result / MATCHES) for result in (finished, extended.result))
     full = {k: v for k, v in then.items() if "/c/0/" in k and k.count("/") == 4}
     assert len(full) > 30
     assert full.items() <= now.items()
@@ -225,7 +226,7 @@ def test_a_pace_renews_all_tiles(job: Path) -> None:
     result = update(run_file(job, [*FIRST, HALF]))
     assert result.series is not None
     velocity, series = store.open_velocity(result.velocity), store.open_velocity(result.series)
-    assert not og.read_pace(job / "result" / run.MAP).empty
+    assert not og.read_pace(job / "result" / MAP).empty
     whole = og.invert(velocity, every="10D", mean=result.open_map())
     for name in whole.data_vars:
         np.testing.assert_array_equal(series[name], whole[name], err_msg=str(name))
@@ -237,13 +238,13 @@ def test_offsets_of_images_that_the_map_finds_renew_all_tiles(job: Path) -> None
     """The error that remains of the offsets is shared by all cells, also by those without a new vector."""
     INVERTED.clear()
     result = update(run_file(job, [*FIRST, "2021-08-10 half"]))
-    velocity, mean = store.open_store(result.velocity), store.open_store(job / "result" / run.MAP)
+    velocity, mean = store.open_store(result.velocity), store.open_store(job / "result" / MAP)
     assert (velocity["stable_shift_flag"].values == 0).sum() == 1
     is_new = (velocity["acquisition_date_img2"] > np.datetime64(FIRST[-1])).values
     assert is_new.sum() == len(FIRST)
     assert velocity["vx"][is_new, :, 64:].isnull().all()
     assert len([s for s in INVERTED if s[1] > 1]) == 3
-    series, whole = store.open_velocity(job / "result" / run.SERIES), og.invert(velocity, every="10D", mean=mean)
+    series, whole = store.open_velocity(job / "result" / SERIES), og.invert(velocity, every="10D", mean=mean)
     for name, values in whole.compute().data_vars.items():
         np.testing.assert_array_equal(series[name].values, values.values, err_msg=str(name))
 
@@ -254,11 +255,11 @@ def test_other_filters_are_applied_to_all_pairs(job: Path, caplog: pytest.LogCap
     with caplog.at_level(logging.INFO, "ogive"):
         update(run_file(job, [*FIRST, LATE], filters=filters))
     assert f"{len(FIRST)} new pairs" in caplog.text
-    velocity = store.open_store(job / "result" / run.VELOCITY)
+    velocity = store.open_store(job / "result" / VELOCITY)
     assert not (velocity["corr"].where(velocity["vx"].notnull()) < 0.9).any()
     config = run.load(job / "run.yaml")
-    expected = run.correct_and_filter(config, store.open_velocity(job / "result" / run.MATCHES))
-    expected = og.apply_mean_map(expected.sortby("mid_date"), store.open_velocity(job / "result" / run.MAP))
+    expected = run.correct_and_filter(config, store.open_velocity(job / "result" / MATCHES))
+    expected = og.apply_mean_map(expected.sortby("mid_date"), store.open_velocity(job / "result" / MAP))
     xr.testing.assert_identical(velocity.compute().drop_attrs(), expected.compute().drop_attrs())
 
 
@@ -301,7 +302,7 @@ def test_the_cluster_of_a_run_ends_with_it_and_secrets_are_not_kept(
 @pytest.mark.long
 def test_lost_blocks_of_an_extended_run_are_computed_again(extended: Extended, tmp_path: Path) -> None:
     job = copied(extended.result, tmp_path / "job")
-    matches = job / "result" / run.MATCHES
+    matches = job / "result" / MATCHES
     before = contents(matches)
     victim = next(p for p in sorted((matches / "vx" / "c" / "1").rglob("*")) if p.is_file())
     victim.write_bytes(b"torn")
@@ -321,26 +322,26 @@ def test_what_was_begun_is_finished_first(job: Path, complete: Path) -> None:
     path = run_file(job, [*FIRST, LATE])
     with unreadable("long", 602000), pytest.raises(StoreError, match="blocks failed"):
         update(path)
-    half = store.status(job / "result" / run.MATCHES)
+    half = store.status(job / "result" / MATCHES)
     assert half["new"] == len(FIRST)
     assert 0 < half["failed"] < half["blocks"]
     READER.reads.clear()
     update(run_file(job, [*FIRST, LATE, BETWEEN, BEFORE]))
-    xr.testing.assert_identical(by_pair(job / "result" / run.VELOCITY), by_pair(complete / run.VELOCITY))
-    said = json.loads(store.open_velocity(job / "result" / run.MATCHES).attrs["provenance"])["appended"]
+    xr.testing.assert_identical(by_pair(job / "result" / VELOCITY), by_pair(complete / VELOCITY))
+    said = json.loads(store.open_velocity(job / "result" / MATCHES).attrs["provenance"])["appended"]
     assert [entry["pairs"] for entry in said] == [len(FIRST), 2 * len(FIRST) + 3]
-    assert store.status(job / "result" / run.MATCHES)["failed"] == 0
+    assert store.status(job / "result" / MATCHES)["failed"] == 0
 
 
 @pytest.mark.long
 def test_without_the_scene_that_cannot_be_read_the_update_is_taken_back(job: Path) -> None:
-    before = store.open_velocity(job / "result" / run.MATCHES).compute()
+    before = store.open_velocity(job / "result" / MATCHES).compute()
     with unreadable("long", 0), pytest.raises(StoreError, match="blocks failed"):
         update(run_file(job, [*FIRST, LATE]))
     update(run_file(job, FIRST))
-    assert "new" not in store.status(job / "result" / run.MATCHES)
-    assert store.verify(job / "result" / run.MATCHES).empty
-    xr.testing.assert_identical(store.open_velocity(job / "result" / run.MATCHES).compute(), before)
+    assert "new" not in store.status(job / "result" / MATCHES)
+    assert store.verify(job / "result" / MATCHES).empty
+    xr.testing.assert_identical(store.open_velocity(job / "result" / MATCHES).compute(), before)
 
 
 @pytest.mark.long
@@ -350,12 +351,12 @@ def test_errors_that_come_from_all_pairs_are_renewed_with_them(tmp_path: Path) -
     for name, scenes in (("job", FIRST), ("whole", [*FIRST, HALF])):
         run.run(run.load(run_file(tmp_path / name, scenes, **no_rock)), progress=False)
     job, whole = tmp_path / "job" / "result", tmp_path / "whole" / "result"
-    before = store.open_velocity(job / run.VELOCITY)["vx_registration_error"].values
+    before = store.open_velocity(job / VELOCITY)["vx_registration_error"].values
     update(run_file(tmp_path / "job", [*FIRST, HALF], **no_rock))
-    after = store.open_velocity(job / run.VELOCITY)["vx_registration_error"].values
+    after = store.open_velocity(job / VELOCITY)["vx_registration_error"].values
     assert not np.array_equal(after[: before.size], before)
-    xr.testing.assert_identical(by_pair(job / run.VELOCITY), by_pair(whole / run.VELOCITY))
-    ours, theirs = (store.open_velocity(folder / run.SERIES)["vx_error"] for folder in (job, whole))
+    xr.testing.assert_identical(by_pair(job / VELOCITY), by_pair(whole / VELOCITY))
+    ours, theirs = (store.open_velocity(folder / SERIES)["vx_error"] for folder in (job, whole))
     xr.testing.assert_allclose(ours, theirs, rtol=1e-2)
     written = files(job)
     update(tmp_path / "job" / "run.yaml")

@@ -9,7 +9,7 @@ import pytest
 import ogive as og
 from ogive import run as runs
 from ogive import store
-from ogive.run.config import FILTERED
+from ogive.run.config import FILTERED, MATCHES, SERIES, VELOCITY
 from support.sample import shared_sample
 
 
@@ -25,7 +25,7 @@ def test_a_run_opens_each_store_once_and_writes_the_report_of_its_folder(tmp_pat
         monkeypatch.setattr(store, name, partial(open_and_note, getattr(store, name)))
     capsys.readouterr()
     result = og.measure(source=sample.catalog, output=tmp_path, pairs={"days": (10, 40)})
-    assert opened == [runs.MATCHES, FILTERED, runs.VELOCITY, runs.SERIES]
+    assert opened == [MATCHES, FILTERED, VELOCITY, SERIES]
     assert len(re.findall(r"finished in \d+\.\d s", capsys.readouterr().err)) == 1
     page = result.report.read_bytes()
     assert runs.report(tmp_path).report.read_bytes() == page

@@ -10,13 +10,13 @@ import pystac
 import pytest
 import shapely
 
-from ogive import catalog
 from ogive.cube import open_cube
 from ogive.cube._unreadable import unwrap_lazy
 from ogive.errors import SearchError
 from ogive.scenes._acquisitions import find_replacements
 from ogive.scenes._sources import _read_json
 from ogive.scenes.search import scene_table, search
+from ogive.scenes.sensors import relative_orbit
 
 SQUARE = shapely.box(10, 46, 11, 47)
 
@@ -64,10 +64,10 @@ def test_mss_is_left_out_with_a_count(data: Path, caplog) -> None:
 
 def test_looking_aside_is_another_orbit() -> None:
     name = "LC08_L1TP_193027_20210705_20210713_02_T1"
-    orbits = [catalog.relative_orbit(scene(name, **{"view:off_nadir": angle})) for angle in (0, None, 14.9)]
+    orbits = [relative_orbit(scene(name, **{"view:off_nadir": angle})) for angle in (0, None, 14.9)]
     assert orbits == ["193027", "193027", "193027 aside 15"]
     sentinel = scene("S2A_MSIL2A_20210705T101031_N0500_R022_T32TPS_20211205T132302", **{"view:off_nadir": 7})
-    assert catalog.relative_orbit(sentinel) == "R022"
+    assert relative_orbit(sentinel) == "R022"
 
 
 def test_a_final_version_is_known_by_its_quick_one() -> None:

@@ -10,8 +10,9 @@ import rasterio.shutil
 from rasterio.windows import Window
 
 import ogive as og
-from ogive import catalog, options
+from ogive import options
 from ogive.scenes._remote import endpoints, signing
+from ogive.scenes._remote.endpoints import signers
 from support.keyed import keyed_server
 
 SNOW = 4
@@ -62,7 +63,7 @@ def test_its_files_are_read_with_the_users_key(found, tmp_path, monkeypatch) -> 
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "MINE")
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "planted")
     with keyed_server(tmp_path, {"MINE"}) as server, options.using(timeout=20):
-        known = catalog.signers() | {"cdse": catalog.signers()["cdse"] | {"endpoint": server.url}}
+        known = signers() | {"cdse": signers()["cdse"] | {"endpoint": server.url}}
         monkeypatch.setattr(endpoints, "signers", lambda *_, **__: known)
         assert signing.signer("cdse").endpoint == server.url  # the archive itself is never asked
         cube = og.open_cube(items, sign="cdse")

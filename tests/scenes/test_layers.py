@@ -16,6 +16,7 @@ from rasterio.features import geometry_mask
 import ogive as og
 from ogive.errors import ItemError, OgiveError
 from ogive.scenes.local import LEFT_OUT, local_items
+from ogive.scenes.sensors import band_asset, scale_offset, sensor_of
 
 GRID = Affine(10, 0, 600000, 0, -10, 5200000)
 IMAGE, LAYER = 100, 7
@@ -49,9 +50,9 @@ def level(items, band=None):
     """Read the number in the file that a band of the only scene comes from."""
     (item,) = items
     value = float(np.nanmedian(og.open_cube(items, band)["image"].values))
-    if og.catalog.sensor_of(item).radar:
+    if sensor_of(item).radar:
         return round(10 ** (value / 10))
-    scale, offset = og.catalog.scale_offset(item, og.catalog.band_asset(item, band))
+    scale, offset = scale_offset(item, band_asset(item, band))
     return round((value - offset) / scale)
 
 
@@ -307,7 +308,7 @@ def test_sentinel_1_of_an_unknown_track_is_refused_and_the_advice_works(name, tm
     with pytest.raises(ItemError, match=r"is Sentinel-1 radar.*RTC product.*S1A_20230318T053012_VV\.tif"):
         local_items(tmp_path)
     path.rename(path.with_name("S1A_20230318T053012_VV.tif"))
-    assert og.catalog.sensor_of(local_items(tmp_path)[0]).radar
+    assert sensor_of(local_items(tmp_path)[0]).radar
 
 
 def test_a_real_dove_has_blue_first_though_its_tiff_says_red(data):

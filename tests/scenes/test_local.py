@@ -12,11 +12,23 @@ import rasterio
 import shapely
 from shapely.geometry import shape
 
-from ogive import catalog, limits
+from ogive import limits
 from ogive.errors import ItemError, SearchError
-from ogive.scenes.local import local_items, read_mtl, write_items
+from ogive.scenes.local import local_items, write_items
 from ogive.scenes.search import scene_table, search
-from support.scene_files import collection2, image
+from ogive.scenes.sensors import (
+    band_asset,
+    cloud_cover,
+    codes,
+    epsg_of,
+    mask_asset,
+    processing_baseline,
+    product_of,
+    relative_orbit,
+    scale_offset,
+    scene_geobox,
+)
+from support.scene_files import collection2, image, read_mtl
 
 YAHTSE = "imagery/yahtse_landsat8_2016"
 BERLIN = "imagery/s2_berlin_arosics_2016"
@@ -36,10 +48,10 @@ def test_yahtse_pair(data):
     assert table["cloud_cover_land"][0] == 14.12
     np.testing.assert_allclose(table["overlap"], 1.0)
     for item in items:
-        assert catalog.codes(item) == ("L", "8", "C")
-        assert catalog.band_asset(item) == "pan"
-        assert catalog.scale_offset(item, "pan") == (2e-5, -0.1)
-        grid = catalog.scene_geobox(item, "pan")
+        assert codes(item) == ("L", "8", "C")
+        assert band_asset(item) == "pan"
+        assert scale_offset(item, "pan") == (2e-5, -0.1)
+        grid = scene_geobox(item, "pan")
         assert grid.shape == (1087, 1698)
         with rasterio.open(item.assets["pan"].href) as file:
             assert tuple(grid.affine) == tuple(file.transform)
@@ -56,14 +68,14 @@ def test_berlin_pair(data):
     assert table["platform"].tolist() == ["sentinel-2a", "sentinel-2a"]
     assert table["relative_orbit"].tolist() == ["R122", "R122"]
     assert table["epsg"].tolist() == [32633, 32633]
-    grids = [catalog.scene_geobox(item, catalog.band_asset(item)) for item in items]
+    grids = [scene_geobox(item, band_asset(item)) for item in items]
     assert [tuple(grid.shape) for grid in grids] == [(3152, 2074), (3200, 2400)]
     assert all(grid.resolution.x == 10 for grid in grids)
     assert [item.properties["grid:code"] for item in items] == ["MGRS-33UUU"] * 2
     assert scene_table(local_items(data / BERLIN))["relative_orbit"].tolist() == ["", ""]
     red = local_items(data / BERLIN, band="red")
     assert list(red[0].assets) == ["red"]
-    assert catalog.scale_offset(red[0], "red") == (1e-4, 0.0)
+    assert scale_offset(red[0], "red") == (1e-4, 0.0)
 
 
 def test_written_items_are_read_back(data, tmp_path):
@@ -73,7 +85,7 @@ def test_written_items_are_read_back(data, tmp_path):
     found = search((-141.5, 60.15, -141.3, 60.25), "2016-07", source=path, sensor="landsat", files=data / YAHTSE)
     assert [item.id for item in found] == ["LC80630182016200LGN00"]
     assert found[0].to_dict()["assets"] == json.loads(path.read_text())["features"][0]["assets"]
-    assert catalog.scene_geobox(found[0], "pan") == catalog.scene_geobox(items[0], "pan")
+    assert scene_geobox(found[0], "pan") == scene_geobox(items[0], "pan")
 
 
 def test_real_folder_without_mtl(data):
@@ -81,8 +93,8 @@ def test_real_folder_without_mtl(data):
     (item,) = local_items(data / "masks/landsat_c2_greenland_005009")
     assert sorted(item.assets) == ["qa_pixel", "swir22"]
     assert item.datetime == datetime(2015, 7, 10, tzinfo=UTC)
-    assert (catalog.relative_orbit(item), catalog.codes(item)) == ("005009", ("L", "8", "C"))
-    assert catalog.scale_offset(item, "swir22") == (2.75e-5, -0.2)
+    assert (relative_orbit(item), codes(item)) == ("005009", ("L", "8", "C"))
+    assert scale_offset(item, "swir22") == (2.75e-5, -0.2)
 
 
 def test_collection2_level1(tmp_path):
@@ -93,24 +105,24 @@ def test_collection2_level1(tmp_path):
     # B10 must not be taken for B1.
     assert sorted(item.assets) == ["nir", "pan", "qa_pixel"]
     assert item.datetime == datetime(2024, 1, 20, 4, 30, 3, 658618, tzinfo=UTC)
-    assert catalog.product_of(item).name == "landsat-c2-l1"
-    assert catalog.processing_baseline(item) == "02"
-    assert catalog.relative_orbit(item) == "138041"
-    assert np.isnan(catalog.cloud_cover(item, land=True))
-    assert catalog.band_asset(item) == "pan"
-    assert catalog.scale_offset(item, "nir") == (2e-5, -0.1)
-    assert catalog.mask_asset(item) == "qa_pixel"
-    assert catalog.scale_offset(item, "qa_pixel") == (1.0, 0.0)
-    assert catalog.scene_geobox(item, "pan").resolution.x == 15
+    assert product_of(item).name == "landsat-c2-l1"
+    assert processing_baseline(item) == "02"
+    assert relative_orbit(item) == "138041"
+    assert np.isnan(cloud_cover(item, land=True))
+    assert band_asset(item) == "pan"
+    assert scale_offset(item, "nir") == (2e-5, -0.1)
+    assert mask_asset(item) == "qa_pixel"
+    assert scale_offset(item, "qa_pixel") == (1.0, 0.0)
+    assert scene_geobox(item, "pan").resolution.x == 15
 
 
 def test_collection2_level2_takes_its_own_scale(tmp_path):
     name = collection2(tmp_path)
     image(tmp_path / f"{name}_SR_B5.TIF", pixel=30)
     (item,) = local_items(tmp_path)
-    assert catalog.product_of(item).name == "landsat-c2-l2"
-    assert catalog.band_asset(item) == "nir"
-    assert catalog.scale_offset(item, "nir") == (2.75e-5, -0.2)
+    assert product_of(item).name == "landsat-c2-l2"
+    assert band_asset(item) == "nir"
+    assert scale_offset(item, "nir") == (2.75e-5, -0.2)
     assert read_mtl(tmp_path / f"{name}_MTL.txt")["REFLECTANCE_MULT_BAND_5"] == "2.75e-05"
 
 
@@ -136,19 +148,19 @@ def test_crs_without_code_keeps_its_wkt(tmp_path):
     crs = rasterio.crs.CRS.from_proj4("+proj=tmerc +lat_0=0 +lon_0=-146.895 +k=0.9996 +datum=WGS84 +units=m")
     image(tmp_path / "S2B_20210705T101031_T06VVN.tif", crs=crs)
     (item,) = local_items(tmp_path)
-    grid = catalog.scene_geobox(item, "nir")
+    grid = scene_geobox(item, "nir")
     assert grid.crs.epsg is None
     assert "146.895" in grid.crs.to_wkt()
-    assert catalog.epsg_of(item) is None
+    assert epsg_of(item) is None
 
 
 def test_sentinel2_product_names(tmp_path):
     image(tmp_path / "S2B_MSIL2A_20230705T101031_N0509_R022_T32TPS_20230705T120000_B08.tif")
     (item,) = local_items(tmp_path)
-    assert catalog.product_of(item).name == "sentinel-2-l2a"
-    assert catalog.relative_orbit(item) == "R022"
-    assert catalog.processing_baseline(item) == "05.09"
-    assert catalog.scale_offset(item, "nir") == pytest.approx((1e-4, -0.1))
+    assert product_of(item).name == "sentinel-2-l2a"
+    assert relative_orbit(item) == "R022"
+    assert processing_baseline(item) == "05.09"
+    assert scale_offset(item, "nir") == pytest.approx((1e-4, -0.1))
     assert item.datetime == datetime(2023, 7, 5, 10, 10, 31, tzinfo=UTC)
 
 

@@ -16,11 +16,11 @@ from rasterio.errors import NotGeoreferencedWarning
 from rasterio.rpc import RPC
 
 import ogive as og
-from ogive import catalog
 from ogive.cube import quality
 from ogive.errors import ItemError, OgiveError
-from ogive.scenes.local import LEFT_OUT, local_items, read_mtl, write_items
-from support.scene_files import collection2
+from ogive.scenes.local import LEFT_OUT, local_items, write_items
+from ogive.scenes.sensors import cloud_cover, platform_of, relative_orbit, sun_angles
+from support.scene_files import collection2, read_mtl
 from support.stac import faults
 
 UTM, GRID, SIDE = "EPSG:32632", Affine(10, 0, 600000, 0, -10, 5200000), 16
@@ -88,7 +88,7 @@ def test_landsat_taken_sideways_is_paired_with_no_nadir_scene(form, data, tmp_pa
         (tmp_path / f"{name}.{form}").write_text(in_form(dated, form), encoding="utf-8")
         save(tmp_path / name.replace("MTL", "SR_B5.TIF"), [10000])
     items = local_items(tmp_path)
-    assert [catalog.relative_orbit(item) for item in items] == ["017036 aside 12", "017036", "017036"]
+    assert [relative_orbit(item) for item in items] == ["017036 aside 12", "017036", "017036"]
     assert items[0].id == "LC08_L2SP_017036_20130419_20200913_02_T2"
     assert og.make_pairs(items, days=(1, 60))[["id1", "id2"]].values.tolist() == [[items[1].id, items[2].id]]
     assert levels(items, "nir") == pytest.approx([10000 * 2.75e-5 - 0.2])
@@ -100,7 +100,7 @@ def test_roll_before_the_collections(roll, aside, data, tmp_path):
     mtl = data / "imagery/yahtse_landsat8_2016/LC80630182016200LGN00_MTL.txt"
     (tmp_path / mtl.name).write_text(rolled(mtl.read_text(encoding="utf-8"), roll), encoding="utf-8")
     save(tmp_path / "LC80630182016200LGN00_B8.TIF", [10000])
-    assert catalog.relative_orbit(local_items(tmp_path)[0]) == f"063018{aside}"
+    assert relative_orbit(local_items(tmp_path)[0]) == f"063018{aside}"
 
 
 def test_all_forms_of_an_mtl_in_one_archive_are_one_scene(tmp_path):
@@ -139,8 +139,8 @@ def test_pleiades_has_red_first_though_its_document_lists_blue_first(data, tmp_p
     save(tmp_path / f"IMG_{document.stem[4:]}_R1C1.JP2", [10, 20, 30, 40])
     items = local_items(tmp_path)
     (item,) = items
-    assert (catalog.platform_of(item), item.datetime.isoformat()[:19]) == ("pleiades-1a", "2021-08-15T15:41:30")
-    assert (*catalog.sun_angles(item), catalog.cloud_cover(item)) == pytest.approx((101.1, 71.3, 1.84), abs=0.1)
+    assert (platform_of(item), item.datetime.isoformat()[:19]) == ("pleiades-1a", "2021-08-15T15:41:30")
+    assert (*sun_angles(item), cloud_cover(item)) == pytest.approx((101.1, 71.3, 1.84), abs=0.1)
     assert levels(items, "red", "green", "blue", "nir") == [10, 20, 30, 40]
 
 
@@ -155,7 +155,7 @@ def test_six_bands_of_pleiades_neo_in_tiles(band, data, tmp_path):
     items = local_items(tmp_path, band=band)
     (item,) = items
     assert LEFT_OUT not in items.extra_fields
-    assert (catalog.platform_of(item), item.datetime.isoformat()[:19]) == ("pleiades-neo4", "2021-11-15T13:58:30")
+    assert (platform_of(item), item.datetime.isoformat()[:19]) == ("pleiades-neo4", "2021-11-15T13:58:30")
     saved = write_items(items, tmp_path / "items.json")
     assert faults(json.loads(saved.read_text(encoding="utf-8"))) == []
     again = og.search(None, source=saved)
@@ -198,7 +198,7 @@ def test_bands_of_spot_1_to_5(number, listed, more, stored, tmp_path):
     values = [10, 20, 30, 40][: len(stored.split())]
     save(tmp_path / "IMAGERY.TIF", values, dtype="uint8", alpha="UNSPECIFIED")
     items = local_items(tmp_path)
-    assert (catalog.platform_of(items[0]), catalog.sun_angles(items[0])) == (f"spot-{number}", (152.5, 56))
+    assert (platform_of(items[0]), sun_angles(items[0])) == (f"spot-{number}", (152.5, 56))
     assert levels(items, *stored.split()) == values
 
 
@@ -305,7 +305,7 @@ def test_planet_with_its_json_and_mask(data, tmp_path):
         save(tmp_path / f"{scene}_3B_AnalyticMS_clip.tif", np.full((4, *mask.shape), 50), mask.transform, mask.crs)
     items = local_items(tmp_path)
     (item,) = items
-    assert (item.id, catalog.sun_angles(item), catalog.cloud_cover(item)) == (scene, (132.8, 39.4), 0)
+    assert (item.id, sun_angles(item), cloud_cover(item)) == (scene, (132.8, 39.4), 0)
     bits, counts = np.unique(og.open_cube(items)["mask"].values, return_counts=True)
     assert dict(zip(bits.tolist(), counts.tolist(), strict=True)) == {0: 2_084_145 + 11_930, quality.NO_DATA: 37_381}
 
@@ -328,6 +328,6 @@ def test_snow_is_data_whatever_the_older_mask_of_planet_says(scene, tmp_path):
     save(tmp_path / f"{scene}_3B_AnalyticMS_SR_8b.tif", np.arange(1, 9) * 1000)
     (tmp_path / f"{scene}_metadata.json").write_text('{"properties": {"cloud_cover": 0.25}}', encoding="utf-8")
     items = local_items(tmp_path)
-    assert (items[0].id, catalog.cloud_cover(items[0])) == (scene, 25)
+    assert (items[0].id, cloud_cover(items[0])) == (scene, 25)
     assert levels(items, None) == pytest.approx([0.8])
     assert og.open_cube(items)["mask"][0, : len(rows), 0].values.tolist() == [bits for *_, bits in rows]

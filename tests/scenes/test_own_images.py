@@ -16,11 +16,20 @@ from scipy import ndimage
 from typer.testing import CliRunner
 
 import ogive as og
-from ogive import catalog, cli
+from ogive import cli
 from ogive.errors import ItemError, ParameterError, SearchError
 from ogive.run import RunConfig, prepare
 from ogive.scenes.local import LEFT_OUT, beyond, local_items, write_items
 from ogive.scenes.search import scene_table, search
+from ogive.scenes.sensors import (
+    band_asset,
+    platform_of,
+    processing_baseline,
+    relative_orbit,
+    scale_offset,
+    scene_geobox,
+    sun_angles,
+)
 from support.scene_files import collection2
 from support.stac import faults
 
@@ -158,8 +167,8 @@ def test_a_band_of_several_is_found_by_its_name(name, names, wanted, band, tmp_p
     save(tmp_path / f"{name}.tif", images, names=names)
     items = local_items(tmp_path)
     item = items[0]
-    assert catalog.band_asset(item, wanted) == f"image.{band}"
-    scale, offset = catalog.scale_offset(item, f"image.{band}")
+    assert band_asset(item, wanted) == f"image.{band}"
+    scale, offset = scale_offset(item, f"image.{band}")
     np.testing.assert_allclose(pixels(items, wanted), images[band - 1] * scale + offset, rtol=1e-5)
     assert faults(json.loads(write_items(items, tmp_path / "items.json").read_text())) == []
     with pytest.raises(ItemError, match="has no band 'swir22'"):
@@ -306,7 +315,7 @@ def test_files_side_by_side_are_one_scene(tmp_path):
     assert sorted(item.id for item in items) == ["elsewhere_2021-07-01", "export_2021-07-01"]
     item = next(item for item in items if item.id == "export_2021-07-01")
     assert len(item.assets) == 4
-    assert tuple(catalog.scene_geobox(item, "pan").shape) == image.shape
+    assert tuple(scene_geobox(item, "pan").shape) == image.shape
     np.testing.assert_array_equal(pixels([item]), image)
     saved = search(None, source=write_items(items, tmp_path / "items.json"))
     np.testing.assert_array_equal(pixels([next(i for i in saved if i.id == item.id)]), image)
@@ -405,9 +414,9 @@ def test_safe_folder(tmp_path):
     assert LEFT_OUT not in items.extra_fields
     assert item.id == product
     assert sorted(item.assets) == ["blue", "nir", "nir08", "scl"]
-    assert catalog.scene_geobox(item, "blue").resolution.x == 10
-    assert (catalog.relative_orbit(item), catalog.processing_baseline(item)) == ("R108", "04.00")
-    assert catalog.sun_angles(item) == (150, 60)
+    assert scene_geobox(item, "blue").resolution.x == 10
+    assert (relative_orbit(item), processing_baseline(item)) == ("R108", "04.00")
+    assert sun_angles(item) == (150, 60)
     np.testing.assert_allclose(pixels(items), texture() * 1e-4 - 0.1, atol=1e-6)
 
 
@@ -446,7 +455,7 @@ def test_aster_and_downloads_of_sentinel_hub(tmp_path):
     request = {"payload": {"timeRange": {"from": "2021-08-01T00:00:00Z", "to": "2021-08-01T23:59:59Z"}}}
     (tmp_path / "hub/request.json").write_text(json.dumps(request))
     first, second = local_items(tmp_path)
-    assert (catalog.platform_of(first), first.datetime.isoformat()[:19]) == ("terra", "2021-07-01T10:15:30")
+    assert (platform_of(first), first.datetime.isoformat()[:19]) == ("terra", "2021-07-01T10:15:30")
     assert list(first.assets) == ["nir"]
     assert second.datetime.date().isoformat() == "2021-08-01"
 

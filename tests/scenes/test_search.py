@@ -21,8 +21,11 @@ from hypothesis import strategies as st
 
 from ogive import catalog, limits, options
 from ogive.errors import ItemError, ParameterError, SearchError
+from ogive.scenes._remote.endpoints import Endpoint
+from ogive.scenes._remote.endpoints import endpoints as list_endpoints
 from ogive.scenes.local import write_items
 from ogive.scenes.search import scene_table, search
+from ogive.scenes.sensors import scene_geobox
 from support import long
 from support.servers import range_server, stac_server
 
@@ -111,7 +114,7 @@ def test_every_source_gives_the_same_items(data, query, recorded, api, places):
         found = search(source=source, **query)
         assert ids(found) == ids(expected), source
         for item, wanted in zip(found, expected, strict=True):
-            assert catalog.scene_geobox(item, "nir") == catalog.scene_geobox(wanted, "nir")
+            assert scene_geobox(item, "nir") == scene_geobox(wanted, "nir")
             assert item.assets["nir"].href == wanted.assets["nir"].href
             assert abs(item.datetime - wanted.datetime) < timedelta(milliseconds=1)
     dates = [item.datetime for item in expected]
@@ -179,10 +182,10 @@ def test_server_that_keeps_failing(recorded):
 
 @pytest.mark.slow
 def test_named_endpoint_sends_its_own_collections(monkeypatch):
-    endpoints = catalog.endpoints()
+    endpoints = list_endpoints()
     with stac_server([make(1), make(2, collection="sentinel-2-l1c"), make(3)]) as server:
         name = {"sentinel-2-l2a": "sentinel-2-l2a", "sentinel-2-l1c": "sentinel-2-l1c"}
-        own = catalog.Endpoint("usgs", server.url, name, None)
+        own = Endpoint("usgs", server.url, name, None)
         monkeypatch.setattr("ogive.scenes._remote.endpoints.endpoints", lambda *_, **__: {**endpoints, "usgs": own})
         assert ids(search((10, 46, 11, 47), source="usgs", sensor="sentinel-2-l1c")) == ["S2A_32TPS_20210103_0_L1C"]
         assert ids(search((10, 46, 11, 47), source="usgs")) == ["S2A_32TPS_20210102_0_L2A", "S2A_32TPS_20210104_0_L2A"]

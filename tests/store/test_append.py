@@ -15,12 +15,12 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 import ogive as og
-from ogive import store
 from ogive.core import grid
 from ogive.core._storage import lock, storage_of
 from ogive.core._storage._ledger import Ledger
 from ogive.errors import ParameterError, StoreError
 from ogive.store._append_state import pending_plan
+from ogive.store._resume import fingerprint
 from support import programs
 from support.buckets import bucket_server
 from support.synthetic.stores import COMPUTED, contents, velocity_of_pairs
@@ -480,4 +480,4 @@ def test_new_pairs_of_a_cube_fill_the_last_batch(moving, tmp_path) -> None:
     assert said["appended"][0]["until"].startswith("2021-07-31")
     with pytest.raises(ParameterError, match=r"offset: .*0 \.\.\. 1"):
         og.track(cube, more, kernel, batch=2, offset=2)
-    assert store.fingerprint(opened) != store.fingerprint(ordered)
+    assert fingerprint(opened) != fingerprint(ordered)

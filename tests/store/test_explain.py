@@ -21,7 +21,9 @@ import ogive as og
 from ogive.cluster import _execute
 from ogive.core._velocity.pair_error import modelled_error
 from ogive.errors import ClusterError, ParameterError
-from ogive.kernels import KERNELS, NCC, Custom, Footprint, Guided, Multiband
+from ogive.kernels import KERNELS, NCC, Custom
+from ogive.kernels._contract import Guided, Multiband
+from ogive.kernels._memory import Footprint
 from ogive.testing.velocity_cubes import velocity_cube
 from ogive.track import blocks as block_layer
 from support import ROOT

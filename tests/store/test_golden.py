@@ -11,7 +11,7 @@ import ogive as og
 from ogive.core import grid
 from ogive.core._attrs import ATTRIBUTES, PAIR_ATTRIBUTES
 from ogive.core._storage import ledger
-from ogive.invert import METHODS
+from ogive.invert._invert import METHODS
 from ogive.store._identity.metadata import find_conflict
 from support import GOLDEN
 

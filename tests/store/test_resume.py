@@ -20,11 +20,12 @@ import pytest
 import xarray as xr
 
 import ogive as og
-from ogive import store
+from ogive import flags
 from ogive.core._tokenize import values
 from ogive.errors import StoreError
 from ogive.store._identity import graph
 from ogive.store._identity.graph import identify_computation
+from ogive.store._resume import fingerprint
 from ogive.testing.velocity_cubes import velocity_cube
 from support.synthetic.stores import COMPUTED, contents, lazy_velocity, velocity_of_pairs
 
@@ -323,7 +324,7 @@ def every_kind() -> list[str]:
         times(2),
         velocity.assign(vx=velocity["vx"].copy(data=velocity["vx"].data.map_blocks(own(SOURCE, "shift"), dtype="f4"))),
     )
-    return [store.fingerprint(ds) for ds in made]
+    return [fingerprint(ds) for ds in made]
 
 
 def test_nothing_is_computed_or_read_to_compare(moving: Callable[..., Any]) -> None:
@@ -386,14 +387,19 @@ def told(caplog: pytest.LogCaptureFixture, pattern: str) -> bool:
 def test_another_version_of_ogive_goes_on_and_says_so(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
+    def by_ogive() -> xr.Dataset:
+        velocity = times(1)
+        is_outlier = velocity["flag"].data.map_blocks(flags.has, flags.OUTLIER, dtype=bool)
+        return velocity.assign(vx=velocity["vx"].where(~is_outlier))
+
     path = tmp_path / "v.zarr"
-    interrupted(times(1), path, 3)
+    interrupted(by_ogive(), path, 3)
     monkeypatch.setattr(graph, "source_stamp", lambda *_, **__: "another release")
-    write(times(1), path)
+    write(by_ogive(), path)
     assert told(caplog, "another version of ogive .*overwrite=True")
     COMPUTED.clear()
-    write(times(1), path, overwrite=True, resume=True)
+    write(by_ogive(), path, overwrite=True, resume=True)
     assert len(COMPUTED) == 8
     caplog.clear()
-    write(times(1), path)
+    write(by_ogive(), path)
     assert not [record for record in caplog.records if record.levelno >= logging.WARNING]

@@ -23,6 +23,7 @@ import ogive as og
 from ogive import flags, options, store
 from ogive.core import grid
 from ogive.errors import StoreError
+from ogive.store._resume import fingerprint
 from support import programs
 from support.synthetic.readers import FakeReader
 from support.synthetic.stores import COMPUTED, contents, lazy_velocity
@@ -270,8 +271,8 @@ def test_a_changed_job_is_refused_and_overwrite_replaces_it(tmp_path) -> None:
     ],
 )
 def test_the_fingerprint_sees_every_change_of_the_job(change) -> None:
-    assert store.fingerprint(lazy_velocity()) == store.fingerprint(lazy_velocity())
-    assert store.fingerprint(change(lazy_velocity())) != store.fingerprint(lazy_velocity())
+    assert fingerprint(lazy_velocity()) == fingerprint(lazy_velocity())
+    assert fingerprint(change(lazy_velocity())) != fingerprint(lazy_velocity())
 
 
 @pytest.mark.slow
@@ -458,8 +459,8 @@ def test_texts_come_back_as_they_were_and_are_part_of_the_fingerprint(tmp_path, 
     assert opened["image_id1"].dtype == object
     assert opened["image_id1"].values.tolist() == velocity["image_id1"].values.tolist()
     other = opened.assign_coords(image_id1=("mid_date", np.array(["S2A_another_scene_of_the_same_length"] * 3, object)))
-    assert store.fingerprint(other) != store.fingerprint(opened)
-    assert store.fingerprint(opened.copy(deep=True)) == store.fingerprint(opened)
+    assert fingerprint(other) != fingerprint(opened)
+    assert fingerprint(opened.copy(deep=True)) == fingerprint(opened)
 
 
 def test_blocks_that_hold_nothing_are_done(tmp_path: Path) -> None:

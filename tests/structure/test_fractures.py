@@ -16,8 +16,9 @@ from ogive.cube import quality
 from ogive.errors import GridError, OgiveError, ParameterError
 from ogive.structure import cracks, fractures
 from ogive.structure._fractures import filters
-from ogive.testing.fractures import Rift, crevasse_field
+from ogive.testing.fractures import crevasse_field
 from support import long
+from support.synthetic.rifts import Rift
 
 GAPS = cracks.NO_DATA | cracks.CLOUD | cracks.WATER | cracks.OUTSIDE_ICE | cracks.NEAR_GAP
 

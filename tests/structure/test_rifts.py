@@ -16,9 +16,9 @@ from ogive.cube import quality
 from ogive.errors import ParameterError
 from ogive.structure import track_rift
 from ogive.structure._rifts.pixels import RiftScene
-from ogive.testing.fractures import Rift
 from support import long
 from support.spies import spy
+from support.synthetic.rifts import Rift
 
 RIFT = Rift(scenes=2)
 
@@ -235,7 +235,7 @@ def test_only_tiles_around_the_rift_are_read(cube, first, monkeypatch):
         ({"start": (np.nan, 1.0)}, "start: must be one point or one line"),
         ({"start": shapely.Point(RIFT.point()).buffer(300)}, "start: must be one point or one line"),
         ({"tip": [RIFT.point(0), RIFT.point(1)]}, "tip: must be one point"),
-        ({"tolerance": -1}, "tolerance: must be a positive number"),
+        ({"tolerance": -1}, "tolerance: must be a number above 0"),
         ({"shade": "grey"}, "shade: must be"),
         ({"date": "soon"}, "date"),
         ({"velocity": RIFT.velocity()[["v"]]}, "velocity: needs maps of vx and vy"),

@@ -20,7 +20,7 @@ from matplotlib.figure import Figure
 from odc.geo.geobox import GeoBox
 
 import ogive as og
-from ogive import cli
+from ogive.cli import _app
 from ogive.cli._shell import console
 from ogive.core._files import write_file
 from ogive.run.report import write_report
@@ -71,7 +71,7 @@ def figure() -> Figure:
 def init(path: str | Path) -> None:
     console.quiet = True
     try:
-        cli.init(Path(path), force=True)
+        _app.init(Path(path), force=True)
     finally:
         console.quiet = False
 

@@ -17,7 +17,9 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ogive.core._sensor_files import list_groups
-from ogive.invert import METHODS, Observations, Screening
+from ogive.invert import Screening
+from ogive.invert._invert import METHODS
+from ogive.invert._observations import Observations
 from ogive.invert._pairs import read_pair_fields
 
 Float = NDArray[np.float64]

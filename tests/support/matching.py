@@ -2,17 +2,19 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
 from ogive import flags
+from ogive.clean._filtering import Step, rejections
+from ogive.kernels import _neighbours as neighbours
 from ogive.testing.flow_scores import prepare_image
-from ogive.testing.pairs import TruthPair, truth_pair
-from ogive.testing.textures import fractal_scene
 
 from . import once
+from .synthetic.pairs import TruthPair, fractal_scene, truth_pair
 
 F = np.float32
 Answers = dict[str, NDArray[Any]]
@@ -107,3 +109,45 @@ def score(pair: TruthPair, kernel: Any) -> Score:
 def nmad(e: NDArray[Any]) -> float:
     """What a normal distribution has as its standard deviation, from the median of the distances."""
     return float(1.4826 * np.median(np.abs(e - np.median(e))))
+
+
+def neighbour_test(
+    dx: NDArray[np.float64],
+    dy: NDArray[np.float64],
+    stride: NDArray[np.int64],
+    *,
+    half: int = 2,
+    scaled: bool = True,
+    threshold: float = 2.0,
+    noise: float = 1.0,
+    min_neighbours: int = 5,
+) -> NDArray[np.uint16]:
+    """Return the flag bits of the local median test.
+
+    Parameters
+    ----------
+    dx, dy : (pairs, y, x) float64
+        Displacements [m], NaN where not valid.
+    stride : (pairs, y, x) int64
+        Spacing of the neighbours [cells].
+    half : int
+        Number of neighbours on each side: 2 gives a 5 x 5 window.
+    scaled : bool
+        True: |d - median| / (MAD + noise) > threshold; False: |d - median| > max(threshold MAD, noise).
+    threshold, noise, min_neighbours
+        As in `local_median`.
+
+    Returns
+    -------
+    (pairs, y, x) uint16
+        OUTLIER, FEW_NEIGHBOURS or 0; 0 where there is no vector to test.
+
+    Examples
+    --------
+    >>> d = np.zeros((1, 5, 5)); d[0, 2, 2] = 10.0
+    >>> neighbour_test(d, d, np.ones((1, 5, 5), np.int64))[0, 2].tolist()
+    [0, 0, 256, 0, 0]
+    """
+    test = neighbours.find_median_outliers if scaled else neighbours.mad
+    bound_test = partial(test, threshold=threshold, noise=noise, half=half, few=min_neighbours)
+    return rejections(dy, dx, stride, steps=[Step(bound_test, flags.OUTLIER, half)])

@@ -34,8 +34,9 @@ from ogive.cube import open_cube
 from ogive.errors import OgiveError
 from ogive.run import runfile
 from ogive.scenes import _sources
+from ogive.scenes._remote.endpoints import endpoints
 from ogive.scenes.search import scene_table, search
-from ogive.scenes.sensors import catalog_folder
+from ogive.scenes.sensors import catalog_folder, sensor_of
 from ogive.testing.plan import WorldSpec, plan_scenes
 from ogive.testing.render.items import make_item
 from ogive.track.pairs import make_pairs
@@ -266,7 +267,7 @@ def try_items(bench: Bench, rng: random.Random) -> None:
     area = (10.2, 46.0, 10.5, 46.1) if rng.random() < 0.3 else None
     found = search(area, source=path, max_cloud=rng.choice([None, 50.0]))
     scene_table(found, area)
-    _cube(bench, [item for item in found if catalog.sensor_of(item).name == "sentinel-2"])
+    _cube(bench, [item for item in found if sensor_of(item).name == "sentinel-2"])
 
 
 def try_catalogue(bench: Bench, rng: random.Random) -> None:
@@ -293,7 +294,7 @@ def try_run(bench: Bench, rng: random.Random) -> None:
     """A run file, up to the lazy velocity; sources elsewhere are not asked."""
     config = run.load(bench.written("run.yaml", bench.run, rng))
     source = config.search.source
-    if source not in catalog.endpoints() and not source.startswith(_sources.URL_PREFIXES):
+    if source not in endpoints() and not source.startswith(_sources.URL_PREFIXES):
         run.prepare(config, check=False)
 
 

@@ -8,6 +8,8 @@ import numpy as np
 import rasterio
 from rasterio.transform import from_origin
 
+from ogive.scenes._files import mtl
+
 
 def image(path: Path, crs: Any = "EPSG:32645", pixel: float = 15.0, shape: tuple[int, int] = (20, 30)) -> None:
     """A GeoTIFF of ones; without a coordinate system it has no place either."""
@@ -64,3 +66,8 @@ def collection2(
     text = "\n".join(line for line in lines if not any(line.startswith(field) for field in drop))
     (folder / f"{name}_MTL.txt").write_text(text)
     return name
+
+
+def read_mtl(path: Path) -> dict[str, str]:
+    """Read the fields of a Landsat MTL file, as `local_items` does."""
+    return mtl.parse_fields(path.read_bytes(), path)

@@ -5,7 +5,8 @@ import pytest
 from scipy import ndimage
 
 from ogive.errors import ParameterError
-from ogive.testing.fractures import Rift, crevasse_field
+from ogive.testing.fractures import crevasse_field
+from support.synthetic.rifts import Rift
 
 
 def test_crevasses_are_dark_where_the_truth_is_and_run_in_its_direction():

@@ -1,10 +1,7 @@
 """Velocities are metres on the ground on every map: against distances on the ellipsoid."""
 
-import shutil
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
-from unittest import mock
 
 import numpy as np
 import pytest
@@ -12,14 +9,12 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 import ogive as og
-from ogive import run
 from ogive.core import ground
 from ogive.core.grid import geobox_of
 from ogive.errors import GridError, ParameterError
 from ogive.kernels import Custom
 from ogive.track.tile import try_tile
 from support.places import PLACES, box_at, distance
-from support.runs import counted_run, run_file
 
 RIGHT, DOWN = 3.0, -2.0
 
@@ -105,7 +100,7 @@ def test_a_prior_is_in_metres_on_the_ground(moving: Callable[..., Any]) -> None:
 @pytest.mark.slow
 def test_metres_of_the_map_continue_stores_that_were_begun_with_them(moving: Callable[..., Any]) -> None:
     velocity = matched(moving, box_at(*PLACES["polar north at 79 degrees"], shape=(80, 96)), lengths="map").compute()
-    assert "lengths" not in velocity.attrs
+    assert velocity.attrs["lengths"] == "map"
     assert np.unique(velocity["vx"]).tolist() == [np.float32(30 * 365 / 30) * np.float32(RIGHT)]
     with pytest.raises(ParameterError, match=r'lengths: .*"ground" or "map"'):
         matched(moving, box_at(*PLACES["US survey feet"], shape=(80, 96)), lengths="feet")
@@ -115,30 +110,6 @@ def test_metres_of_the_map_continue_stores_that_were_begun_with_them(moving: Cal
 def test_stores_with_wrong_velocities_are_not_continued(moving: Callable[..., Any], place: str, unit: str) -> None:
     with pytest.raises(GridError, match=rf"one is {unit} m\).* Fix: match again"):
         matched(moving, box_at(*PLACES[place], shape=(80, 96)), lengths="map")
-
-
-@pytest.mark.long
-def test_a_run_goes_on_with_the_metres_it_began_with(tmp_path: Path) -> None:
-    scenes = ["2021-07-01", "2021-07-06", "2021-07-11"]
-    with counted_run():
-        config = run.load(run_file(tmp_path, scenes, invert=None))
-        with mock.patch.object(
-            run._prepare, "read_lengths", return_value="map"
-        ):  # as before metres on the ground were there
-            run.run(config, progress=False)
-        matches = tmp_path / "result" / run.MATCHES
-        before = {path: path.stat().st_mtime_ns for path in matches.rglob("*")}
-        shutil.rmtree(matches / "vx" / "c")
-        assert set(og.verify(matches, repair=True)["variable"]) == {"vx"}
-        run.run(config, progress=False)
-        found = og.open_velocity(matches)
-        assert found.attrs["lengths"] == "map"
-        assert og.verify(matches).empty
-        assert before.keys() == set(matches.rglob("*"))
-        cube, fresh = run.prepare(config.model_copy(update={"output": str(tmp_path / "new")}))
-        assert fresh.attrs["lengths"] == "ground"
-        asked = og.track(cube, og.make_pairs(cube, run.pair_rules(config.pairs)), config.make_kernel(), lengths="map")
-        np.testing.assert_array_equal(found["vx"], asked["vx"])
 
 
 @pytest.mark.slow

@@ -15,6 +15,7 @@ from scipy import ndimage
 
 import ogive as og
 from ogive.errors import PairError
+from ogive.scenes.sensors import scene_geobox
 from ogive.track._overpasses import number_overpasses
 from ogive.track.ladder import ladder_pairs
 from support.items import make_item
@@ -252,7 +253,7 @@ def test_a_transform_in_either_order_gives_one_grid(level, affine) -> None:
     del fields["proj:transform"]
     for numbers in (affine.to_gdal(), tuple(affine)):
         (item.properties if level == "item" else fields)["proj:transform"] = list(numbers)
-        assert og.catalog.scene_geobox(item, "nir").affine == affine
+        assert scene_geobox(item, "nir").affine == affine
 
 
 @pytest.mark.parametrize(("sensor", "n_overpasses"), [("sentinel-2", 1), ("sentinel-1", 2)])

@@ -12,7 +12,7 @@ import xarray as xr
 import ogive as og
 from ogive.diagnose import closure
 from ogive.errors import GridError, MaskError, ParameterError
-from ogive.invert import METHODS
+from ogive.invert._invert import METHODS
 from ogive.testing.image_errors import make_valley
 from ogive.validate import across_flow, ground_hold_out, images_hold_out, pairs_hold_out, series_halves, stakes
 from ogive.validate._across_flow import _choose_references, measure_across

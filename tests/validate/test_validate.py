@@ -15,8 +15,9 @@ from ogive.core import grid
 from ogive.errors import GridError, ParameterError
 from ogive.invert import AdaptiveOptions, invert
 from ogive.testing.velocity_cubes import velocity_cube
-from ogive.validate import against_truth, gps, nmad, pairs_hold_out, stakes, static_ground, summary
+from ogive.validate import against_truth, gps, pairs_hold_out, stakes, static_ground, summary
 from ogive.validate._hold_out import draw
+from ogive.validate._scores import nmad
 from support import long
 from support.series import invert_by_cell
 

@@ -17,10 +17,11 @@ from ogive.core import grid
 from ogive.core.kinds import kind_of
 from ogive.errors import GridError, ParameterError
 from ogive.products.overview import coarse
-from ogive.testing.fractures import Rift, crevasse_field
+from ogive.testing.fractures import crevasse_field
 from ogive.view import _quantities
 from ogive.view._doubt import find_dots
 from support.synthetic.calving import Fjord
+from support.synthetic.rifts import Rift
 
 DATES = pd.date_range("2020-05-01", periods=4, freq="90D")
 BOX = GeoBox((24, 30), Affine(100, 0, 5e5, 0, -100, 5e6), "EPSG:32632")

@@ -486,7 +486,7 @@ def test_profile_of_the_median_shows_the_spread() -> None:
     assert "spread in time" in texts(figure)
     with pytest.raises(ParameterError, match="cross valid pixels"):
         view.speed_profile(stack([10.0]), [(0, 0), (1000, 0)])
-    with pytest.raises(ParameterError, match="length above 0"):
+    with pytest.raises(ParameterError, match="number above 0"):
         view.speed_profile(stack([10.0]), line, spacing=0.0)
 
 

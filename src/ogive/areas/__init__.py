@@ -11,6 +11,6 @@ from ..cube.places import read_places
 from ._change import change, change_table
 from ._means import mean, table
 from ._periods import period
-from ._write import TABLE_SUFFIXES, write_table
+from ._write import write_table
 
-__all__ = ["TABLE_SUFFIXES", "change", "change_table", "mean", "period", "read_places", "table", "write_table"]
+__all__ = ["change", "change_table", "mean", "period", "read_places", "table", "write_table"]

@@ -18,11 +18,11 @@ from ..core._affine import apply_affine
 from ..core._attrs import IMAGE_DATES
 from ..core._datasets import standard_input
 from ..core._velocity import not_asked
-from ..core._velocity.correction_column import label_rows
 from ..core._velocity.map_variables import Remark
 from ..core._velocity.median_map import time_dimension
 from ..core._velocity.unseen import FAR, find_far_windows, read_image_dates
 from ..core.grid import geobox_of
+from ..core.provenance import label_rows
 from ..cube._inventory import select_surveys
 from ..cube._masks import as_shapes
 from ..cube.places import OUTSIDE, read_places

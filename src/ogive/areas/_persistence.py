@@ -32,7 +32,7 @@ class Persistence(NamedTuple):
 
     @property
     def is_stated(self) -> NDArray[np.bool_]:
-        """True for series that state their `PERIODS`; those of other methods and of earlier releases do not."""
+        """True for series that state their `PERIODS`; only the default method does."""
         return self.year > 0
 
     def scale(self, days: Any) -> Float:

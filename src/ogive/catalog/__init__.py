@@ -9,39 +9,13 @@ import sys
 from types import ModuleType
 from typing import Any
 
-from ..scenes._remote.endpoints import Endpoint, endpoints, signers
-from ..scenes.sensors import (
-    LARGEST,
-    Platform,
-    Product,
-    Sensor,
-    band_asset,
-    catalog_folder,
-    cloud_cover,
-    codes,
-    epsg_of,
-    is_other,
-    mask_asset,
-    platform_of,
-    processing_baseline,
-    product_of,
-    relative_orbit,
-    scale_offset,
-    scene_geobox,
-    sensor_of,
-    sensors,
-    sun_angles,
-)
+from ..scenes.sensors import Sensor
 from ._archives import check, table
 from ._intake import Mosaic, StacCube, StacItems, Velocity, open_catalog
 from ._region import RegionGlaciers, RegionItems, RegionMosaic
 
 __all__ = [
-    "LARGEST",
-    "Endpoint",
     "Mosaic",
-    "Platform",
-    "Product",
     "RegionGlaciers",
     "RegionItems",
     "RegionMosaic",
@@ -49,32 +23,14 @@ __all__ = [
     "StacCube",
     "StacItems",
     "Velocity",
-    "band_asset",
-    "catalog_folder",
     "check",
-    "cloud_cover",
-    "codes",
-    "endpoints",
-    "epsg_of",
-    "is_other",
-    "mask_asset",
     "open_catalog",
-    "platform_of",
-    "processing_baseline",
-    "product_of",
-    "relative_orbit",
-    "scale_offset",
-    "scene_geobox",
-    "sensor_of",
-    "sensors",
-    "signers",
-    "sun_angles",
     "table",
 ]
 
 
 class _Catalogs(ModuleType):
-    """`ogive.catalog(...)` opens catalogs, and `ogive.catalog.sensors()` and all the rest stay where they are."""
+    """Makes this module callable: `ogive.catalog(...)` opens catalogs."""
 
     def __call__(self, *name_or_path: Any, **parameters: Any) -> Any:
         """See `open_catalog`."""

@@ -150,6 +150,3 @@ def _read_table(table: str | Path | None) -> gpd.GeoDataFrame:
     if exists_columns:
         cubes = cubes[cubes[exists_columns[0]] == 1]
     return cubes.assign(epsg=cubes[epsg_columns[0]])
-
-
-__all__ = ["itslive_cubes"]

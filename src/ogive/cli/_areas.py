@@ -44,7 +44,8 @@ def areas(
 ) -> None:
     """Average the velocity of glaciers, polygons, lines or gates through time, with its error and covered share."""
     from .. import view
-    from ..areas import TABLE_SUFFIXES, mean, read_places, table
+    from ..areas import mean, read_places, table
+    from ..areas._write import TABLE_SUFFIXES
     from ..core import grid
     from ..run._html.areas import have_values
     from ..scenes._places.features import parse_places
@@ -85,6 +86,7 @@ def change(
     """Compute the change of velocity between two periods with its significance, as a map and for each place."""
     from .. import areas as means
     from .. import view
+    from ..areas._write import TABLE_SUFFIXES
     from ..export import to_geotiff
     from ..run._html.areas import describe_change
     from ..run._steps.areas import CHANGE_BANDS
@@ -94,7 +96,7 @@ def change(
     if places is None and (output is not None or as_json):
         fix = "add --places FILE; --map writes the change of every cell"
         raise ParameterError("--json" if output is None else "--output", rule="is for a table of places", fix=fix)
-    _check_target("--output", output, means.TABLE_SUFFIXES, overwrite, places)
+    _check_target("--output", output, TABLE_SUFFIXES, overwrite, places)
     _check_target("--map", geotiff, (".tif", ".tiff"), overwrite, places)
     _check_target("--figure", figure, _FIGURES, overwrite, places)
     dataset = open_source(source, "series")

@@ -87,9 +87,9 @@ def _list_stores(path: str) -> list["AnyPath"]:
     # os.path gives no error for a name that is too long.
     if not (os.path.isdir(matches) if isinstance(matches, Path) else matches.is_dir()):  # noqa: PTH112
         return []
-    from ..core._velocity.corrections import CORRECTIONS
-    from ..run import MAP, MATCHES, SERIES, VELOCITY
     from ..run._steps.records import list_results
+    from ..run.config import MAP, MATCHES, SERIES, VELOCITY
+    from ..store.migrations import CORRECTIONS
 
     names = MATCHES, VELOCITY, MAP, CORRECTIONS, SERIES
     paths = [*(matches.parent / name for name in names), *list_results(path)]

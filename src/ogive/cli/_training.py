@@ -58,6 +58,7 @@ def finetune(
 
     from .. import run as runs
     from ..kernels import FlowNet
+    from ..run.config import pair_rules
     from ..track.pairs import make_pairs
 
     how = _training("ogive finetune", minutes, device)
@@ -66,11 +67,11 @@ def finetune(
 
     config = runs.load(path)
     kernel = named if isinstance(named := config.make_kernel(), FlowNet) else FlowNet()
-    config = config.model_copy(update={"pairs": {"days": runs.pair_rules({}).days} | config.pairs})
+    config = config.model_copy(update={"pairs": {"days": pair_rules({}).days} | config.pairs})
     cube, _ = runs.prepare(config, kernel=kernel)
     tuned = learn(
         cube,
-        make_pairs(cube, runs.pair_rules(config.pairs)),
+        make_pairs(cube, pair_rules(config.pairs)),
         output,
         weights=weights or kernel.weights,
         tuning=Tuning(steps=steps, seed=seed, search=kernel.search),

@@ -5,34 +5,6 @@ module that a worker cannot import does not just fail, it takes the whole cluste
 before the first task, and a run compares them again for every worker that joins.
 """
 
-from ._connect import (
-    PACKAGES,
-    SCHEDULER,
-    Cost,
-    assert_room,
-    check_versions,
-    connect,
-    describe_differences,
-    differences,
-    least_memory,
-    mismatch,
-    silent_of,
-    some_of,
-    workers_of,
-)
+from ._connect import assert_room, check_versions, connect
 
-__all__ = [
-    "PACKAGES",
-    "SCHEDULER",
-    "Cost",
-    "assert_room",
-    "check_versions",
-    "connect",
-    "describe_differences",
-    "differences",
-    "least_memory",
-    "mismatch",
-    "silent_of",
-    "some_of",
-    "workers_of",
-]
+__all__ = ["assert_room", "check_versions", "connect"]

@@ -18,8 +18,6 @@ import xarray as xr
 from .. import flags as velocity_flags
 from ..errors import ParameterError
 
-__all__ = ["GENERIC", "MOSAIC", "OVERVIEW", "SERIES", "VELOCITY", "Kind", "kind_of", "register_kind"]
-
 PAIR_DIMENSION = "mid_date"
 DEFINITION = "kind_definition"
 """The global attribute that holds a registered kind as JSON."""

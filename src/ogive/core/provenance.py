@@ -24,6 +24,8 @@ LATER_VERSION = "ogive_later_steps"
 """Entry of `versions`: the version of ogive that took the last step, if another one matched the images."""
 MAP_FIT, MAP_STEP = "mean_map", "apply_mean_map"
 """The steps that estimate a mean map, and that correct pairs by it. Both record what the map has found."""
+AFTER_INVERSION = ("mean_of_period", "areas.", "overview", "update")
+"""How the names of the steps begin that may follow the inversion of a series."""
 _STABLE_GROUND = "correct.stable_ground"
 
 
@@ -289,3 +291,10 @@ def _read_leniently(ds: xr.Dataset) -> dict[str, Any]:
 
 def _list_steps(history: Mapping[str, Any]) -> list[dict[str, Any]]:
     return [step for step in history.get("steps", []) if isinstance(step, dict)]
+
+
+def label_rows(dataset: xr.Dataset) -> str:
+    """Return the column `correction` of rows that stand for all pairs; "" unless some lack stable ground."""
+    state, n_uncorrected, n_pairs = correction(dataset)
+    some = f"{n_uncorrected} of {n_pairs}" if n_pairs else "some"
+    return {"none": "uncorrected", "some": f"{some} pairs uncorrected"}.get(state, "")

@@ -34,8 +34,6 @@ from ._overlap import split_with_halo
 from ._unreadable import unwrap_lazy
 from ._window_reader import Blocks
 
-__all__ = ["map_windows"]
-
 WindowFunction = Callable[..., Mapping[str, Any]]
 Output = DTypeLike | tuple[DTypeLike, Mapping[str, Any]]
 

@@ -16,8 +16,6 @@ from ..errors import ParameterError, join_names
 from ._trend.bands import REJECTED_NOTE, band_table, check_options, read_outlines
 from ._trend.correlation import Variogram, measure_correlation
 
-__all__ = ["mean_change"]
-
 log = logging.getLogger("ogive")
 
 _WATER_KG_PER_M3 = 1000.0

@@ -27,8 +27,6 @@ from ._trend import model, noise
 from ._trend.job import MASKS, map_blocks
 from ._trend.model import DAYS_PER_YEAR, Dates, Float, Settings
 
-__all__ = ["ELEVATION_TREND", "trend"]
-
 log = logging.getLogger("ogive")
 
 _ERRORS_FIX = register_stored(advise("pass {errors=}"))

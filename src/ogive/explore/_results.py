@@ -14,10 +14,10 @@ from ..core._storage.paths import AnyPath, as_path
 from ..errors import OgiveError, ParameterError
 from ..products._levels import has_pyramid
 from ..products.regional.layout import MOSAIC
-from ..run import MAP, MATCHES, SERIES, VELOCITY, open_results
 from ..run._points import choose_points, find_fast_cell
+from ..run._reporting import open_results
 from ..run._steps.sharing import restore_settings_files
-from ..run.config import RunConfig, validate_config
+from ..run.config import MAP, MATCHES, SERIES, VELOCITY, RunConfig, validate_config
 from ..scenes._places.files import names_file
 from ..store import open_velocity
 from ..view.layers import Layer

@@ -71,6 +71,3 @@ def application(
             yield server
         finally:
             server.terminate()
-
-
-__all__ = ["SETTINGS", "UNFIT", "application"]

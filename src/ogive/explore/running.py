@@ -21,7 +21,7 @@ from ..core._storage.paths import as_path, reading
 from ..errors import CancelledError, ParameterError
 from ..run._display import shorten_path
 from ..run._steps.memory import explain_run
-from ..run.config import FILTERED
+from ..run.config import FILTERED, MAP, MATCHES, SERIES, VELOCITY
 from ..run.result import CHECK, DOUBTS, FAILED_CHECK
 from ..run.runfile import dump
 from ..store.explain import duration
@@ -44,10 +44,10 @@ _PLACES: dict[str | None, tuple[str, str]] = {
 """The description of each `cluster` of the run file, and of its default number of workers."""
 _RESULT = (*MATCHING, "filters", "correct", "invert", "areas", "change", "points", "profile", "background")
 _STAGES = {
-    runs.MATCHES: "matching",
+    MATCHES: "matching",
     FILTERED: "correcting and filtering",
-    runs.VELOCITY: "writing the pairs",
-    runs.SERIES: "time series",
+    VELOCITY: "writing the pairs",
+    SERIES: "time series",
 }
 
 
@@ -207,7 +207,7 @@ class Running:
             self.notice.error(complaint(error, "run"))
             self.session.mark("running", "open", "The run has failed: see the message above.")
         else:
-            mean = result.velocity.parent / runs.MAP
+            mean = result.velocity.parent / MAP
             stores = {"matches": result.matches, "velocity": result.velocity, "mean": mean, "series": result.series}
             self.session.stores = {
                 **self.session.stores,

@@ -12,7 +12,6 @@ import pystac
 import xarray as xr
 from shapely.geometry import shape
 
-from .. import catalog
 from ..core._runtime.words import format_count
 from ..cube.cover import each_cover, ice_within
 from ..errors import OgiveError, SearchError
@@ -20,7 +19,9 @@ from ..run import find, prepare
 from ..run._selection import NOTES, is_billed
 from ..run._steps.scenes import list_matched_scenes
 from ..run.config import SearchSection
+from ..scenes._remote.endpoints import endpoints
 from ..scenes.search import scene_table
+from ..scenes.sensors import sensors
 from ._session import Session
 from ._widgets import areas
 from ._widgets.forms import Form, button, label
@@ -80,9 +81,9 @@ class Scenes:
         self.form = Form(SearchSection, query, ("aoi", "outlines", "leave_out", "files", "limit", "borrow"))
         self.form.controls["datetime"].placeholder = "e.g. 2021-06/2022-10"
         self.form.controls["max_cloud"].placeholder = "no limit"
-        sensors = [("all", None), *((name, name) for name in catalog.sensors())]
-        self.form.controls["sensor"] = areas.choice(sensors, query.get("sensor")).add_class("ogive-sensor")
-        source = ipywidgets.Combobox(value=str(query.get("source", "earth-search")), options=list(catalog.endpoints()))
+        choices = [("all", None), *((name, name) for name in sensors())]
+        self.form.controls["sensor"] = areas.choice(choices, query.get("sensor")).add_class("ogive-sensor")
+        source = ipywidgets.Combobox(value=str(query.get("source", "earth-search")), options=list(endpoints()))
         self.form.controls["source"] = source.add_class("ogive-source")
         self.search_button = button("Search", "search", self.search, icon="search", button_style="primary")
         self.cover_button = button("Check cloud and snow", "cover", self.cover, icon="cloud")
@@ -153,7 +154,7 @@ class Scenes:
         self.notice.news("Searching …")
         values = {**self.form.values(), "leave_out": []}
         self.session.configure(search=values)
-        if self.session.aoi is None and values["source"] in catalog.endpoints():
+        if self.session.aoi is None and values["source"] in endpoints():
             raise SearchError("area of interest", rule="is not set", fix="choose a “Glacier or area” in step 1")
         items = find(self.session.config)
         self.frame = scene_table(items, self.session.aoi).set_index("id")

@@ -6,32 +6,25 @@ of the estimator fills all variables. Idle threads share the cells of a block am
 """
 
 from ._apply_map import apply_mean_map
-from ._invert import METHODS, invert, memory
+from ._invert import invert
 from ._mean_map import mean_map
-from ._observations import Estimator, Method, Observations, Screening, Variable
+from ._observations import Screening
 from ._pace.table import read_pace
 from ._screen import screen
-from ._windows import season, windows
+from ._windows import season
 from .adaptive import AdaptiveOptions
 from .annual import AnnualOptions
 from .ticoi import TicoiOptions
 
 __all__ = [
-    "METHODS",
     "AdaptiveOptions",
     "AnnualOptions",
-    "Estimator",
-    "Method",
-    "Observations",
     "Screening",
     "TicoiOptions",
-    "Variable",
     "apply_mean_map",
     "invert",
     "mean_map",
-    "memory",
     "read_pace",
     "screen",
     "season",
-    "windows",
 ]

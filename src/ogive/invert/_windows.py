@@ -8,13 +8,16 @@ from typing import Any
 
 import numpy as np
 import pandas as pd
+import xarray as xr
 from numpy.typing import NDArray
 from pandas.tseries.offsets import BaseOffset
 
 from .._advice import advise
 from ..core._dates import as_timestamps, midnight, parse_timestamp, parse_timestamps, read_days_of_year
 from ..core._inputs.arguments import accepts_text
+from ..core._velocity.period import read_period
 from ..errors import ParameterError
+from ._pairs import read_pair_fields
 
 Every = str | Sequence[Any] | NDArray[Any]
 """The argument `every`: a pandas offset, the edges of contiguous windows, or the start and the end of each window."""
@@ -299,3 +302,14 @@ def _parse_length(text: str) -> BaseOffset:
         if isinstance(step, offset_type):
             return pd.DateOffset(months=months * step.n)
     return step
+
+
+def choose_span(velocity: xr.Dataset, start: Any, end: Any) -> tuple[Any, Any]:
+    """Return `start` and `end`. Where one is not given and images are borrowed, the period of the pairs stands in."""
+    _, t1, t2 = read_pair_fields(velocity)
+    first, last = read_period(velocity)
+    if start is None and first > t1.min():
+        start = first
+    if end is None and last < t2.max():
+        end = last
+    return start, end

@@ -16,12 +16,11 @@ Every tiling must give the same bits (tests/track/test_blocks.py). Therefore:
 
 from collections.abc import Callable
 
-from ._contract import Custom, Displacements, Guided, Kernel, KernelBase, Multiband
-from ._memory import Footprint
+from ._contract import Custom, Displacements, Kernel, KernelBase
 from .flow import HornSchunck, HornSchunckReference
 from .flow_net import FlowNet
 from .multipass import Multipass
-from .ncc import GRADIENT, NCC
+from .ncc import NCC
 from .orientation import OrientationCorrelation
 from .phase import PhaseCorrelation
 from .raft import Raft
@@ -41,19 +40,15 @@ KERNELS: dict[str, Callable[..., Kernel]] = {
 """Kernels by the name they have in a run file."""
 
 __all__ = [
-    "GRADIENT",
     "KERNELS",
     "NCC",
     "Custom",
     "Displacements",
     "FlowNet",
-    "Footprint",
-    "Guided",
     "HornSchunck",
     "HornSchunckReference",
     "Kernel",
     "KernelBase",
-    "Multiband",
     "Multipass",
     "OrientationCorrelation",
     "PhaseCorrelation",

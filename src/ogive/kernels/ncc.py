@@ -38,7 +38,6 @@ image leave 0.49."""
 COARSE_CHIP = 16
 """Chip of the coarse pass [coarse px]."""
 
-__all__ = ["GRADIENT", "NCC", "Prepared"]
 Planes = NDArray[np.float32]
 
 

@@ -67,12 +67,11 @@ class PhaseCorrelation(KernelBase):
 
     Examples
     --------
-    >>> from ogive.testing.pairs import truth_pair
-    >>> pair, kernel = truth_pair("S05", 128), PhaseCorrelation(chip=32, search=4)
-    >>> every = np.ones((128, 128), bool)
-    >>> moved = kernel.match(*(kernel.prepare(im.astype("f4"), every) for im in (pair.image1, pair.image2)))
+    >>> image = np.random.default_rng(0).random((128, 128), np.float32)
+    >>> kernel, every = PhaseCorrelation(chip=32, search=4), np.ones((128, 128), bool)
+    >>> moved = kernel.match(kernel.prepare(image, every), kernel.prepare(np.roll(image, (1, 2), (0, 1)), every))
     >>> round(float(moved["dy"].mean()), 2), round(float(moved["dx"].mean()), 2)
-    (0.3, 0.31)
+    (1.0, 2.0)
     """
 
     chip: int = 64

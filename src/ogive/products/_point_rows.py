@@ -11,7 +11,7 @@ from .. import flags
 from ..core import grid, ground
 from ..core._crs import get_transformer
 from ..core._tables.table import escape_formula
-from ..core._velocity.correction_column import label_rows
+from ..core.provenance import label_rows
 from ..formats._own_rasters import PERIOD
 from ..formats._point_tables import describe_table
 from ._netcdf import spans

@@ -38,8 +38,6 @@ from ..invert._pairs import read_pair_fields
 from . import _copies, _extent
 from ._regridding import AXES, Weights, in_blocks, jacobian, turn_errors, turn_vectors
 
-__all__ = ["Weights", "fuse", "jacobian", "regrid"]
-
 log = logging.getLogger("ogive")
 
 SpatialChunks = tuple[tuple[int, ...], tuple[int, ...]]

@@ -30,7 +30,8 @@ from ..core._storage._ledger import Ledger, is_store
 from ..core._storage.objects import is_url
 from ..core.blocks import pick
 from ..errors import ParameterError, StoreError
-from ..store import fingerprint, open_store, write
+from ..store import open_store, write
+from ..store._resume import fingerprint
 from ._levels import is_mosaic, read_overview
 
 if TYPE_CHECKING:

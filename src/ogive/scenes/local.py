@@ -491,23 +491,6 @@ def beyond(items: Iterable[pystac.Item], path: str | Path) -> Path | None:
     return Path(os.path.commonpath(folders))
 
 
-@accepts_text
-def read_mtl(path: str | Path) -> dict[str, str]:
-    """Read the fields of a Landsat MTL file (text, XML or JSON), for any group names and any encoding.
-
-    Level-2 files repeat the Level-1 fields further down under the same names; the first one is that of the product.
-
-    Examples
-    --------
-    >>> import tempfile
-    >>> file = Path(tempfile.mkdtemp()) / "X_MTL.txt"
-    >>> _ = file.write_text('GROUP = A\\n  SUN_AZIMUTH = 159.6\\n  SPACECRAFT_ID = "LANDSAT_8"\\nEND_GROUP = A\\nEND')
-    >>> read_mtl(file)
-    {'SUN_AZIMUTH': '159.6', 'SPACECRAFT_ID': 'LANDSAT_8'}
-    """
-    return _mtl.parse_fields(Path(path).read_bytes(), path)
-
-
 def _georeferencing_error(header: Header) -> ItemError:
     return ItemError(
         f"file {header.path}",

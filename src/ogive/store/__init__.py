@@ -14,19 +14,8 @@ and other results is in the table of `core.kinds`.
 
 from ..core._storage import ledger, status
 from ._opening import open_store, open_velocity
-from ._resume import fingerprint
 from ._verify import verify
 from ._warning import search_warning
 from ._write import remove, write
 
-__all__ = [
-    "fingerprint",
-    "ledger",
-    "open_store",
-    "open_velocity",
-    "remove",
-    "search_warning",
-    "status",
-    "verify",
-    "write",
-]
+__all__ = ["ledger", "open_store", "open_velocity", "remove", "search_warning", "status", "verify", "write"]

@@ -180,8 +180,6 @@ def open_velocity(
 ) -> xr.Dataset:
     """Open velocities lazily: a store written by `write`, the pairs in a run's folder, or another program's product.
 
-    A run of version 0.3.0 has its corrections in `corrections.zarr`, beside its pairs; they are applied here.
-
     These products are supported: ITS_LIVE cubes, version 2 and 2.2 (Zarr, also by URL, or netCDF); ITS_LIVE image
     pairs, version 1 and 2 (netCDF, one file or a list of files); ITS_LIVE point tables (CSV); cubes in the generic
     layout of TICOI; velocities and displacements that TICOI wrote, which come as series; and velocity maps (GeoTIFF or

@@ -13,7 +13,8 @@ from dask.local import get_sync
 from dask.system import CPU_COUNT
 
 from .._advice import advise
-from ..cluster import assert_room, least_memory
+from ..cluster import assert_room
+from ..cluster._connect import least_memory
 from ..core._inputs.arguments import accepts_text
 from ..core._runtime.memory import read_memory_limit
 from ..core._runtime.words import format_count, format_size

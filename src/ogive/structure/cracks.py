@@ -26,8 +26,6 @@ from ._fractures.filters import Map, grow, keep_areas
 from ._fractures.images import read_ice, read_scenes
 from ._fractures.surroundings import STRETCH_REACH_PX, find_white
 
-__all__ = ["FRACTURES", "fractures"]
-
 NO_DATA = 1
 CLOUD = 2
 WATER = 4

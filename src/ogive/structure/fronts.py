@@ -33,8 +33,6 @@ from ._fronts.sequence import find_edges
 from ._fronts.tables import choose_width, read_fronts, surround, to_days
 from ._velocity import read_velocity, warn_of_line
 
-__all__ = ["find_fronts", "flag_beyond_front", "front_positions"]
-
 log = logging.getLogger("ogive")
 
 _FINEST_M = 10.0

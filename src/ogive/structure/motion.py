@@ -37,8 +37,6 @@ from ..invert._apply_map import average_pairs
 from ._outlines import common, typical
 from ._outlines.common import MOVES, NEIGHBOURS, STILL, UNKNOWN, Labels, Mask
 
-__all__ = ["MOTION", "check_outlines", "classify_motion"]
-
 NO_DATA = 1
 NO_ERROR = 2
 FEW_NEIGHBOURS = 4

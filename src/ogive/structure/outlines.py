@@ -39,8 +39,6 @@ from ._outlines.debris import find_debris, find_moving_ice
 from ._outlines.polygons import SOURCE, outline_glaciers
 from .motion import read_motion
 
-__all__ = ["ICE_COVER", "draw_outlines", "map_ice"]
-
 log = logging.getLogger("ogive")
 
 _FEW_FIX = register_stored(advise("add other summers", "add months with {months=}", "lower {min_scenes=}"))

@@ -38,8 +38,6 @@ from ._rifts.pixels import RiftScene, ground_length, to_map, to_pixels
 from ._rifts.series import HIDDEN_START, Record, Tracker, has_tip
 from ._velocity import read_velocity
 
-__all__ = ["track_rift"]
-
 log = logging.getLogger("ogive")
 
 UNITS = {
@@ -146,11 +144,11 @@ def track_rift(
 
     Examples
     --------
-    >>> from ogive.testing.fractures import Rift
-    >>> rift = Rift(scenes=2)
-    >>> table = track_rift(rift.cube(), rift.point(), velocity=rift.velocity())
-    >>> (table[["length", "advance"]] / 1000).round(1).values.tolist()
-    [[3.6, 0.0], [5.1, 1.5]]
+    >>> coords = {"y": 1_480_000 - 30.0 * np.arange(80), "x": 1_470_000 + 30.0 * np.arange(160)}
+    >>> image = xr.DataArray(np.random.default_rng(0).normal(0.7, 0.01, (80, 160)), coords, attrs={"crs": "EPSG:3031"})
+    >>> image[38:42, 20:140] = 0.2  # 3600 m long and 120 m wide
+    >>> track_rift(image, (1_472_400, 1_478_815))[["length", "opening"]].round(-1).values.tolist()
+    [[3610.0, 120.0]]
     """
     assert_installed("track_rift", "skimage", extra="structure")
     scenes = read_scenes(image, band)

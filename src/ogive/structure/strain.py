@@ -11,8 +11,6 @@ from ._strain.inputs import read_source
 from ._strain.job import StrainJob, describe_job
 from ._strain.maps import make_maps, record_step
 
-__all__ = ["STRAIN", "strain_rates"]
-
 STRAIN = register_own_kind(
     Kind(
         "ogive.strain",

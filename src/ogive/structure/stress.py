@@ -16,8 +16,6 @@ from ._strain.inputs import StrainInput, read_source
 from ._strain.job import describe_job
 from ._strain.maps import make_maps, record_step
 
-__all__ = ["CREVASSING", "crevassing"]
-
 _TEMPERATURE_FIX = register_stored(advise("pass {temperature=}, 0 if temperate"))
 CREVASSING = register_own_kind(
     Kind(

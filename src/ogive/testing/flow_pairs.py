@@ -8,6 +8,7 @@ shading, shadow and snow do not move with the ice: they pull every matcher to ze
 """
 
 import math
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
@@ -16,8 +17,10 @@ from numpy.typing import ArrayLike, NDArray
 from scipy.ndimage import gaussian_filter
 
 from ..errors import ParameterError
-from .pairs import Field, source
 from .textures import Floats, Texture, spectrum
+
+Field = Callable[[ArrayLike, ArrayLike], tuple[Floats, Floats]]
+"""Displacement field: (y, x) in px of image 1 → (dy, dx) in px."""
 
 MARGIN = 24
 """Texture beyond the image on each side [px]."""
@@ -306,3 +309,31 @@ def _shadows(rng: np.random.Generator, valley: _Valley, y: Floats, x: Floats) ->
 def _blobs(rng: np.random.Generator, shape: tuple[int, ...], share: float) -> NDArray[np.bool_]:
     field = gaussian_filter(noise(rng, shape[0], 2.6, low=3), 1)
     return np.asarray(field > np.quantile(field, 1 - share))
+
+
+def source(y: ArrayLike, x: ArrayLike, field: Field) -> tuple[Floats, Floats]:
+    """Return the place in image 1 of what image 2 shows at (y, x): p with p + field(p) = (y, x), to 1e-9 px.
+
+    Raises
+    ------
+    ParameterError
+        The field folds (a gradient near 1 px/px), so that the iteration does not settle.
+
+    Examples
+    --------
+    >>> [float(p) for p in source(10.0, 20.0, lambda y, x: (0.5, 1.0))]
+    [9.5, 19.0]
+    """
+    y, x = np.broadcast_arrays(np.asarray(y, np.float64), np.asarray(x, np.float64))
+    py = y
+    px = x
+    for _ in range(60):
+        dy, dx = field(py, px)
+        ny = y - dy
+        nx = x - dx
+        change = max(float(np.abs(ny - py).max()), float(np.abs(nx - px).max()))
+        py = ny
+        px = nx
+        if change < 1e-9:
+            return py, px
+    raise ParameterError("field", rule="must have gradients well below 1 px/px", value=f"{change:.1e} px left")

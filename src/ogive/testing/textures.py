@@ -10,9 +10,7 @@ from typing import Any, Literal
 
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
-from scipy.ndimage import gaussian_filter, map_coordinates, spline_filter
-
-from ..errors import ParameterError
+from scipy.ndimage import map_coordinates, spline_filter
 
 Floats = NDArray[np.float64]
 Order = Literal[1, 3, 5]
@@ -149,68 +147,3 @@ class Texture:
         at = np.stack([rows.ravel(), columns.ravel()])
         values = map_coordinates(self.coefficients, at, order=self.order, prefilter=False, mode="mirror")
         return np.asarray(values, np.float64).reshape(rows.shape)
-
-
-def fractal_scene(size: int, *, seed: int) -> Texture:
-    """Make the scene of the truth cases: self-similar texture seen through a point spread function of 0.6 px.
-
-    Four raster points to a pixel, amplitude k^-1.3 down to wavelengths of 64 px, margin 32 px on every side; the
-    modulation transfer is 0.17 at the Nyquist frequency, as for a well-built optical sensor.
-
-    Parameters
-    ----------
-    size : int
-        Width and height that can be sampled [px], at least 32.
-    seed : int
-        Seed of the noise.
-
-    Returns
-    -------
-    Texture
-        A function of pixel position (y, x); its standard deviation is 1.
-
-    Raises
-    ------
-    ParameterError
-        `size` is below 32 px.
-
-    Examples
-    --------
-    >>> scene = fractal_scene(32, seed=0)
-    >>> scene(np.arange(32)[:, None], np.arange(32)).shape
-    (32, 32)
-    """
-    if size < 32:
-        raise ParameterError("size", rule="must be at least 32 px", value=size, fix="use 128")
-    m = 4 * (size + 64)
-    field = fractal((m, m), np.random.default_rng(seed), exponent=1.3, longest=64.0, psf=0.6, spacing=0.25)
-    return Texture.through(field.astype(np.float32), (-32.0, -32.0), spacing=(0.25, 0.25))
-
-
-def image_scene(image: NDArray[Any]) -> Texture:
-    """Return a real image as a scene: slightly smoothed (0.5 px), standardised, one raster point to a pixel.
-
-    Parameters
-    ----------
-    image : (rows, columns) array
-        One band, no gaps. 32 px on every side serve as margin.
-
-    Returns
-    -------
-    Texture
-        A function of (y, x) where (0, 0) is the pixel 32 px inside the image.
-
-    Raises
-    ------
-    ParameterError
-        Not two-dimensional, not finite, or smaller than 96 px.
-
-    Examples
-    --------
-    >>> image_scene(np.random.default_rng(0).random((96, 96)))(0.0, 0.0).shape
-    ()
-    """
-    if image.ndim != 2 or min(image.shape) < 96 or not np.isfinite(image).all():
-        raise ParameterError("image", rule="must be 2-D, finite and at least 96 px wide", value=image.shape)
-    smooth = gaussian_filter(image.astype(np.float32), 0.5, mode="reflect")
-    return Texture.through((smooth - smooth.mean()) / smooth.std(), (-32.0, -32.0))

@@ -15,10 +15,10 @@ from ..core import ground
 from ..core._attrs import ATTRIBUTES, PAIR_ATTRIBUTES, map_attributes
 from ..core._velocity.pair_error import modelled_error
 from ..cube._window_reader import Blocks
-from ..kernels import GRADIENT, Kernel
+from ..kernels import Kernel
+from ..kernels._correlation.quality import GRADIENT
 from ..scenes.sensors._geometry import name_geometry
 from . import radar
-from ._geometries import STORED_GEOMETRIES
 from ._metres import convert_to_velocity, wrap_pair_factors
 from ._provenance import format_provenance
 
@@ -150,17 +150,6 @@ def _read_scene_labels(cube: xr.Dataset, name: str) -> NDArray[Any]:
     return cube[name].values if name in cube.coords else np.full(cube.sizes["time"], "", object)
 
 
-def _name_scene_geometries(cube: xr.Dataset) -> NDArray[np.object_]:
-    """Return each scene's elevation model or collection; one that an unfinished store has recorded has priority."""
-    stored = cube.encoding.get(STORED_GEOMETRIES, {})
-    labels = [_read_scene_labels(cube, name) for name in ("scene_id", "sensor", "processing_baseline", "time")]
-    geometries = []
-    for scene_id, sensor, baseline, time in zip(*labels, strict=True):
-        current = name_geometry(scene_id, sensor, baseline, time)
-        geometries.append(stored.get(scene_id, current))
-    return np.array(geometries, object)
-
-
 def _build_global_attributes(layers: pd.DataFrame, cell_grid: GeoBox) -> dict[str, Any]:
     """Return the attributes of the dataset that CF and ITS_LIVE define, and its kind and schema."""
     box = cell_grid.geographic_extent.boundingbox
@@ -179,3 +168,9 @@ def _build_global_attributes(layers: pd.DataFrame, cell_grid: GeoBox) -> dict[st
         "time_standard_img2": "UTC",
         "year_length_days": grids.YEAR_DAYS,
     }
+
+
+def _name_scene_geometries(cube: xr.Dataset) -> NDArray[np.object_]:
+    """Return each scene's elevation model or collection."""
+    labels = [_read_scene_labels(cube, name) for name in ("scene_id", "sensor", "processing_baseline", "time")]
+    return np.array(list(map(name_geometry, *labels)), object)

@@ -4,31 +4,18 @@ The geometry of a scene is the way in which its provider has placed it on the ma
 the collection of Landsat. Ice appears to jump between two geometries. A pair of two geometries is called mixed.
 """
 
-import logging
-from collections.abc import Iterable
 from typing import Any
 
 import numpy as np
 import pandas as pd
-import pystac
-import xarray as xr
 from numpy.typing import NDArray
 
-from .._advice import advise
-from ..core._attrs import GEOMETRIES
 from ..core._runtime.words import format_count
 from ..core.grid import YEAR_DAYS
 from ..errors import join_names
 from ..scenes.sensors._geometry import COLLECTIONS, COPERNICUS_DEM, JUMP_M, is_mixed, name_geometry
 from ._orbits import count_days
 
-log = logging.getLogger("ogive")
-
-_IDS = ("image_id1", "image_id2")
-ANY_GEOMETRY = "any_geometry"
-"""Key in the `encoding` of a cube: pair its scenes regardless of their geometry, as older stores did."""
-STORED_GEOMETRIES = "stored_geometries"
-"""Key in the `encoding` of a cube, and column of its scene table: geometries by id that override the current rule."""
 _MAX_GAP_DAYS = 30.0
 """Length of a gap in time from which mixed pairs of any baseline bridge it: it would empty a window of a series."""
 _MAX_SHORT_DAYS = 100.5
@@ -38,44 +25,7 @@ _MAX_SHORT_DAYS = 100.5
 def name_geometries(scenes: pd.DataFrame) -> NDArray[np.object_]:
     """Return the geometry (Sentinel-2's elevation model, or Landsat's collection) of each row of a scene table."""
     columns = (scenes[name].to_numpy() for name in ("id", "sensor", "processing_baseline", "datetime"))
-    names = np.array(list(map(name_geometry, *columns)), object)
-    stored = scenes.get(STORED_GEOMETRIES)
-    if stored is None:
-        return names
-    return np.where(stored.isna(), names, stored.to_numpy(object))
-
-
-def restore_geometries(cube: xr.Dataset, stored: xr.Dataset) -> xr.Dataset:
-    """Return a cube whose scenes keep the geometries that `stored` matches have recorded for them.
-
-    A warning names the scenes whose recorded geometry differs from the one that the current rule gives.
-    """
-    if GEOMETRIES[0] not in stored.variables:
-        return cube
-    recorded: dict[str, str] = {}
-    for id_name, geometry_name in zip(_IDS, GEOMETRIES, strict=True):
-        recorded.update(zip(stored[id_name].values.tolist(), stored[geometry_name].values.tolist(), strict=True))
-    labels = [cube[name].values for name in ("scene_id", "sensor", "processing_baseline", "time")]
-    wrong = {}
-    for scene_id, sensor, baseline, time in zip(*labels, strict=True):
-        if scene_id in recorded and recorded[scene_id] != name_geometry(scene_id, sensor, baseline, time):
-            wrong[scene_id] = recorded[scene_id]
-    if not wrong:
-        return cube
-    text = "the matches were begun with another elevation model for %s, so they may hide a jump of the ice. Fix: %s"
-    log.warning(text, join_names(wrong), advise("pass {overwrite=True}"))
-    cube = cube.copy()
-    cube.encoding = {**cube.encoding, STORED_GEOMETRIES: wrong}
-    return cube
-
-
-def keeps_geometry(scenes: xr.Dataset | pd.DataFrame | Iterable[pystac.Item], reference: str | None) -> bool:
-    """Return True if pairs that mix two geometries are to be dropped where they bridge no gap in time.
-
-    They are all kept if there is a reference scene, or if the cube is marked with `ANY_GEOMETRY`.
-    """
-    allows_any = isinstance(scenes, xr.Dataset) and scenes.encoding.get(ANY_GEOMETRY)
-    return reference is None and not allows_any
+    return np.array(list(map(name_geometry, *columns)), object)
 
 
 def find_mixed(pairs: pd.DataFrame, scenes: pd.DataFrame) -> NDArray[np.bool_]:

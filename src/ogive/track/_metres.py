@@ -1,12 +1,10 @@
 """Convert displacements in pixels to velocities in meter/year, lazily and block by block. No other module does.
 
-The names of the block functions enter the checksum that identifies a store. Pickled tasks hold them too: to rename one,
-add a row to `_compat/attributes.json`.
+The names of the block functions enter the checksum that identifies a store.
 """
 
 from collections.abc import Callable
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 import dask.array as da
@@ -15,8 +13,6 @@ from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ..core import grid, ground
-from ..core._storage import storage_of
-from ..core._storage._ledger import attributes_of, is_store
 from .blocks import Blocks
 
 Float = NDArray[np.float32]
@@ -88,14 +84,6 @@ def _convert_on_ground(
         convert_chip = partial(_convert_chip_size, axis=axis, pixel=pixel, crs=str(geobox.crs))
         converted[name] = _blockwise(convert_chip, np.uint16, arrays["chip"], "byx", scale, "cyx")
     return converted
-
-
-def read_lengths(path: str | Path) -> str:
-    """Return whether a store's velocities are in metres on the "ground" or on the "map"; "ground" for a new store."""
-    target = storage_of(path)
-    if not is_store(target):
-        return ground.GROUND
-    return str(attributes_of(target).get(ground.LENGTHS, ground.MAP))
 
 
 def wrap_pair_factors(values: NDArray[np.float64], blocks: Blocks) -> da.Array:

@@ -21,7 +21,7 @@ from ..errors import GridError, PairError, join_names
 from ..scenes import _acquisitions, _footprints
 from ..scenes._time_of_day import DATE_ONLY_ERROR_H
 from ..scenes.search import scene_table
-from ._geometries import STORED_GEOMETRIES, describe_mixed, name_geometries
+from ._geometries import describe_mixed, name_geometries
 from ._orbits import warn_of_parallax
 from ._overpasses import earlier_pairs
 
@@ -93,8 +93,6 @@ def _tabulate_cube(cube: xr.Dataset) -> pd.DataFrame:
     table["footprint"] = _footprints_in_cube(cube)
     if cube.encoding.get(MISSING_LABELS):
         table[MISSING_LABELS] = True
-    if stored := cube.encoding.get(STORED_GEOMETRIES):
-        table[STORED_GEOMETRIES] = table["id"].map(stored)
     return table
 
 

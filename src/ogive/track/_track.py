@@ -16,7 +16,8 @@ from ..core import ground
 from ..core._datasets import Images, standard_input
 from ..core.provenance import OWN_PIXELS
 from ..errors import GridError, PairError, ParameterError
-from ..kernels import NCC, Custom, Guided, Kernel, Multipass, Speckle
+from ..kernels import NCC, Custom, Kernel, Multipass, Speckle
+from ..kernels._contract import Guided
 from . import blocks as block_layer
 from . import radar
 from ._dataset import build_dataset

@@ -21,7 +21,7 @@ from ..core.grid import YEAR_DAYS
 from ..errors import PairError, ParameterError
 from . import _orbits as orbits
 from ._common_ground import Bounds, CommonGround
-from ._geometries import drop_needless, find_mixed, keeps_geometry, name_geometries
+from ._geometries import drop_needless, find_mixed, name_geometries
 from ._scenes import SceneCollection, Scenes, collect_scenes, warn_of_pairs
 from .pairs import (
     ANY_BASELINE_DAYS,
@@ -141,7 +141,7 @@ def ladder_pairs(
         ground = CommonGround(scenes, area)
     candidates = candidate_pairs(scenes, rules)
     table = pairing_table(scenes)
-    by_geometry = keeps_geometry(scenes, rules.reference)
+    by_geometry = rules.reference is None
     candidates["mixed"] &= by_geometry
     if rules.max_per_scene is not None and any(span.contains(candidates).any() for span in ladder):
         pairs = select_pairs(scenes, rules)

@@ -19,7 +19,7 @@ from ..core._inputs.arguments import accepts_text
 from ..core._runtime.words import format_count
 from ..errors import PairError, ParameterError, enough_memory, join_names
 from . import radar
-from ._geometries import drop_needless, keeps_geometry, name_geometries
+from ._geometries import drop_needless, name_geometries
 from ._overpasses import SceneCoverage
 from ._pair_search import find_pairs, measure_sun_difference
 from ._partners import Positions
@@ -35,7 +35,7 @@ from ._scenes import SceneCollection, Scenes, build_scene_table, collect_scenes,
 log = logging.getLogger("ogive")
 
 EVERY_TILE = "every_tile"
-"""Key in the `encoding` of a cube: pair its scenes regardless of footprint and overpass, as older stores did."""
+"""Key in the `encoding` of a cube: pair its scenes regardless of footprint and overpass, to find stored pairs."""
 CROSS_YEAR = PairRules(days=(200, 530), same_orbit=False, season="summer", years_apart=1)
 """Every scene of one summer with every scene of the next, whatever its orbit: pairs of 7 to 17 months.
 
@@ -153,7 +153,7 @@ def select_pairs(
         raise PairError("pairs", rule="no pair of scenes follows the rules", value=report, fix=fix)
     # 3. The table of the pairs.
     pairs = _tabulate_pairs(table, eligible[passing.first], eligible[passing.second])
-    if warn and keeps_geometry(scenes, rules.reference):
+    if warn and rules.reference is None:
         pairs = drop_needless(pairs, table)
         if len(pairs) < n_passing:
             report += f", and {n_passing - len(pairs)} for mixing geometries"

@@ -13,7 +13,7 @@ from ._error_check import ErrorCheck
 from ._gps import gps
 from ._hold_out import pairs_hold_out
 from ._maps import map_scores, stake_scores, stake_table
-from ._scores import against_truth, nmad, stable_ground, static_ground
+from ._scores import against_truth, stable_ground, static_ground
 from ._stakes import read_stakes, stakes, summary
 from ._withheld_ground import ground_hold_out
 from ._withheld_images import images_hold_out, series_halves
@@ -27,7 +27,6 @@ __all__ = [
     "ground_hold_out",
     "images_hold_out",
     "map_scores",
-    "nmad",
     "pairs_hold_out",
     "read_stakes",
     "series_halves",

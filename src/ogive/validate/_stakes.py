@@ -28,9 +28,10 @@ from ..core._velocity import not_asked
 from ..core._velocity.corrections import LAYERS, read_findings
 from ..core._velocity.speed import speed
 from ..errors import ParameterError, join_names
-from ..invert import METHODS, Screening, apply_mean_map, invert
+from ..invert import Screening, apply_mean_map, invert
 from ..invert._end_windows import quiet_windows
 from ..invert._first_map import assume_registered
+from ..invert._invert import METHODS
 from ._scores import WIDTH_95, coverage, mean, nmad, rms
 from ._tables import INTERVALS, find, read_table
 

@@ -14,9 +14,10 @@ from ..core._datasets import standard_input
 from ..core._runtime.words import format_count
 from ..core._velocity.corrections import drop_map
 from ..errors import ParameterError
-from ..invert import METHODS, Screening, invert
+from ..invert import Screening, invert
 from ..invert._end_windows import quiet_windows
 from ..invert._first_map import skip_first_map
+from ..invert._invert import METHODS
 from ._error_check import TWO_SERIES, WITHHELD_IMAGES, Differences, ErrorCheck, count_independent_pairs, summarize
 from ._sample import (
     Index,

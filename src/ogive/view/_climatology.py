@@ -28,7 +28,7 @@ def select_climatology(series: xr.Dataset, name: str) -> xr.Dataset:
     maps = series[[variable for variable in (name, f"{name}_error") if variable in series]]
     if GLACIER in series:
         maps["ice"] = series[GLACIER] > 0
-    # Other products, and series of earlier versions, name a day in every cell.
+    # A series may name a day in every cell, also where it has no cycle.
     if name == "v_phase" and {"v_amp", "v_amp_error"} <= set(series):
         is_noise = series["v_amp"].notnull() & ~find_significant_cycles(series)
         maps[name] = maps[name].where(~is_noise)

@@ -315,6 +315,3 @@ def ticks(norm: Normalize) -> Sequence[float]:
         decades = 10.0 ** np.arange(np.floor(np.log10(low)) + 1, np.log10(high))
         return [low, *decades.tolist(), high]
     return [float(f"{t:.4g}") for t in np.linspace(low, high, 5)]
-
-
-__all__ = ["LAYERS", "Layer", "difference", "layer", "layer_map", "reason_entries", "ticks"]

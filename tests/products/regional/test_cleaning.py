@@ -21,8 +21,8 @@ from ogive.products.regional._registration.rock import _list_pairs
 from ogive.products.regional._registration.table import REGISTRATION, write_table
 from ogive.products.regional._vectors import UnitState, list_pairs
 from ogive.products.regional.ownership import UnitArea
-from ogive.run import RunConfig, apply_filters
-from ogive.run._steps.cleaning import _clean_pairs
+from ogive.run import RunConfig
+from ogive.run._steps.cleaning import _clean_pairs, apply_filters
 from ogive.scenes.sensors._geometry import COPERNICUS_DEM, PLANET_DEM
 from ogive.testing.drifting import drifting
 from ogive.testing.velocity_cubes import velocity_cube

@@ -14,6 +14,7 @@ import ogive as og
 from ogive.run._defaults import thinning
 from ogive.run._defaults.choices import Choices, choose
 from ogive.run._defaults.survey import Survey
+from ogive.run._prepare import pairs_of
 from ogive.run.region import _survey
 from ogive.run.region._ice import select_shapes
 from ogive.run.region._pairs import choose_pairs, list_candidates
@@ -116,9 +117,9 @@ def test_fast_ice_gets_the_shortest_pairs_and_slow_ice_a_few_in_case_it_surges()
 def test_runs_and_regions_keep_all_shortest_pairs_of_fast_ice(dense, survey, keeps_all):
     unit, cube, config = dense[1]
     cube = cube.sel(time="2024")
-    choices = replace(choose(config, cube, None, lambda _: survey), begun_since_0_2=True)
+    choices = choose(config, cube, None, lambda _: survey)
     of_region = choose_pairs(replace(unit, choices=choices), cube, config)
-    of_run = og.run.pairs_of(config, cube, choices=choices)
+    of_run = pairs_of(config, cube, choices=choices)
     for pairs in (of_region, of_run):
         n_shortest = (pairs["date_dt"].round() == 10).sum()
         assert (n_shortest == cube.sizes["time"] - 2) == keeps_all

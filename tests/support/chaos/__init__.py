@@ -19,7 +19,7 @@ from importlib import import_module
 
 import pandas as pd
 
-from ogive.run.report import to_markdown
+from ..markdown import to_markdown
 
 ROWS = [
     ("drivers", "support.chaos.drivers:killed_drivers"),

@@ -23,6 +23,7 @@ from ogive.core._storage import lock, storage_of
 from ogive.core._storage._ledger import digest
 from ogive.core._storage.objects import copy_all
 from ogive.errors import StoreError
+from ogive.run.config import MAP, SERIES, VELOCITY
 
 from ..buckets import bucket_server
 from ..runs import answer_only, counted_run, run_file
@@ -32,7 +33,7 @@ from .worlds import Fork, isolated
 SCENES = ["2021-07-01", "2021-07-06", "2021-07-11", "2021-07-21", "2021-07-26"]
 NEW_SCENE = "2021-07-16"
 """Its pairs lie between the old ones, so an update moves those."""
-STORES = (run.VELOCITY, run.MAP, run.SERIES)
+STORES = (VELOCITY, MAP, SERIES)
 _FAULTS = ("killed", "disk full", "done before the fault")
 _ENDS = ("folder: identical", "bucket: identical")
 

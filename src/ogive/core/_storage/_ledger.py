@@ -135,7 +135,7 @@ class Plan(BlockLayout):
     Parameters
     ----------
     fingerprint : str
-        The job's fingerprint, from `store.fingerprint`.
+        The job's fingerprint, from `store._resume.fingerprint`.
     dims : tuple of str
     chunks : tuple of tuples of int
         Sizes of the blocks along `dims`.

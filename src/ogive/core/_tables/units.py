@@ -182,7 +182,7 @@ def _normalize_notation(unit: str) -> str:
 
 def _exponents(unit: str) -> dict[str, int]:
     """Split a compound unit into its symbols, each with its exponent."""
-    # Stores of earlier versions use this unit for the phase of a season.
+    # A usual spelling for the phase of a season.
     unit = "day" if unit == "day of year" else unit
     exponents: dict[str, int] = {}
     for slash, name, exponent in _FACTOR.findall(_normalize_notation(unit)):

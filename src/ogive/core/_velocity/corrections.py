@@ -22,8 +22,6 @@ from .path import move_to_start
 from .rock_check import MAP_CHECK, STILL_GROUND
 from .vector_errors import total_error
 
-CORRECTIONS = "corrections.zarr"
-"""The store beside a run's `velocity.zarr`, from which version 0.3.0 and its users' programs correct the pairs."""
 FINDINGS = "findings"
 """Attribute of corrections: the parameters of their step, in JSON."""
 PACES = "paces"

@@ -6,7 +6,7 @@ tested: ice does not flow backwards, so a pair must move at least as far as the 
 first rung that fails is no longer short. The test compares the same days, so a change of speed does not fail it.
 
 Vectors are complex, east + i north, and variances are those of one component. Times may have any one unit.
-`invert._mean_fit.reference.find_short_pairs` has the same rule in plain NumPy.
+`find_short_pairs` in tests/support/models/mean_map.py has the same rule in plain NumPy.
 """
 
 import math

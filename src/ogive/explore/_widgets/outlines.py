@@ -1,7 +1,6 @@
 """Outlines of a region on the map: those in view, as finely as it shows them."""
 
 import math
-from contextlib import suppress
 from os import PathLike
 from typing import Any
 
@@ -13,7 +12,7 @@ import shapely
 from ... import limits
 from ...errors import SearchError
 from ...scenes._places.features import read_features
-from ...scenes._places.names import ID_COLUMNS, NAME_COLUMNS, find_glaciers
+from ...scenes._places.names import ID_COLUMNS, NAME_COLUMNS
 from .areas import BELOW, OUTLINE, AreaMap
 
 _ROW = "row"
@@ -60,12 +59,6 @@ class Outlines:
         """Return the outline as the file has it, of one that was drawn."""
         row = feature.get("properties", {}).get(_ROW)
         return feature["geometry"] if row is None else self._frame.geometry[row].__geo_interface__
-
-    def find_by_name(self, text: str) -> list[dict[str, Any]]:
-        """List the glaciers that a name may mean as features, the best matches first."""
-        with suppress(SearchError):
-            return [glacier.to_feature() for glacier in find_glaciers(text, self._frame)]
-        return []
 
     def touches(self, shape: Any) -> bool:
         """Test whether a glacier lies under a shape in longitude and latitude."""

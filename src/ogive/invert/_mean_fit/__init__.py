@@ -10,7 +10,8 @@ to its mean. x, the *gained time*, is the integral of pace - 1 over the pair, an
 follows the pace. b is the offset of a whole image, and e its local error, from shading and snow. Vectors are complex,
 east + i north, and variances are those of one component.
 
-Read `reference` first: it has the equations in plain NumPy, and the tests hold the fast code to them.
+Read tests/support/models/mean_map.py first: it has the equations in plain NumPy, and the tests hold the fast code to
+them.
 
     model          the constants and records of one cell
     pairs          the dates, images and shared errors of the pairs

@@ -1,7 +1,7 @@
 """Least squares for what the sampled cells share: the offsets of the images, and the glacier's changes of speed.
 
 In a pair, a cell shows the displacement `network @ offsets + its own unknowns @ basis`. The own unknowns are eliminated
-cell by cell; `reference.solve_offsets` solves for all at once.
+cell by cell; `solve_offsets` of the plain model solves for all at once.
 """
 
 from typing import NamedTuple

@@ -2,7 +2,7 @@
 
 Pairs with a common image share its local error, pairs of the same days share a change of speed, and all share the drift
 of the shading and the season. So every day of the period counts alike, however often it was seen. Conjugate gradients
-give the weights, at a cost that grows only with the number of pairs. `reference.fit_cell` writes the covariance out.
+give the weights, at a cost that grows only with the number of pairs. The plain model writes the covariance out.
 """
 
 from typing import NamedTuple

@@ -9,8 +9,8 @@ P is the path of the ice: a trend, a yearly cycle, a random walk of the velocity
 change for months, and a drift of each kind of sensor. Each pair belongs to one of three classes: good, d = y_j - y_i +
 noise; stuck near zero displacement; or wild, which is a gross outlier.
 
-For given classes and variances this is a linear Gaussian model. Read `reference` first: it solves that model with
-dense matrices. The other files do the same in compiled code, and learn the classes and the variances.
+For given classes and variances this is a linear Gaussian model. Read tests/support/models/series.py first: it solves
+that model with dense matrices. The files here do the same in compiled code, and learn the classes and the variances.
 
     model         the records of a cell; `cell` and `terms` fill them from the pairs
     start         a running median of the short pairs, because they seldom stick

@@ -31,7 +31,7 @@ from ...invert._mean_fit.blocks import Layers
 from ...invert._mean_fit.passes import REACH_CELLS, Ground
 from ...invert._mean_fit.shared import renumber
 from ...invert._pace.curve import Pace
-from ..fuse import jacobian
+from .._regridding import jacobian
 from ._matches import UNITS, open_matches
 from ._means import estimate_means
 from ._vectors import (

@@ -30,7 +30,7 @@ _MAX_NAMED_DATES = 12
 
 
 def describe_mean_map(step: Mapping[str, Any], pairs: xr.Dataset | None) -> str:
-    """Describe the fit of a mean map and its findings. Earlier releases recorded no findings, so none are stated."""
+    """Describe the fit of a mean map and the findings that its step records."""
     sentences = [MAP_FITTED]
     if step.get("offsets"):
         with_offsets = format_count(step["offsets"], "pair")

@@ -47,8 +47,6 @@ _REGION = (
     "season was taken and flagged. Errors are 1σ and include those of the co-registration."
 )
 
-_AFTER_INVERSION = ("mean_of_period", "areas.", "overview", "update")
-
 
 def methods(
     data: xr.Dataset | str | PathLike[str] | RunResult,
@@ -127,7 +125,7 @@ def describe_run(
     analyses : sequence of str
         Sentences on the run's further analyses.
     """
-    history = _add_unrecorded_map(dataset)
+    history = _read_history(dataset)
     if _has_pairs(dataset):
         pairs = dataset
     state = provenance.correction(dataset if pairs is None else pairs)
@@ -217,19 +215,6 @@ def _read_history(dataset: xr.Dataset) -> History:
         return {}
 
 
-def _add_unrecorded_map(dataset: xr.Dataset) -> History:
-    """Return the provenance of a dataset, with the step of the mean map inserted where it is missing.
-
-    Series of earlier releases lack that step. Only a checksum in their parameters shows that a map has corrected them.
-    """
-    history = _read_history(dataset)
-    if "stuck_crc" not in str(dataset.attrs.get("parameters")):
-        return history
-    steps = history.get("steps", [])
-    n_before = len(steps) - _count_steps_after_inversion(history, None)
-    return {**history, "steps": [*steps[:n_before], {"step": MAP_STEP}, *steps[n_before:]]}
-
-
 def _count_steps_after_inversion(history: History, pairs: xr.Dataset | None) -> int:
     """Count the processing steps that were applied to a series after its inversion.
 
@@ -237,7 +222,7 @@ def _count_steps_after_inversion(history: History, pairs: xr.Dataset | None) -> 
     """
     steps = history.get("steps", [])
     if pairs is None:
-        return sum(str(step.get("step")).startswith(_AFTER_INVERSION) for step in steps)
+        return sum(str(step.get("step")).startswith(provenance.AFTER_INVERSION) for step in steps)
     # `invert(mean=)` corrects the pairs itself.
     series_steps = [step for step in steps if step.get("step") != MAP_STEP]
     pair_steps = [step for step in _read_history(pairs).get("steps", []) if step.get("step") != MAP_STEP]

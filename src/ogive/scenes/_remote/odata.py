@@ -1,7 +1,7 @@
 """OData responses of Copernicus Data Space -> STAC items of its Sentinel-2 products.
 
 An OData product is a complete SAFE folder without band assets. These items serve only for planning (dates, tiles,
-orbits, clouds, pairs), and `catalog.band_asset` refuses them. For pixels, search the endpoint `cdse`.
+orbits, clouds, pairs), and `sensors.band_asset` refuses them. For pixels, search the endpoint `cdse`.
 """
 
 import re

@@ -3,6 +3,7 @@
     0.1.0          Schema 2: no `v_error` of pairs, no chunks of fill values, and the unit "day of year".
                    `Multipass` has no `shortcuts`. Pairs may lack their orbits and geometries.
     0.3.0          The corrections of a run's pairs lie in a second store beside them.
+                   Only `stuck_crc` in the `parameters` of a series shows that a map has corrected its pairs.
     up to 0.5.0    `Multipass` has no `half_chips`. The warning in a ledger may be a plain text.
     up to 0.6.0    Matches in metres of the map, and their results, have no attribute `lengths`.
                    The `parameters` of an adaptive series name options without effect.
@@ -48,6 +49,9 @@ def migrate(ds: xr.Dataset) -> xr.Dataset:
     if ds.attrs.get("method") == "adaptive":
         with suppress(KeyError, TypeError, ValueError, AttributeError):  # its user has replaced them
             ds.attrs["parameters"] = _drop_idle_options(ds.attrs["parameters"])
+    if "stuck_crc" in str(ds.attrs.get("parameters")) and not provenance.find_step(ds, provenance.MAP_STEP):
+        with suppress(ValueError, TypeError):  # likewise
+            ds.attrs["provenance"] = _add_map_step(provenance.read(ds))
     if has_old_layout(ds.attrs):
         for variable in ds.variables.values():
             if variable.attrs.get("units") == "day of year":
@@ -60,6 +64,13 @@ def _drop_idle_options(parameters: str) -> str:
     if options.get("kappas") == _IDLE_KAPPAS:
         options["kappas"] = [_IDLE_KAPPAS[0], _IDLE_KAPPAS[-1]]
     return json.dumps(options)
+
+
+def _add_map_step(history: dict[str, Any]) -> str:
+    steps = history.get("steps", [])
+    n_before = sum(not step["step"].startswith(provenance.AFTER_INVERSION) for step in steps)
+    steps.insert(n_before, {"step": provenance.MAP_STEP})
+    return json.dumps(history | {"steps": steps}, sort_keys=True)
 
 
 def migrate_kernel(kernel: Mapping[str, Any]) -> dict[str, Any]:

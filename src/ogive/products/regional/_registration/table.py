@@ -67,7 +67,7 @@ def read_table(output: Storage, unit: str, name: str) -> pd.DataFrame:
 
 
 def _label_pairs(pairs: xr.Dataset, table: pd.DataFrame) -> xr.Dataset:
-    """Give the pairs of an older store their geometries, from the processing baselines in their rows of the table."""
+    """Give pairs that lack their geometries those of the processing baselines in their rows of the table."""
     ends = [zip(pairs[f"image_id{k}"].values, table[f"epoch{k}"], strict=True) for k in "12" if f"epoch{k}" in table]
     return label_geometries(pairs, {scene: baseline for end in ends for scene, baseline in end})
 

@@ -9,14 +9,14 @@ from typing import NamedTuple
 import numpy as np
 from scipy import linalg
 
-from ...core._velocity import short_pairs
-from ...core._velocity.short_pairs import Consensus, ShortPairs
-from .._priors import DEGREES_OF_FREEDOM, MAP_SHORT_YEARS, MAP_WILD_PRIOR, STUCK_FRACTION
-from . import model
-from .model import Complex, Estimate, Float, Gain, Mask, Model
-from .neighbours import JUMP_VARIANCES, RADIUS_CELLS, ROUNDS, Estimates, Ties
-from .pairs import Pairs
-from .sample import Flow, Group
+from ogive.core._velocity import short_pairs
+from ogive.core._velocity.short_pairs import Consensus, ShortPairs
+from ogive.invert._mean_fit import model
+from ogive.invert._mean_fit.model import Complex, Estimate, Float, Gain, Mask, Model
+from ogive.invert._mean_fit.neighbours import JUMP_VARIANCES, RADIUS_CELLS, ROUNDS, Estimates, Ties
+from ogive.invert._mean_fit.pairs import Pairs
+from ogive.invert._mean_fit.sample import Flow, Group
+from ogive.invert._priors import DEGREES_OF_FREEDOM, MAP_SHORT_YEARS, MAP_WILD_PRIOR, STUCK_FRACTION
 
 
 class Track(NamedTuple):

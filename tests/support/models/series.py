@@ -12,12 +12,12 @@ from typing import NamedTuple
 import numpy as np
 from scipy import linalg
 
-from .._calendar import DECEMBER_SOLSTICE_DAY, JULIAN_YEAR, OMEGA
-from .._numerics.structs import Float, Integers
-from .extra_errors import LASTING_DAYS, ExtraErrors
-from .model import N_HARMONICS, N_SENSOR_KINDS, RADAR
-from .terms import SLOW_CORRELATION
-from .timing import LONG_GAP_DAYS, UNIFORM_SIGMA
+from ogive.invert._calendar import DECEMBER_SOLSTICE_DAY, JULIAN_YEAR, OMEGA
+from ogive.invert._numerics.structs import Float, Integers
+from ogive.invert._series_fit.extra_errors import LASTING_DAYS, ExtraErrors
+from ogive.invert._series_fit.model import N_HARMONICS, N_SENSOR_KINDS, RADAR
+from ogive.invert._series_fit.terms import SLOW_CORRELATION
+from ogive.invert._series_fit.timing import LONG_GAP_DAYS, UNIFORM_SIGMA
 
 
 class Design(NamedTuple):

@@ -6,7 +6,6 @@ benchmark tables: P1 clean, P2 noisy, P4 alpine (needs a Landsat-7 file), P5 lig
 M1 a glacier margin. Positions are pixels, (0, 0) is the *centre* of the first pixel, dy is positive down.
 """
 
-from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -16,11 +15,9 @@ import rasterio
 from numpy.typing import ArrayLike, NDArray
 from scipy.ndimage import gaussian_filter
 
-from ..errors import ParameterError
-from .textures import Floats, Texture, fractal_scene, image_scene
-
-Field = Callable[[ArrayLike, ArrayLike], tuple[Floats, Floats]]
-"""Displacement field: (y, x) in px of image 1 → (dy, dx) in px."""
+from ogive.errors import ParameterError
+from ogive.testing.flow_pairs import Field, source
+from ogive.testing.textures import Floats, Texture, fractal
 
 _FRACTAL = {"P1": 20.0, "P2": 5.0, "P5": 10.0}
 _LOCKING = {f"S{k:02d}": k / 16 for k in range(17)}
@@ -136,34 +133,6 @@ def uniform_field(dy: float, dx: float) -> Field:
     return field
 
 
-def source(y: ArrayLike, x: ArrayLike, field: Field) -> tuple[Floats, Floats]:
-    """Return the place in image 1 of what image 2 shows at (y, x): p with p + field(p) = (y, x), to 1e-9 px.
-
-    Raises
-    ------
-    ParameterError
-        The field folds (a gradient near 1 px/px), so that the iteration does not settle.
-
-    Examples
-    --------
-    >>> [float(p) for p in source(10.0, 20.0, uniform_field(0.5, 1.0))]
-    [9.5, 19.0]
-    """
-    y, x = np.broadcast_arrays(np.asarray(y, np.float64), np.asarray(x, np.float64))
-    py = y
-    px = x
-    for _ in range(60):
-        dy, dx = field(py, px)
-        ny = y - dy
-        nx = x - dx
-        change = max(float(np.abs(ny - py).max()), float(np.abs(nx - px).max()))
-        py = ny
-        px = nx
-        if change < 1e-9:
-            return py, px
-    raise ParameterError("field", rule="must have gradients well below 1 px/px", value=f"{change:.1e} px left")
-
-
 def _make_moved_pair(name: str, scene: Texture, shape: tuple[int, int], *, snr: float) -> TruthPair:
     field = flow_field(shape)
     y, x = np.mgrid[: shape[0], : shape[1]].astype(np.float64)
@@ -216,3 +185,68 @@ def _finish(
         return np.clip(np.round(gain * noisy + 8000), 1, 65535).astype(np.uint16)
 
     return TruthPair(digital(one), digital(two), field, name)
+
+
+def fractal_scene(size: int, *, seed: int) -> Texture:
+    """Make the scene of the truth cases: self-similar texture seen through a point spread function of 0.6 px.
+
+    Four raster points to a pixel, amplitude k^-1.3 down to wavelengths of 64 px, margin 32 px on every side; the
+    modulation transfer is 0.17 at the Nyquist frequency, as for a well-built optical sensor.
+
+    Parameters
+    ----------
+    size : int
+        Width and height that can be sampled [px], at least 32.
+    seed : int
+        Seed of the noise.
+
+    Returns
+    -------
+    Texture
+        A function of pixel position (y, x); its standard deviation is 1.
+
+    Raises
+    ------
+    ParameterError
+        `size` is below 32 px.
+
+    Examples
+    --------
+    >>> scene = fractal_scene(32, seed=0)
+    >>> scene(np.arange(32)[:, None], np.arange(32)).shape
+    (32, 32)
+    """
+    if size < 32:
+        raise ParameterError("size", rule="must be at least 32 px", value=size, fix="use 128")
+    m = 4 * (size + 64)
+    field = fractal((m, m), np.random.default_rng(seed), exponent=1.3, longest=64.0, psf=0.6, spacing=0.25)
+    return Texture.through(field.astype(np.float32), (-32.0, -32.0), spacing=(0.25, 0.25))
+
+
+def image_scene(image: NDArray[Any]) -> Texture:
+    """Return a real image as a scene: slightly smoothed (0.5 px), standardised, one raster point to a pixel.
+
+    Parameters
+    ----------
+    image : (rows, columns) array
+        One band, no gaps. 32 px on every side serve as margin.
+
+    Returns
+    -------
+    Texture
+        A function of (y, x) where (0, 0) is the pixel 32 px inside the image.
+
+    Raises
+    ------
+    ParameterError
+        Not two-dimensional, not finite, or smaller than 96 px.
+
+    Examples
+    --------
+    >>> image_scene(np.random.default_rng(0).random((96, 96)))(0.0, 0.0).shape
+    ()
+    """
+    if image.ndim != 2 or min(image.shape) < 96 or not np.isfinite(image).all():
+        raise ParameterError("image", rule="must be 2-D, finite and at least 96 px wide", value=image.shape)
+    smooth = gaussian_filter(image.astype(np.float32), 0.5, mode="reflect")
+    return Texture.through((smooth - smooth.mean()) / smooth.std(), (-32.0, -32.0))
