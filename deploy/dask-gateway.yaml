@@ -8,7 +8,7 @@ gateway:
   backend:
     image:
       name: REGISTRY/ogive
-      tag: "0.6.0"
+      tag: "0.7.0.dev0"
     scheduler:
       cores: {request: 0.5, limit: 1}
       memory: {request: 2G, limit: 4G}
@@ -23,7 +23,7 @@ gateway:
       SHARED = "/home/jovyan/shared"
       SCRATCH = "s3://BUCKET/scratch"
       # The usual image; with "-gpu" behind it, the one with CuPy.
-      IMAGE = "REGISTRY/ogive:0.6.0"
+      IMAGE = "REGISTRY/ogive:0.7.0.dev0"
 
       # The scripts that the Gateway starts by default are gone since distributed 2026.6.
       c.KubeClusterConfig.scheduler_cmd = ["dask", "scheduler"]

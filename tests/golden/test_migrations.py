@@ -91,9 +91,20 @@ def assert_same_values(found: str, expected: str) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("step", ["on-map", "filtered", "series", "mosaic"])
-def test_an_unfinished_store_of_the_last_release_is_finished_with_its_bits(step: str) -> None:
+@pytest.mark.parametrize("step", ["filtered", "series", "mosaic"])
+def test_an_unfinished_result_of_the_last_release_is_not_mixed_with_new_values(step: str) -> None:
     unpack(NEWEST)
+    path = f"{step}-unfinished.zarr"
+    planned = make["plan_stores"](og.open_velocity("velocity.zarr"))[step]
+    with pytest.raises(og.OgiveError, match=r"ogive 0\.6\.0 computed it.*overwrite"):
+        og.write(planned, path, progress=False)
+    xr.testing.assert_equal(og.open_store(og.write(planned, path, overwrite=True, progress=False))["vx"], planned["vx"])
+
+
+@pytest.mark.slow
+def test_unfinished_matches_of_the_last_release_are_finished_with_their_bits() -> None:
+    unpack(NEWEST)
+    step = "on-map"
     path = f"{step}-unfinished.zarr"
     rows = [row for row in og.store.ledger(path) if row["status"] == "done"]
     assert 0 < len(rows) < og.status(path)["blocks"]

@@ -10,6 +10,9 @@ import pytest
 from benchmarks.manual import figures
 
 import ogive as og
+from support import ROOT
+
+RELEASE = re.findall(r"^## (\d.*)", (ROOT / "CHANGELOG.md").read_text(encoding="utf-8"), re.MULTILINE)[0]
 
 
 @pytest.fixture
@@ -17,7 +20,7 @@ def pages(tmp_path, monkeypatch):
     """Copies of the pages with figures of another version, and empty folders of data."""
     copies = [tmp_path / page.name for page in figures.PAGES]
     for page, copy in zip(figures.PAGES, copies, strict=True):
-        copy.write_text(read(page).replace(f"ogive {og.__version__},", "ogive 0.0.1,"), encoding="utf-8")
+        copy.write_text(read(page).replace(f"ogive {RELEASE},", "ogive 0.0.1,"), encoding="utf-8")
     for folder in {folder for part in figures.PARTS.values() for folder in part.data}:
         (tmp_path / "data" / folder).mkdir(parents=True)
     monkeypatch.setattr(figures, "DATA", tmp_path / "data")
@@ -40,7 +43,9 @@ def test_every_marker_has_a_part_and_every_part_its_markers():
     assert len(figures.list_blocks(figures.PAGES)) > len(figures.PARTS)
 
 
-def test_the_figures_are_of_this_version():
+def test_the_figures_are_of_the_last_release(monkeypatch):
+    """They are measured for each release, and a version under development has none of its own."""
+    monkeypatch.setattr(og, "__version__", RELEASE)
     stale = figures.list_stale_parts(figures.PAGES)
     assert not stale, f"run: make figures PARTS='{' '.join(stale)}'"
 

@@ -113,6 +113,7 @@ def test_the_citation_file_agrees_with_the_package():
     assert all(citation[key] == project[key] for key in ("authors", "version", "license"))
     changelog = (ROOT / "CHANGELOG.md").read_text(encoding="utf-8")
     versions = re.findall(r"^## (?!Unreleased)(.*)", changelog, re.MULTILINE)
-    assert versions[0] == project["version"] == og.__version__
+    assert project["version"] == og.__version__
+    assert "## Unreleased" in changelog if og.__version__.endswith(".dev0") else versions[0] == og.__version__
     assert all(re.fullmatch(r"\d+\.\d+\.\d+", version) for version in versions)
     assert project["authors"][0]["name"] in load_references()["ogive"]

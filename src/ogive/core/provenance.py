@@ -55,10 +55,16 @@ def without_versions(attrs: Mapping[Any, Any]) -> dict[Any, Any]:
     {'title': 'ice', 'provenance': {'items': []}}
     """
     try:
-        steps = {name: value for name, value in of(attrs).items() if name != "versions"}
-    except (ValueError, AttributeError):  # free text from other software
+        steps = _drop_versions(of(attrs))
+        if "appended" in steps:
+            steps["appended"] = [_drop_versions(append) for append in steps["appended"]]
+    except (ValueError, AttributeError, TypeError):  # free text from other software
         steps = {"text": attrs["provenance"]}
     return {name: steps if name == "provenance" else value for name, value in attrs.items()}
+
+
+def _drop_versions(entries: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in entries.items() if name != "versions"}
 
 
 def record(ds: xr.Dataset, step: str, **parameters: Any) -> xr.Dataset:
@@ -198,7 +204,7 @@ class _CorrectionByMap(Correction):
     @property
     def sentence(self) -> str:
         """The label and its consequence, for a log or a report."""
-        doubt = "the offsets between the scenes were estimated from the ice, so a steady drift of them looks like flow"
+        doubt = "the offsets between the scenes were estimated from the ice, so some of their drift may pass for flow"
         return self.label and f"{self.label}: {doubt}"
 
 
