@@ -39,6 +39,7 @@ from ._image_offsets import describe_offsets, find_offsets, find_uncorrected, re
 from ._map_dataset import build_map, choose_correlation, label_map
 from ._map_tasks import fit_blocks
 from ._mean_fit.blocks import CellFitter, Layers
+from ._mean_fit.margins import find_margins
 from ._mean_fit.model import Fits, Indices, Mask
 from ._mean_fit.pairs import describe_pairs
 from ._mean_fit.passes import Ground, PeriodErrors, Variables, estimate_map
@@ -74,7 +75,8 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None, when: When = None) -> xr.
     """Estimate the mean velocity from the first image to the last, from all pairs at once.
 
     Long pairs that have matched standing relief are recognised by the short ones, and left out. The offsets
-    of images that no stable ground has corrected are removed, if at least 25 cells have vectors.
+    of images that no stable ground has corrected are removed, if at least 25 cells have vectors. Their steady drift
+    follows from the rule that ice does not flow through its outline.
     Cells with noisy pairs draw on their neighbours.
     Where the cells of a glacier clearly speed up and slow down together, each pair is judged by that *pace*.
     If `correct.stable_ground` has corrected the pairs, the errors are widened until 95 % of that ground is inside.
@@ -273,7 +275,8 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
     sampled, sample_outline = draw_sample(glacier, survey.n_vectors > 0, len(order), for_offsets=needs_offsets)
     vectors = fitter.read_vectors(_read_sample(layers, order, *sampled))
     position = np.asarray(sampled[1] + 1j * sampled[0], np.complex128) * (scales.cell / scales.pixel)
-    sample = Sample(vectors, sample_outline, position)
+    inward = find_margins(is_ice & needs_offsets, survey.gap_flag == flags.BEYOND_FRONT, scales.cell)
+    sample = Sample(vectors, sample_outline, position, inward[sampled])
     period = to_epoch_days(read_period(velocity))
     fields = _select_fields(fields, order)
     offsets, paces_by_outline = estimate_shared(sample, fitter.pairs, fields, is_free, scales.pixel, period)

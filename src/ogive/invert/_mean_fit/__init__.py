@@ -27,6 +27,7 @@ them.
     blur           the error from a kernel that averages the flow over a fixed window
 
     shared         x (`pace`) and b (`offsets`), from a fixed `sample` of cells
+    margins        the steady drift of b, from the flow across the outlines
     other_years    the steps of the pace beside the own years, if scenes are borrowed
     paced_offsets  the errors from offsets that may have been motion
     period         the pairs and paces for the mean of a year, from pairs that reach beyond it

@@ -2,8 +2,8 @@
 
 Ice keeps its pattern of flow, so the cells of a sample show how the images lie relative to each other. A stuck match
 measures the offsets alone: standing relief serves as stable ground. Offsets that grow steadily with time look like a
-uniform flow. Only the prior bounds that part, and it becomes an error that all cells share. Where the cells clearly
-speed up and slow down together, the same holds for offsets that follow these changes of speed.
+uniform flow. The prior and the `margins` of the ice bound that drift, and what they leave is an error that all cells
+share. Where the cells clearly speed up and slow down together, only the prior bounds offsets that follow these changes.
 """
 
 from typing import NamedTuple
@@ -12,6 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 from scipy import sparse
 
+from .margins import NO_DRIFT, Drift
 from .model import SUN_PX, UNSTEADY_FRACTION, Complex, Float, Indices, Mask, read_flow
 from .pairs import Pairs
 from .sample import Classed, Group, compute_robust_weights, estimate_covariance, measure_misclosure, solve_offsets
@@ -34,6 +35,8 @@ _REMAINING_FRACTION = 0.1
 _FREE_PRECISION = 1e-18
 """The prior precision of a cell's velocity; it only keeps cells without a good pair solvable. Summed over a sample, it
 must stay far below that of the offsets even for a pair of a day, or it moves a part of the flow into them."""
+_MAX_DRIFT_SIGMAS = 5.0
+"""Images do not drift by more than this. The ice then crosses its outline, as a sliding block or a shelf does."""
 _DECIMALS = 4
 """Results are rounded [m], so that they do not depend on the threads of the linear algebra."""
 
@@ -104,18 +107,22 @@ class OffsetSolver:
         n_images = len(pairs.interval_years) - 1
         self._image_offsets = np.full(n_images, complex(np.nan))
         self._moving: list[Group] = []
+        self._margin_precision = 0.0
         if is_free.any():
             self._network = build_network(pairs, is_free)
+            self._slope = self._network.T @ pairs.years / (pairs.years @ pairs.years)  # from offsets to their drift
             self._stated_pair_error = np.sqrt(pairs.registration_variance)
             self._stated_image_variance = _share_among_images(self._network, self._stated_pair_error**2)
             self._prior_variance = self._stated_image_variance
             self._set_registration(self._stated_pair_error)
 
-    def improve(self, sample: Classed, gained: Float, pace_rows: Indices, *, use_stuck: bool) -> None:
+    def improve(
+        self, sample: Classed, gained: Float, pace_rows: Indices, drift: Drift = NO_DRIFT, *, use_stuck: bool
+    ) -> None:
         """Solve for the offsets anew, and update `pair_offsets` and `pairs`.
 
-        `gained` is laid out as `Pairs.gained`, and `pace_rows` gives each sampled cell's row in it. With `use_stuck`,
-        stuck vectors serve as stable ground.
+        `gained` is laid out as `Pairs.gained`, and `pace_rows` gives each sampled cell's row in it. `drift` is what the
+        margins show with the offsets so far. With `use_stuck`, stuck vectors serve as stable ground.
         """
         noise_variance = sample.matching_variance + self.pairs.registration_variance
         standing = self._group_standing(sample, noise_variance, use_stuck=use_stuck)
@@ -132,10 +139,11 @@ class OffsetSolver:
         best = min(candidates, key=lambda candidate: candidate.cost)
 
         free_images = np.union1d(self.pairs.image1[self._is_free], self.pairs.image2[self._is_free])
-        self._image_offsets[free_images] = best.image_offsets
         self._moving = best.moving
+        image_offsets = self._add_drift(best.image_offsets, drift)
+        self._image_offsets[free_images] = image_offsets
         self._prior_variance = _widen_variance(self._stated_image_variance, best.image_offsets)
-        self.pair_offsets = np.asarray(self._network @ best.image_offsets).round(_DECIMALS)
+        self.pair_offsets = np.asarray(self._network @ image_offsets).round(_DECIMALS)
         misclosure = measure_misclosure([*best.moving, standing], self.pair_offsets)
         self._set_registration(np.hypot(_REMAINING_FRACTION * self._stated_pair_error, misclosure))
 
@@ -143,14 +151,38 @@ class OffsetSolver:
         """Return the offsets, and the pairs with all errors that remain."""
         pairs = self.pairs
         if self._moving:
-            # Slow ice may pass for standing relief, so stuck matches do not lower the errors.
-            n_cells = sum(len(group.weight) for group in self._moving)
-            independent_share = min(1 / _CELLS_WITH_SAME_LIGHT, _MAX_CELLS_FOR_OFFSETS / n_cells)
-            groups = [group._replace(weight=independent_share * group.weight) for group in self._moving]
-            covariance = estimate_covariance(groups, self._network, self._prior_variance)
+            covariance = self._estimate_covariance()
+            response = covariance @ self._slope
+            precision = self._margin_precision
+            covariance -= np.outer(response, response) * precision / (1 + precision * self._slope @ response)
             pairs = _add_offset_errors(pairs, self._network, covariance)
         velocity = (self.pair_offsets / pairs.years).astype(np.complex64)
         return Offsets(velocity, pairs, self._image_offsets)
+
+    def _estimate_covariance(self) -> Float:
+        """Return the covariance of the image offsets, without what the margins show [m2]."""
+        # Slow ice may pass for standing relief, so stuck matches do not lower the errors.
+        n_cells = sum(len(group.weight) for group in self._moving)
+        independent_share = min(1 / _CELLS_WITH_SAME_LIGHT, _MAX_CELLS_FOR_OFFSETS / n_cells)
+        groups = [group._replace(weight=independent_share * group.weight) for group in self._moving]
+        return estimate_covariance(groups, self._network, self._prior_variance)
+
+    def _add_drift(self, image_offsets: Complex, drift: Drift) -> Complex:
+        """Update image offsets by the drift at the margins, as one more observation (a Kalman step)."""
+        self._margin_precision = 0.0
+        if not drift.precision.any():
+            return image_offsets
+        response = self._estimate_covariance() @ self._slope
+        variance = self._slope @ response
+        years = self.pairs.years
+        change = self._slope @ image_offsets - years @ self.pair_offsets / (years @ years)
+        remaining = drift.velocity - [change.real, change.imag]
+        weighted = np.linalg.solve(np.eye(2) + variance * drift.precision, drift.precision @ remaining)
+        if remaining @ weighted > _MAX_DRIFT_SIGMAS**2:
+            return image_offsets
+        # Both components have one error, so it is that of the direction which the margins show least.
+        self._margin_precision = max(np.linalg.eigvalsh(drift.precision)[0], 0.0)
+        return np.asarray(image_offsets + response * complex(*weighted))
 
     def _group_moving(
         self, sample: Classed, noise_variance: Float, gained: Float, pace_rows: Indices, gain_sigma: float

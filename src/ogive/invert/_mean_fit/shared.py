@@ -14,6 +14,7 @@ from ...core.grid import YEAR_DAYS
 from .._outlines import MIN_CELLS
 from .._pace.curve import Pace
 from .gains import remove_gain_prior
+from .margins import measure_drift
 from .model import (
     CELLS_PER_CHIP,
     MIN_GAIN_SIGMA,
@@ -72,6 +73,8 @@ class Sample(NamedTuple):
     """(cells,): the number of each cell's glacier outline, from 1; 0 for cells that get no speed history."""
     position: Complex
     """(cells,): the place of each cell on the map [px]."""
+    inward: Complex
+    """(cells,): the direction into the ice near a margin, and 0 elsewhere; see `find_margins`."""
 
 
 class Shared(NamedTuple):
@@ -107,7 +110,8 @@ def estimate_shared(
             # Steady flow has classed the first pairs, so the quiet years of a changing glacier look stuck.
             may_be_misclassed = is_first and has_trusted_pace
             gained = _tabulate_gained(paces, pairs, fields)
-            solver.improve(classed, gained, _find_pace_rows(sample, paces), use_stuck=not may_be_misclassed)
+            drift = measure_drift(classed.fits, sample.inward, sample.position)
+            solver.improve(classed, gained, _find_pace_rows(sample, paces), drift, use_stuck=not may_be_misclassed)
             has_settled = np.abs(solver.pair_offsets - previous).max() < _SETTLED_PX * pixel
             if has_settled and iteration + 1 >= _count_pace_fits(has_trusted_pace):
                 break

@@ -8,8 +8,11 @@ import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
 
+from ...core import ground
 from ...core._storage import storage_of
 from ...invert._mean_fit.blocks import CellFitter
+from ...invert._mean_fit.margins import find_margins
+from ...invert._mean_fit.model import Complex
 from ...invert._mean_fit.offsets import Offsets
 from ...invert._mean_fit.paced_offsets import fit_offset_speed
 from ...invert._mean_fit.patterns import choose_rock_cells, estimate_patterns
@@ -74,7 +77,9 @@ def register_unit(
     table = table.join(patterns)
     pairs = pairs.join(patterns)
     period = np.array([str(years[0]), str(years[-1] + 1)], "M8[D]").astype(np.float64) if years else None
-    offsets, pace_map, paces = _estimate(matches, pairs, np.maximum(outline, 0), (is_rock | is_ice) & ~is_water, period)
+    offsets, pace_map, paces = _estimate(
+        matches, pairs, outline.astype(np.intp), (is_rock | is_ice) & ~is_water, period
+    )
     if np.isfinite(offsets.of_images).any():
         table = _add_offsets(table.loc[pairs.index], offsets).sort_index()
     pace_map[is_water] = WATER
@@ -90,7 +95,7 @@ def _tabulate_patterns(matches: Matches, pairs: pd.DataFrame, is_rock: Mask, uni
         return pd.DataFrame(index=pairs.index)
     fitter = make_fitter(pairs)
     cells = choose_rock_cells(is_rock)
-    rock = _read_sample(matches, pairs, fitter, cells, np.zeros_like(cells[0]))
+    rock = _read_sample(matches, pairs, fitter, cells, np.zeros_like(cells[0]), np.zeros(len(cells[0]), complex))
     patterns = estimate_patterns(rock.vectors, fitter.pairs.years)
     return pd.DataFrame({f"{PATTERN}{k}_{unit}": pattern for k, pattern in enumerate(patterns)}, pairs.index)
 
@@ -105,6 +110,8 @@ def _estimate(
     fields = read_fields(pairs)
     fitter = make_fitter(pairs)
     is_free = (pairs["stable_shift_flag"] == ShiftSource.NONE).to_numpy()
+    inward = find_margins((outline > 0) & is_free.any(), outline == WATER, ground.pixel_size(matches.grid))
+    outline = np.maximum(outline, 0)
     offsets = None
     paces: list[Pace] = []
     pace_map = np.zeros(outline.shape, np.int32)
@@ -112,7 +119,7 @@ def _estimate(
         cells, numbers = draw_sample(outline, is_matched, len(pairs), for_offsets=bool(is_free.any()))
         if offsets is not None and not numbers.any():
             return offsets, pace_map, paces
-        sample = _read_sample(matches, pairs, fitter, cells, numbers)
+        sample = _read_sample(matches, pairs, fitter, cells, numbers, inward[cells])
         shared = estimate_shared(
             sample, fitter.pairs, fields, is_free & (sample.outline.size >= MIN_CELLS), fitter.pixel, period
         )
@@ -127,7 +134,12 @@ def _estimate(
 
 
 def _read_sample(
-    matches: Matches, pairs: pd.DataFrame, fitter: CellFitter, cells: tuple[Indices, ...], numbers: Indices
+    matches: Matches,
+    pairs: pd.DataFrame,
+    fitter: CellFitter,
+    cells: tuple[Indices, ...],
+    numbers: Indices,
+    inward: Complex,
 ) -> Sample:
     """Read and register the vectors of some cells, and keep the cells that have any. The fit needs no filter."""
     rows, columns = cells
@@ -144,7 +156,7 @@ def _read_sample(
     has_vector = np.isfinite(layers["vx"]).any(0)
     vectors = correct_across_orbits(Vectors(pairs, layers).select(has_vector))
     position = (x + 1j * y) / fitter.pixel
-    return Sample(fitter.read_vectors(vectors.values), numbers[has_vector], position[has_vector])
+    return Sample(fitter.read_vectors(vectors.values), numbers[has_vector], position[has_vector], inward[has_vector])
 
 
 def _add_offsets(table: pd.DataFrame, offsets: Offsets) -> pd.DataFrame:
