@@ -23,6 +23,7 @@ from ogive import flags
 from ogive.core._datasets import standard_input, variables
 from ogive.cube import quality
 from ogive.errors import GridError, ParameterError
+from ogive.invert import _first_map
 from ogive.invert._invert import METHODS
 from public_calls import (
     CALLS,
@@ -38,7 +39,6 @@ from public_calls import (
     reshaped,
 )
 from structure_calls import WITHOUT_DIRECTIONS
-from support.series import invert_by_cell
 
 FORMS = st.tuples(st.permutations(DIMS), st.sets(st.sampled_from(("y", "x", "time"))), st.booleans())
 """An order of dimensions, the axes that are reversed, and whether by `sortby` or by a slice."""
@@ -232,12 +232,15 @@ def test_where_gives_what_masking_the_vectors_gives(inputs, lazy):
 
 
 @pytest.mark.slow
-def test_lazy_matches_stay_lazy_after_where(inputs, tmp_path):
+def test_lazy_matches_stay_lazy_after_where_and_give_the_same_series(inputs, monkeypatch):
     matches = og.track(inputs.cube, inputs.pairs, KERNEL)
     with dask.config.set(scheduler=lambda *_, **__: pytest.fail("computed")):
-        lazy = og.invert(og.filters.outliers(matches.where(matches["snr"] > 3)), every="30D")
-    eager = invert_by_cell(og.filters.outliers(inputs.raw.where(inputs.raw["snr"] > 3)), every="30D")
-    xr.testing.assert_allclose(lazy[["vx", "vx_error"]].compute(), eager[["vx", "vx_error"]])
+        lazy = og.filters.outliers(matches.where(matches["snr"] > 3))
+    eager = og.invert(og.filters.outliers(inputs.raw.where(inputs.raw["snr"] > 3)))
+    xr.testing.assert_allclose(og.invert(lazy)[["vx", "vx_error"]].compute(), eager[["vx", "vx_error"]])
+    monkeypatch.setattr(_first_map, "_MAX_UNMATCHED_VECTORS", 10)
+    with pytest.raises(og.OgiveError, match=r"must be matched first.*ogive\.write"):
+        og.invert(lazy)
 
 
 @pytest.mark.slow

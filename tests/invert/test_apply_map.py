@@ -93,8 +93,9 @@ def test_tiles_a_store_and_a_mask_change_no_series(tmp_path):
 @pytest.mark.slow
 def test_one_map_of_corrected_pairs_is_their_mean_map(tmp_path):
     pairs, mean, corrected = make()
-    assert og.mosaic(pairs)["v"].values[WEST].mean() < 0.9 * SPEED
+    assert og.mosaic(pairs, "mean")["v"].values[WEST].mean() < 0.9 * SPEED
     maps = [
+        og.mosaic(pairs),
         og.mosaic(corrected),
         og.regrid(corrected, corrected),
         og.open_velocity(og.export.to_geotiff(corrected, tmp_path / "speed.tif")),
@@ -102,8 +103,8 @@ def test_one_map_of_corrected_pairs_is_their_mean_map(tmp_path):
     for found in maps:
         np.testing.assert_allclose(found["v"], mean["v"], atol=0.02)
     assert {"v_error", "vx_std", "first_date"} <= set(maps[0])
-    assert maps[2].attrs["estimator"].startswith("mean map")
-    assert maps[2].attrs["time_coverage_end"][:10] == mean.attrs["time_coverage_end"][:10]
+    assert maps[3].attrs["estimator"].startswith("mean map")
+    assert maps[3].attrs["time_coverage_end"][:10] == mean.attrs["time_coverage_end"][:10]
     assert abs(og.areas.table(corrected, BOX, every=["2019-06-01", "2020-10-30"])["v"].item() - SPEED) < 5
 
 

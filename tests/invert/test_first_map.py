@@ -1,18 +1,15 @@
 """`invert` fits the mean map that pairs lack, and marks what nobody has measured."""
 
-import dask
 import numpy as np
 import pytest
 import xarray as xr
 
 import ogive as og
 from ogive import flags
-from ogive.invert import AnnualOptions, _first_map
+from ogive.invert import AnnualOptions
 from ogive.testing.velocity_cubes import velocity_cube
 from support.series import invert_by_cell
 from support.trials import trial_cube
-
-NO_MAP = "no mean map was fitted"
 
 
 @pytest.fixture(scope="module")
@@ -21,7 +18,7 @@ def cube():
     return velocity.assign(stable_shift_flag=("mid_date", np.ones(velocity.sizes["mid_date"], np.uint8)))
 
 
-def test_raw_pairs_give_the_series_of_corrected_ones_and_keep_their_count(cube, caplog):
+def test_raw_pairs_give_the_series_of_corrected_ones_and_keep_their_count(cube):
     series, expected = og.invert(cube), og.invert(og.apply_mean_map(cube))
     for name in ("vx", "vy", "v_error", "v_amp", "quality"):
         np.testing.assert_array_equal(series[name], expected[name])
@@ -29,30 +26,14 @@ def test_raw_pairs_give_the_series_of_corrected_ones_and_keep_their_count(cube, 
     lazy = og.invert(cube.chunk(mid_date=30, x=4))
     assert lazy["v"].chunks
     xr.testing.assert_equal(lazy.compute(), series)
-    assert NO_MAP not in caplog.text
 
 
 @pytest.mark.parametrize(
     "arguments",
     [{"method": "ticoi"}, {"screening": None}, {"method": "annual", "options": AnnualOptions(robust=False)}],
 )
-def test_the_methods_for_comparison_get_no_map(cube, arguments, caplog):
+def test_the_methods_for_comparison_get_no_map(cube, arguments):
     xr.testing.assert_identical(og.invert(cube, **arguments), invert_by_cell(cube, **arguments))
-    assert NO_MAP not in caplog.text
-
-
-def test_a_large_lazy_cube_stays_lazy_with_a_warning(cube, caplog, monkeypatch):
-    monkeypatch.setattr(_first_map, "_MAX_LAZY_VECTORS", cube["vx"].size - 1)
-    lazy = cube.assign({name: cube[name].chunk() for name in ("vx", "vy", "flag")})
-    with dask.config.set(scheduler=lambda *_, **__: pytest.fail("computed")):
-        og.invert(lazy)
-    assert caplog.text.count("ogive.apply_mean_map(velocity)") == 1
-
-
-@pytest.mark.parametrize("columns", [[0, 1, 5], [2, 2]])
-def test_scattered_cells_are_inverted_with_a_warning(cube, columns, caplog):
-    assert og.invert(cube.isel(x=columns))["v"].notnull().any()
-    assert "not evenly spaced along x" in caplog.text
 
 
 @pytest.mark.parametrize("name", ["quickened", "calved early"])
@@ -88,3 +69,20 @@ def test_months_without_images_are_marked_in_the_series_its_tables_and_its_diagr
     ax = og.view.hovmoller(series, [(left - 5000, top - 60), (right, top - 60)]).axes[0]
     assert sum(bool(patch.get_hatch()) for patch in ax.patches) == is_marked.sum()
     assert np.ptp(ax.get_xlim()) < 0.4
+
+
+def test_lazy_pairs_get_their_map(cube):
+    lazy = og.invert(cube.assign({name: cube[name].chunk() for name in ("vx", "vy", "flag")}))
+    assert lazy["vx"].chunks is not None
+    xr.testing.assert_equal(lazy[["vx", "vx_mean"]].compute(), og.invert(cube)[["vx", "vx_mean"]])
+
+
+@pytest.mark.parametrize("columns", [[0, 1, 5], [2, 2]])
+def test_scattered_cells_are_refused_unless_they_have_a_map(cube, columns):
+    with pytest.raises(og.OgiveError, match=r"evenly spaced cells along x.*ogive\.apply_mean_map"):
+        og.invert(cube.isel(x=columns))
+    assert og.invert(og.apply_mean_map(cube).isel(x=columns))["v"].notnull().any()
+
+
+def test_the_default_windows_are_calendar_months(cube):
+    xr.testing.assert_equal(og.invert(cube), og.invert(cube, every="MS"))

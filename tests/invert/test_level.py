@@ -97,3 +97,22 @@ def test_the_series_of_rhone_glacier_agrees_with_its_map(data):
     distance = np.hypot(*(series[name].mean("time") - mean[name] for name in ("vx", "vy")))
     assert distance.count() > 0.9 * mean["v"].count()
     assert distance.quantile(0.95) < 10
+
+
+@pytest.mark.slow
+def test_annual_pairs_that_the_map_has_kept_outweigh_short_ones_that_follow_shadows():
+    glacier = make_changing(list_days(4, summers=True), lambda day: 20, shading=-12.0)
+    mean = og.mean_map(glacier.pairs)
+    assert not mean["stuck_count"].any()
+    series = og.invert(glacier.pairs, mean=mean)
+    assert not series["n_screened"].any()
+    np.testing.assert_allclose(
+        series["vx"].mean("time") + 1j * series["vy"].mean("time"), mean["vx"] + 1j * mean["vy"], atol=4
+    )
+
+
+def test_tables_mark_a_season_a_contradiction_and_a_speed_within_its_noise():
+    summer = og.mean_map(make_changing(list_days(1, summers=True), lambda day: 0).pairs)
+    summer["quality"][0, 0] |= np.uint8(Remark.CONTRADICTED)
+    (note,) = og.areas.table(summer, BOX)["note"]
+    assert all(words in note for words in ("one season", "contradict 1 % of", "below twice its error"))

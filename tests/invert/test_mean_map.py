@@ -98,7 +98,7 @@ def test_the_series_leaves_out_the_same_pairs():
     with pytest.raises(GridError):
         og.invert(velocity, mean=mean.isel(x=[0, 1]))
     with pytest.raises(ParameterError):
-        og.invert(velocity, mean=og.mosaic(velocity))
+        og.invert(velocity, mean=og.mosaic(velocity, "mean"))
 
 
 @pytest.mark.slow

@@ -5,7 +5,7 @@ import pytest
 
 import ogive as og
 from ogive.core._velocity.map_variables import Remark
-from ogive.run._answer import _describe_period
+from ogive.run._answer import _describe_season
 from support.changing import BOX, WEST, list_days, make_changing, season
 
 SUMMERS = list_days(4, summers=True)
@@ -57,7 +57,7 @@ def test_a_map_says_that_its_pairs_leave_out_months_and_an_empty_year_gets_a_not
         og.why(mean, BOX[0] + 40, BOX[3] - 40),
     ):
         assert "leave out months" in text
-    assert "the record has a gap" in _describe_period(mean, WEST)
+    assert "the record has a gap" in _describe_season(mean, WEST, "area")
     years = og.areas.table(invert(glacier, every="MS"), BOX, every="year")
     assert years["note"].tolist() == ["", "too little cover in this period", ""]
 

@@ -294,7 +294,7 @@ def test_a_series_is_explained(monkeypatch) -> None:
 @pytest.mark.slow
 def test_a_series_of_a_lazy_velocity_can_be_calibrated_with_a_client_open(lazy) -> None:
     with dask.config.set({"array.rechunk.method": "p2p"}):  # as Dask does while a client is open
-        series = og.invert(lazy()[0], every="10D")
+        series = og.invert(lazy()[0], every="10D", screening=None)  # a first map would match the pairs now
     assert any(name.startswith("rechunk-p2p") for name in series["vx"].data.dask.layers)
     cost, matching = og.explain(series, calibrate=True), og.explain(lazy()[0])
     assert cost.minutes > 0

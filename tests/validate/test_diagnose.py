@@ -155,7 +155,7 @@ def test_coverage_counts_cells_and_names_what_would_change_it(cube):
 
 
 def test_coverage_says_that_few_pairs_make_wide_errors(cube):
-    first, *rest = coverage(invert(holes(cube).isel(x=[2, 2]), every="30D"))
+    first, *rest = coverage(invert(holes(cube).isel(x=[2, 2]), every="30D", screening=None))
     assert re.match("2 of 2 cells .*typical one has 3 valid pairs.* fewer than 10 .*wide", first)
     assert not rest
 

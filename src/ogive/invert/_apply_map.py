@@ -114,8 +114,7 @@ def apply_mean_map(velocity: xr.Dataset, mean: xr.Dataset | None = None, *, ice:
     vector below a fifth of the expected speed, if that speed exceeds 4 sigma. A lasting change of speed is therefore
     kept, and so are speed-ups along the flow, and outliers at the ends of the record.
 
-    `mosaic` also uses the map of corrected pairs. Of uncorrected pairs it takes the mean, whereas figures, exports and
-    flow lines take the median.
+    Of uncorrected pairs, figures, exports and flow lines take the median.
 
     Examples
     --------
@@ -158,15 +157,19 @@ def _correct(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
     return corrections.apply_corrections(velocity, new_corrections)
 
 
+def can_map(dataset: xr.Dataset) -> bool:
+    """Test whether a dataset has several pairs with dates and errors."""
+    is_complete = {"vx", "vy", "vx_error", "vy_error", *DATES} <= set(dataset.variables)
+    return is_complete and dataset.sizes.get("mid_date", 0) > 1
+
+
 def average_pairs(dataset: xr.Dataset, when: int | None = None) -> xr.Dataset:
     """Return the mean map of a dataset of several pairs that `apply_mean_map` has corrected.
 
     Other pairs lose those of borrowed scenes, so that their median is of their period. Any other dataset is returned
     as it is, and so is one of which `when` chooses a single time.
     """
-    is_complete = {"vx", "vy", "vx_error", "vy_error", *DATES} <= set(dataset.variables)
-    has_several = when is None and dataset.sizes.get("mid_date", 0) > 1
-    if has_several and is_complete and corrections.read_findings(dataset) is not None:
+    if when is None and can_map(dataset) and corrections.read_findings(dataset) is not None:
         return mean_map(dataset)
     return drop_borrowed(dataset) if when is None else dataset
 

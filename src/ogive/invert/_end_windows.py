@@ -17,8 +17,9 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from .. import flags
+from ..errors import ParameterError
 from ._calendar import MONTH_DAYS
-from ._observations import Observations
+from ._observations import MONTHS, Observations
 from ._series_fit.model import LEAST_SEEN
 from ._windows import no_window_fits, read_span, touching_windows, windows
 from .annual import AnnualOptions
@@ -58,6 +59,16 @@ class WindowPlan(NamedTuple):
     """The attributes `LEFT_OUT` and `PARTIAL`, which list the omitted and the partly covered windows."""
     cut: tuple[int, ...]
     """The indices of the windows that were shortened to the time span of the images."""
+
+
+def choose_step(t1: Dates, t2: Dates, request: WindowRequest, options: Any) -> Any:
+    """Return the default step of a request; 30 days if that is calendar months, and the pairs span no half month."""
+    if request.every == MONTHS:
+        try:
+            plan_windows(t1, t2, request, options)
+        except ParameterError:
+            return "30D"  # three weeks around the turn of a month get one window
+    return request.every
 
 
 def plan_windows(t1: Dates, t2: Dates, request: WindowRequest, options: Any) -> WindowPlan:
@@ -177,13 +188,8 @@ def describe_end_windows(series: xr.Dataset) -> str:
 
 def log_end_windows(series: xr.Dataset) -> None:
     """Warn of the windows that are partly covered or left out, unless the caller is inside `quiet_windows`."""
-    if (text := describe_end_windows(series)) and not is_quiet():
+    if (text := describe_end_windows(series)) and not _is_quiet.get():
         log.warning("Some windows of the series reach beyond the images. %s", text)
-
-
-def is_quiet() -> bool:
-    """Test whether the caller is inside `quiet_windows`."""
-    return _is_quiet.get()
 
 
 @contextmanager

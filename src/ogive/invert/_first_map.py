@@ -1,6 +1,5 @@
 """The mean map that `invert` fits to pairs which have none, and what they take from it."""
 
-import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -19,18 +18,16 @@ from ..core._velocity.corrections import IS_STUCK, drop_vectors, read_findings
 from ..core._velocity.error_parts import STUCK
 from ..core._velocity.vector_errors import total_error
 from ..core.blocks import find_jobs
+from ..errors import GridError, ParameterError
 from ._apply_map import STRAY_STUCK_SHARE, apply_lazily
-from ._end_windows import is_quiet
 from ._from_mean import read_own_error
 from ._mean_fit.relief import BLEND_PX_PER_YEAR
 from ._mean_map import mean_map
 from ._outlines import MIN_CELLS
 from ._pairs import read_pair_fields
 
-log = logging.getLogger("ogive")
-
-_MAX_LAZY_VECTORS = 2**24
-"""A lazy cube of up to so many vectors is read for its map when `invert` is called. That takes some seconds."""
+_MAX_UNMATCHED_VECTORS = 2**24
+"""Up to so many vectors that are still to be matched are computed for their map, and held in memory: about 1 GB."""
 _MAX_STUCK_SIGMAS = 3.0
 """Without a pace, a pair that moves along the flow by more sigmas may be of a quiet year, and is not called stuck."""
 _is_skipped = ContextVar("is_skipped", default=False)
@@ -38,7 +35,7 @@ _is_skipped = ContextVar("is_skipped", default=False)
 
 @contextmanager
 def skip_first_map() -> Iterator[None]:
-    """Keep `invert` from fitting a first map, for samples of cells that are no neighbours."""
+    """Keep `invert` from fitting a first map, for plans, and for samples of cells that are no neighbours."""
     token = _is_skipped.set(True)
     try:
         yield
@@ -47,14 +44,12 @@ def skip_first_map() -> Iterator[None]:
 
 
 def apply_first_map(velocity: xr.Dataset) -> xr.Dataset:
-    """Correct pairs by their first mean map. They stay as they are if they had one, or if none can be fitted now."""
+    """Correct pairs by their first mean map. They stay as they are if they had one, or are a single pair."""
     _, *dates = read_pair_fields(velocity)
     if _is_skipped.get() or read_findings(velocity) is not None or velocity.sizes["mid_date"] < 2:
         return velocity
-    if obstacle := _describe_obstacle(velocity):
-        if not is_quiet():
-            log.warning("invert: no mean map was fitted, so stuck pairs can make the series far too slow. %s", obstacle)
-        return velocity
+    _check_spacing(velocity)
+    velocity = _match_once(velocity)
     velocity = velocity.assign({name: ("mid_date", in_utc) for name, in_utc in zip(DATES, dates, strict=True)})
     mean = mean_map(assume_registered(velocity))
     velocity = read_in_columns(velocity)
@@ -68,17 +63,25 @@ def apply_first_map(velocity: xr.Dataset) -> xr.Dataset:
     return drop_vectors(corrected, is_removed.variable, flags.REJECTED)
 
 
-def _describe_obstacle(velocity: xr.Dataset) -> str:
-    """Say why no map can be fitted during the call, and what to do; "" if one can."""
+def _check_spacing(velocity: xr.Dataset) -> None:
+    """Refuse scattered cells: a map would tie together cells that are no neighbours."""
     for axis in ("y", "x"):
         steps = np.diff(velocity[axis].values)
         if not (steps.all() and np.allclose(steps, steps[:1], rtol=1e-4)):
-            return f"The cells are not evenly spaced along {axis}. Fix: invert a whole slice, or each point by itself"
-    is_lazy = velocity["vx"].chunks is not None
-    if is_lazy and (velocity["vx"].size > _MAX_LAZY_VECTORS or find_jobs(velocity[["vx"]])):
-        fix = advise("invert {ogive.apply_mean_map(velocity)}", "select fewer cells")
-        return f"The lazy pairs are too costly to read now. Fix: {fix}"
-    return ""
+            rule = f"needs evenly spaced cells along {axis}, for its mean map"
+            fix = advise("select the cells from {ogive.apply_mean_map(velocity)}", "invert each point by itself")
+            raise GridError("velocity", rule=rule, value=f"steps from {steps.min():g} to {steps.max():g}", fix=fix)
+
+
+def _match_once(velocity: xr.Dataset) -> xr.Dataset:
+    """Compute pairs that are still to be matched, because the map and the series each read them."""
+    if velocity["vx"].chunks is None or not find_jobs(velocity[["vx"]]):
+        return velocity
+    if velocity["vx"].size > _MAX_UNMATCHED_VECTORS:
+        rule = f"must be matched first if it has over {_MAX_UNMATCHED_VECTORS:,} vectors"
+        fix = advise("store it with {ogive.write}, and invert the store")
+        raise ParameterError("velocity", rule=rule, value=f"{velocity['vx'].size:,} vectors", fix=fix)
+    return velocity.persist()
 
 
 def assume_registered(velocity: xr.Dataset) -> xr.Dataset:

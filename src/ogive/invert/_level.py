@@ -6,7 +6,8 @@ noise of two short pairs, whereas the map has also heard the neighbours. So the 
     velocity += b (M - m),    variance = var(velocity - m) + b var M + (1 - b) var m,    b = min(1, var m / var M)
 
 The level is replaced, and not observed a second time, so no pair counts twice. All windows move alike, so a year is the
-mean of its months. A cell that knows its level better than the map does has b < 1. One that contradicts it has b = 0.
+mean of its months. A cell that knows its level better than the map does has b < 1. One that contradicts it has b = 0:
+only the series sees when ice gave way to water, and the map then mixes the two.
 """
 
 from collections.abc import Mapping

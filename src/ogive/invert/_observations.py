@@ -47,6 +47,10 @@ class Arrays(NamedTuple):
     group: NDArray[np.int64]
 
 
+MONTHS = "MS"
+"""The default windows. Unlike steps from the first image, calendar months are the same in all series."""
+
+
 class SharedChange(Protocol):
     """A change of speed that pixels share with their glacier. It is subtracted before a fit, and added back after."""
 
@@ -355,7 +359,7 @@ class Method:
     estimate: Estimator
     options: Callable[[], Any]
     variables: Mapping[str, Variable]
-    every: str = "30D"
+    every: str = MONTHS
     screening: Callable[[Any], Screening] = default_screening
     guided: bool = False
     paced: Callable[[Any], bool] | None = None

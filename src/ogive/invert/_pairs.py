@@ -114,7 +114,8 @@ def _check_layout(velocity: xr.Dataset) -> None:
         required += ["y", "x", "mapping"]
     for name in required:
         if name not in velocity.variables:
-            raise ParameterError("velocity", rule=f"needs a variable {name!r}", fix=_OPEN_FIX)
+            fix = advise("match with {ogive.track}, which gives velocities") if "dx" in velocity else _OPEN_FIX
+            raise ParameterError("velocity", rule=f"needs a variable {name!r}", fix=fix)
     for name in ("vx_error", "vy_error"):
         if name not in velocity.variables:
             fix = advise("run {ogive.correct.stable_ground}", "add 1-sigma errors [meter/year] on mid_date")

@@ -119,8 +119,8 @@ class AdaptiveOptions(Options):
             self._warn_if_set("kappas", reason="between its least and its largest value", fix=fix)
 
 
-def settings_of(options: AdaptiveOptions, screening: Screening | None = None) -> Settings:
-    """Convert the options to the constants of the compiled fit."""
+def settings_of(options: AdaptiveOptions, screening: Screening | None = None, *, is_mapped: bool = False) -> Settings:
+    """Convert the options to the constants of the compiled fit. After a mean map, the fit calls no pair stuck."""
     screening = screening or NOTHING
     # Always floats: any other type triggers a compilation of half a minute.
     return Settings(
@@ -133,7 +133,7 @@ def settings_of(options: AdaptiveOptions, screening: Screening | None = None) ->
         tolerance=float(options.tolerance),
         min_pairs=options.min_pairs,
         floor=float(screening.floor),
-        slowdown=float(screening.slowdown) if screening.dt_max == "auto" else 0.0,
+        slowdown=float(screening.slowdown) if screening.dt_max == "auto" and not is_mapped else 0.0,
         contrast=float(screening.contrast),
         long_days=float(screening.long),
     )
@@ -213,7 +213,8 @@ def fit_series(
         only_sparse=only_sparse,
     )
     screened = screen_pixels(observations.arrays, rules_of(screening, observations))
-    fits = fit_block(observations, screened, settings_of(options, screening), windows)
+    settings = settings_of(options, screening, is_mapped=observations.shared is not None)
+    fits = fit_block(observations, screened, settings, windows)
     elapsed = np.where(is_defined[n_windows:, None], np.diff(since) / YEAR_DAYS, np.nan)
     collect = partial(_collect_outputs, screened=screened, options=options, elapsed=elapsed, guide=observations.season)
     return add_jump_errors(collect(fits), map(collect, apply_jumps(fits)), observations.jumps), screened

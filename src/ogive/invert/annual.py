@@ -260,7 +260,9 @@ def _fit_robust(
     spans = np.stack([starts[first], starts[last]], 1)
     common = observations.common / YEAR_DAYS
     windows = Windows(spans, years.inside, float(options.min_count), min_seen=options.min_months / 12, common=common)
-    settings = settings_of(AdaptiveOptions(min_pairs=options.min_pairs), screening)
+    settings = settings_of(
+        AdaptiveOptions(min_pairs=options.min_pairs), screening, is_mapped=observations.shared is not None
+    )
     screened = screen_pixels(observations.arrays, rules_of(screening, observations))
     fits = seasonal = fit_block(observations, screened, settings, windows)
     has_value = np.isfinite(fits.velocity[:, X, : len(years.inside)].T)

@@ -235,5 +235,5 @@ def _build_network(observations: Observations) -> DayNetwork:
     return DayNetwork(order, positions.reshape(2, -1).astype(np.int64), days, day2 - day1, rank)
 
 
-TICOI = Method(ticoi, TicoiOptions, VARIABLES)
+TICOI = Method(ticoi, TicoiOptions, VARIABLES, "30D")
 """TICOI's estimator, for comparison and for those who know its parameters."""

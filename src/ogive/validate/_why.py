@@ -106,7 +106,7 @@ def why(
     >>> why(velocity, x, y)
     '96 of 100 pairs are valid. Causes of failure: no data or masked (4).'
     >>> why(invert(velocity, end="2019-06-01"), x, y, time="2019-04-01")[:47]
-    'No velocity from 2019-03-14 to 2019-04-13: it l'
+    'No velocity from 2019-04-01 to 2019-05-01: it l'
     """
     is_mean_map = all(name in data for name in _MEAN_MAP_VARIABLES)
     if not is_mean_map:

@@ -18,6 +18,7 @@ from ..invert import Screening, invert
 from ..invert._end_windows import quiet_windows
 from ..invert._first_map import skip_first_map
 from ..invert._invert import METHODS
+from ..invert._observations import MONTHS
 from ._error_check import TWO_SERIES, WITHHELD_IMAGES, Differences, ErrorCheck, count_independent_pairs, summarize
 from ._sample import (
     Index,
@@ -190,7 +191,7 @@ def series_halves(
     mask : mask or outlines, optional
         bool (y, x), the cells to draw from, such as the ice; default all.
     every, method, options, screening
-        As in `ogive.invert`.
+        As in `ogive.invert`, but with windows of 30 days in place of calendar months.
     cells : int
         At most so many are drawn, always the same; fewer with over 20 000 pairs.
 
@@ -223,6 +224,8 @@ def series_halves(
     end = min(network.t2[half].max() for half in halves).astype("M8[D]")
     if end <= start:
         raise _too_few_images(rule, network)
+    if every is None and method in METHODS and METHODS[method].every == MONTHS:
+        every = "30D"  # calendar months would leave out up to two more
     invert_half = partial(invert, method=method, every=every, partial=False, options=options, screening=screening)
     if _is_step(every, method):
         invert_half = partial(invert_half, start=start, end=end)

@@ -7,7 +7,7 @@ Image i shows the ice at the position
 P is the path of the ice: a trend, a yearly cycle, a random walk of the velocity, and short-lived departures from these
 ("events"). b is the error of one image. s is error that changes slowly: shading through the seasons, surfaces that
 change for months, and a drift of each kind of sensor. Each pair belongs to one of three classes: good, d = y_j - y_i +
-noise; stuck near zero displacement; or wild, which is a gross outlier.
+noise; stuck near zero displacement; or wild, which is a gross outlier. Only a cell without a mean map has stuck pairs.
 
 For given classes and variances this is a linear Gaussian model. Read tests/support/models/series.py first: it solves
 that model with dense matrices. The files here do the same in compiled code, and learn the classes and the variances.

@@ -1,6 +1,6 @@
 """The time series of a run, or the reason why it has none."""
 
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 import pandas as pd
@@ -11,15 +11,12 @@ from ...core._runtime.words import format_count
 from ...core._storage.paths import as_path
 from ...errors import ParameterError
 from ...invert import invert
-from ...invert._end_windows import WindowRequest, plan_windows, quiet_windows
-from ...invert._pairs import read_pair_fields
+from ...invert._end_windows import quiet_windows
+from ...invert._first_map import skip_first_map
 from ...invert._windows import NO_WINDOW_FIX
 from ...store._template import LEFT_OUT_VALUES
-from ..config import SERIES, InvertSection, RunConfig
+from ..config import SERIES, RunConfig
 from .cells import find_matched_cells
-
-MONTHS = "MS"
-"""The default windows of a run. Unlike steps from the first image, they are the same in all runs."""
 
 
 class SeriesPlan(NamedTuple):
@@ -48,11 +45,8 @@ def plan_series(config: RunConfig, velocity: xr.Dataset, mean: xr.Dataset | None
     if default_windows and velocity.sizes["mid_date"] == 1 and not (as_path(config.output) / SERIES).exists():
         return SeriesPlan(None, "There is no time series: one pair gives one map.")
     try:
-        with quiet_windows():
-            every: Any = config.invert.every
-            if default_windows and config.invert.method == InvertSection().method:
-                every = _choose_windows(velocity)
-            series = invert(velocity, mean=mean, method=config.invert.method, every=every)
+        with quiet_windows(), skip_first_map():
+            series = invert(velocity, mean=mean, method=config.invert.method, every=config.invert.every)
     except ParameterError as error:
         if not (default_windows and error.fix == NO_WINDOW_FIX):
             raise
@@ -65,18 +59,6 @@ def plan_series(config: RunConfig, velocity: xr.Dataset, mean: xr.Dataset | None
         "of the images. Add scenes, or shorten invert.every."
     )
     return SeriesPlan(None, reason)
-
-
-def _choose_windows(velocity: xr.Dataset) -> str | NDArray[np.datetime64]:
-    """Return calendar months, unless the pairs span no half month."""
-    _, t1, t2 = read_pair_fields(velocity)
-    request = WindowRequest(MONTHS, None, None, None, partial=True)
-    try:
-        plan_windows(t1, t2, request, None)
-    except ParameterError:
-        # Three weeks around the turn of a month get one window.
-        return plan_windows(t1, t2, request._replace(every="30D"), None).bounds
-    return MONTHS
 
 
 def leave_out_empty_columns(series: xr.Dataset, velocity: xr.Dataset) -> tuple[xr.Dataset, NDArray[np.bool_] | None]:

@@ -16,13 +16,14 @@ from ...core._inputs.urls import strip_secrets
 from ...core._storage import storage_of
 from ...core._storage.objects import Storage
 from ...errors import ParameterError, StoreError, join_names
+from ...invert._observations import MONTHS
 from ...products.regional._registration.cleaning import DEFAULT_CLEANING, Cleaning
 from ...products.regional._tasks import put_if_changed, read_state
 from ...products.regional.outlines import Outlines
 from ...scenes.sensors import sensors
 from ...track import describe_kernel
 from .._schema.region import RUN, assert_usable_output, is_region, read_saved_run
-from .._steps.series import MONTHS, plan_series
+from .._steps.series import plan_series
 from .._steps.unit_series import wants_series
 from ..config import ANALYSES, InvertSection, RunConfig, pair_rules
 
