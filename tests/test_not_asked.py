@@ -90,6 +90,7 @@ def leave_out(velocity):
 def whole():
     made = make_inputs()
     made.series = invert_by_cell(made.velocity, every="15D")  # a map would depend on the cells that are left out
+    made.mosaic = og.mosaic(made.velocity, "mean")
     return made
 
 
@@ -98,7 +99,7 @@ def inputs(whole):
     made = SimpleNamespace(**vars(whole))
     made.raw, made.velocity = leave_out(whole.raw), leave_out(whole.velocity)
     made.series, made.months = (invert_by_cell(made.velocity, every=every) for every in ("15D", "45D"))
-    made.mosaic, made.prior = og.mosaic(made.velocity), og.regrid(made.velocity, made.velocity)
+    made.mosaic, made.prior = og.mosaic(made.velocity, "mean"), og.regrid(made.velocity, made.velocity)
     made.flux = elevation.discharge(made.series, made.thickness, GATE)
     made.balance = elevation.mass_balance(made.series, made.thickness, made.rates).compute()
     return made

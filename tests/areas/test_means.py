@@ -159,7 +159,7 @@ def test_baselines_that_the_surface_does_not_outlast_stay_out_of_a_period():
 def test_a_mosaic_one_window_and_one_pair_have_means():
     data = Bend(shape=(8, 16)).pairs(0)
     whole = Bend(shape=(8, 16)).geobox.extent.geom
-    mosaic = og.mosaic(data)
+    mosaic = og.mosaic(data, "mean")
     means = mean(mosaic, whole)
     assert means["vx"].item() == pytest.approx(mosaic["vx"].mean().item())
     assert 0 < means["v_error"].item() < 10

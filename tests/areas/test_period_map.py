@@ -26,7 +26,7 @@ def make_routes():
     pairs = og.apply_mean_map(glacier.pairs)
     return glacier, {
         "pairs": pairs,
-        "series": og.invert(pairs),
+        "series": og.invert(pairs, every="30D"),
         "months": og.invert(pairs, every="MS"),
         "raw": glacier.pairs,
     }

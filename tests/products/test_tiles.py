@@ -111,7 +111,7 @@ def test_a_cell_takes_the_copy_farthest_from_its_edge_or_the_one_with_a_vector()
     np.testing.assert_array_equal(flags.invalid(both["flag"]), both["v"].isnull())
     assert (both["vx"].dtype, both["flag"].dtype) == (np.float32, np.uint16)
     assert og.mosaic(both)["count"].values[10].tolist() == [3] * 5 + [2] + [3] * 8
-    xr.testing.assert_equal(og.mosaic(og.fuse([east, west]))["vx"][10], og.mosaic(both)["vx"][10])
+    xr.testing.assert_equal(*(og.mosaic(one, "mean")["vx"][10] for one in (og.fuse([east, west]), both)))
 
 
 @pytest.mark.slow

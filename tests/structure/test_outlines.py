@@ -195,7 +195,7 @@ def valley(tmp_path_factory):
 @pytest.fixture(scope="module")
 def motion(valley):
     cube = og.open_cube(valley.items)
-    raw = og.track(cube, og.make_pairs(cube, days=(360, 370))).compute()
+    raw = og.track(cube, og.make_pairs(cube, days=(360, 370)), og.NCC()).compute()
     return classify_motion(og.correct.stable_ground(raw, og.masks.stable(raw, ice=valley.outlines)))
 
 

@@ -17,8 +17,8 @@ from odc.geo.geobox import GeoBox
 import ogive as og
 from ogive import masks, validate
 from ogive.core import grid, ground
+from ogive.core.ground import pixel_size
 from ogive.errors import GridError, ParameterError
-from ogive.run import summary
 from ogive.validate import glaft
 from ogive.view import style
 from support.error_fields import raises_with
@@ -143,8 +143,7 @@ def test_resolution_margin_and_cells_of_a_cube_are_metres_on_the_ground(moving: 
     plain, wide = (grid.geobox_of(moving(grid=box, aoi=area, buffer=b)[0]).shape.x for b in (0.0, 300.0))
     assert (wide - plain) * 5.01 == pytest.approx(600, abs=11)
     velocity = og.track(cube, og.make_pairs(cube), og.NCC(chip=32, search=4))
-    said = summary.sentences(velocity, velocity.isel(y=[0], x=[0]), None, {"Pairs": pd.DataFrame()})
-    assert "cells of 40 m" in said[0]
+    assert pixel_size(og.grid.geobox_of(velocity)) == pytest.approx(40, abs=0.5)
 
 
 def test_scenes_in_degrees_have_no_margin_in_metres(moving: Callable[..., Any]) -> None:

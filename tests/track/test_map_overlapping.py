@@ -120,3 +120,21 @@ def test_two_workers_resume_after_a_kill_and_take_a_persisted_cube(expected, tmp
     assert all(row in store.ledger(path) for row in done)
     for written in (path, tmp_path / "persisted.zarr"):
         np.testing.assert_array_equal(xr.open_zarr(written)["dx"], expected["dx"])
+
+
+@pytest.mark.slow
+def test_dated_images_on_a_map_lead_through_a_store_to_a_series(moving, tmp_path):
+    cube, _ = moving()
+    path = og.write(
+        og.map_overlapping(KERNEL, cube, [(0, 1), (0, 2), (1, 2)]), tmp_path / "shifts.zarr", progress=False
+    )
+    tracked = og.track(cube, og.make_pairs(cube), KERNEL).compute()
+    assert og.open_store(path)["dx"].dims == ("pair", "y", "x")
+    np.testing.assert_array_equal(og.open_velocity(path)["vx"], tracked["vx"])
+    for stored in (path, xr.open_zarr(path)):
+        np.testing.assert_array_equal(og.invert(stored)["vx"], og.invert(tracked)["vx"])
+
+
+def test_shifts_without_dates_are_refused_with_the_way_to_velocities(expected):
+    with pytest.raises(ParameterError, match=r"ogive\.track"):
+        og.invert(expected)

@@ -68,7 +68,7 @@ FOUR = ("2021-07-01", "2021-07-11", "2021-07-16", "2022-07-06")
     ],
 )
 def test_each_rule(rules, columns, expected) -> None:
-    assert names(og.make_pairs(table(*FOUR, **columns), **rules)) == expected
+    assert names(og.make_pairs(table(*FOUR, **columns), **{"days": (5, 100)} | rules)) == expected
 
 
 def test_season_may_run_over_the_new_year() -> None:
@@ -255,3 +255,7 @@ def test_many_scenes_give_their_pairs_or_a_refusal(monkeypatch) -> None:
     monkeypatch.setattr(limits, "PAIRS", replace(limits.PAIRS, most=1000))
     with pytest.raises(PairError, match="at most 1,000 pairs"):
         og.make_pairs(scenes, days=(5, 10), same_orbit=False)
+
+
+def test_the_default_pairs_are_short_and_annual() -> None:
+    assert names(og.make_pairs(table(*FOUR, "2021-12-15"))) == ["ab", "ac", "ad", "bc", "bd", "cd"]

@@ -304,3 +304,12 @@ def test_wrong_stacks_and_priors_are_refused(moving, options, message) -> None:
     with pytest.raises(ParameterError, match="must know priors and stacks"):
         og.track(cube, og.make_pairs(cube), lambda *a: None, stack="30D")
     assert reader.count == 0
+
+
+@pytest.mark.parametrize(
+    ("arguments", "name"),
+    [({}, "multipass"), ({"ice": "auto"}, "multipass"), ({"stack": "30D"}, "ncc"), ({"prior": (10.0, 0.0)}, "ncc")],
+)
+def test_the_default_kernel_is_that_of_a_run_where_it_can_do_the_job(moving, arguments, name) -> None:
+    cube, _ = moving()
+    assert f'"name": "{name}"' in og.track(cube, og.make_pairs(cube), **arguments).attrs["provenance"]

@@ -1,7 +1,7 @@
-"""`mosaic`: one map of all pairs, the mean or median of their components, with the scatter between the pairs.
+"""`mosaic`: one map of all pairs, with the scatter between them: their mean map, or a plain mean or median.
 
-This is the plain way to a velocity map where every pair measures the same motion, as pairs a year apart do. It ignores
-errors that pairs share, and seasons; `invert` models both.
+The plain ones suit pairs that all measure the same motion, as pairs a year apart do. They ignore stuck pairs, errors
+that pairs share, and seasons.
 """
 
 import itertools
@@ -21,12 +21,14 @@ from ..core._runtime.words import format_count
 from ..core._statistics import nmad
 from ..core._velocity import not_asked
 from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated, read_stated_errors
+from ..core._velocity.corrections import read_findings
 from ..core._velocity.median_map import median_valid
 from ..core._velocity.period import drop_borrowed
 from ..core._velocity.vector_errors import total_error
 from ..core.provenance import correction_attributes, record, without_versions
 from ..errors import ParameterError
-from ..invert._apply_map import average_pairs
+from ..invert._apply_map import can_map
+from ..invert._mean_map import mean_map
 from . import _copies
 
 log = logging.getLogger("ogive")
@@ -67,7 +69,7 @@ def mosaic(
     velocity : xr.Dataset
         dims (mid_date, y, x) with `vx`, `vy` and the acquisition dates.
     method : {"mean", "median", "weighted"}, optional
-        Default: the `mean_map` with its errors for pairs of a run or of `apply_mean_map`, and "mean" for any others.
+        Default: the `mean_map` with its errors; "mean" for a single pair, for pairs without errors, and with `dt_max`.
         The three named methods work cell by cell, so noisy pairs make slow ice look fast.
         "weighted" weights each component by 1 / error², with the error of the vector, or else that of its pair. A
         vector without either is left out.
@@ -97,11 +99,10 @@ def mosaic(
     >>> one["v"].dims, int(one["count"].max()), str(one["last_date"].values.max())[:4]
     (('y', 'x'), 99, '2018')
     """
-    if method is None and dt_max == "auto":
-        mean = average_pairs(velocity)
-        if "mid_date" not in mean.dims:  # the pairs have a mean map
-            scatter = mosaic(velocity, "mean")
-            return mean.assign({name: scatter.variables[name] for name in VARIABLES if name not in mean})
+    if method is None and dt_max == "auto" and can_map(velocity):
+        mean = mean_map(_count_once(velocity) if read_findings(velocity) is None else velocity)
+        scatter = mosaic(velocity, "mean")
+        return mean.assign({name: scatter.variables[name] for name in VARIABLES if name not in mean})
     if method is None:
         method = "mean"
     if method not in METHODS:

@@ -32,6 +32,7 @@ from ..scenes.sensors import radars
 from ..store.migrations import find_obstacle
 from ..store.migrations.runs import upgrade_area
 from ..track import radar
+from ..track._rules import SHORT_DAYS
 from ..track.pairs import PairRules
 from ._schema.elevation import ElevationSection
 from ._schema.parsing import PATHS, read, several
@@ -407,8 +408,9 @@ def pair_rules(given: dict[str, Any]) -> PairRules:
     if isinstance(rules.get("days"), int | float):
         # A single number is the longest baseline; the shortest keeps its default.
         longest = rules["days"]
-        shortest = min(accepted["days"][0], longest)
+        shortest = min(SHORT_DAYS[0], longest)
         rules["days"] = (shortest, longest)
+    rules.setdefault("days", SHORT_DAYS)  # those of stacks; other runs choose their own
     if "exclude_platforms" in rules:
         rules["exclude_platforms"] = several(rules["exclude_platforms"], always=True)
     with wrap_parse_errors("pairs", ParameterError):

@@ -17,6 +17,7 @@ import zarr
 from .. import limits
 from .._advice import advise
 from ..core._datasets.values import decode_values
+from ..core._datasets.variables import read_shifts
 from ..core._files import expand_home
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.untrusted import assert_codecs, wrap_parse_errors
@@ -257,7 +258,7 @@ def open_velocity(
     ds = _open(path, partial, snapshot, Given(units, dates, crs, vy_down, dem))
     ds = migrations.correct_pairs(ds, path, open_store)
     # A store keeps the unit that it was written in.
-    return decode_values(ds, "velocity", strict=False) if "vx" in ds else ds
+    return decode_values(read_shifts(ds), "velocity", strict=False) if "vx" in ds else ds
 
 
 def _open(

@@ -4,21 +4,27 @@ import json
 from collections.abc import Callable, Sequence
 from typing import Any
 
+import dask.array as da
 import numpy as np
 import pandas as pd
 import xarray as xr
 from numpy.typing import NDArray
 
 from .. import flags
+from ..core import grid as grids
+from ..core import ground
 from ..core._attrs import ATTRIBUTES
+from ..core._datasets.axes import unusual_axes
 from ..core._inputs.arguments import accepts_text
 from ..cube._any_array import as_cube, as_pixels
-from ..errors import PairError, ParameterError
+from ..errors import GridError, PairError, ParameterError
 from ..kernels import Kernel
 from . import blocks as block_layer
+from ._dataset import build_dataset
 from ._provenance import describe_kernel
 from ._scenes import locate_pairs
-from ._track import matcher
+from ._track import check_grid, matcher
+from .pairs import pairing_table, tabulate_pairs
 
 _LENGTHS = {
     "dx": "displacement towards higher columns",
@@ -62,6 +68,8 @@ def map_overlapping(
         towards higher columns and rows of the array. Their quality is in `dx_error`, `dy_error`, `corr`, `snr`,
         `peak_ratio`, `valid_fraction`, `chip` and `flag`. `y` and `x` are the means of the coordinates of each cell's
         pixels. `i1` and `i2` are the positions of the images, and `t1` and `t2` their times if they have any.
+        Dated images on a north-up map also give the variables of `track`, if each image 2 is later than its image 1.
+        `open_velocity`, `invert` and all other steps then take the result as pairs along `mid_date`.
 
     Raises
     ------
@@ -98,7 +106,34 @@ def map_overlapping(
         if "time" in cube.coords:
             coords[f"t{number}"] = ("pair", cube["time"].values[scenes])
     provenance = json.dumps({"kernel": describe_kernel(kernel)}, sort_keys=True, default=str)
-    return xr.Dataset(variables, coords, {"kind": "generic", "provenance": provenance})
+    shifts = xr.Dataset(variables, coords, {"kind": "generic", "provenance": provenance})
+    velocity = _convert_to_velocity(arrays, cube, positions, kernel, blocks)
+    if velocity is None:
+        return shifts
+    velocity = velocity.swap_dims(mid_date="pair").assign_attrs(kind="generic")
+    velocity = velocity.assign({name: shifts.variables[name] for name in shifts if name not in velocity})
+    return velocity.assign_coords({name: shifts.variables[name] for name in shifts.coords if name not in velocity})
+
+
+def _convert_to_velocity(
+    arrays: dict[str, da.Array],
+    images: xr.Dataset,
+    positions: NDArray[np.int64],
+    kernel: Kernel,
+    blocks: block_layer.Blocks,
+) -> xr.Dataset | None:
+    """Return the displacements as `track` would; None if the images lack what that takes."""
+    try:
+        cube = as_cube(images, "images")
+        geobox = grids.geobox_of(cube)
+        check_grid(geobox)
+    except (GridError, ParameterError):
+        return None
+    pairs = tabulate_pairs(pairing_table(cube), positions[:, 0], positions[:, 1])
+    if unusual_axes(cube) or (pairs["date_dt"] <= 0).any():
+        return None
+    layers = pairs.assign(pixel=abs(geobox.resolution.x))
+    return build_dataset(arrays, cube, layers=layers, kernel=kernel, blocks=blocks, settings={}, lengths=ground.GROUND)
 
 
 def _name_dimensions(images: Any) -> xr.Dataset | xr.DataArray:

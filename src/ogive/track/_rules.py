@@ -19,6 +19,10 @@ TOLERANCE_DAYS = 0.5
 """Tolerance at both ends of a range of days: orbits repeat to the minute, but users give whole days."""
 ANY_BASELINE_DAYS = 100_000.0
 """A baseline longer than that of any two images."""
+SHORT_DAYS: Days = (5, 100)
+"""The default baselines for fast ice."""
+ANNUAL_DAYS: Days = (300, 430)
+"""The default baselines for slow ice. In the same season, sun and snow are alike."""
 SUMMER: dict[str, Months] = {"north": (6, 10), "south": (12, 4)}
 """First and last month of the season with the least snow on glaciers, by hemisphere."""
 
@@ -30,7 +34,7 @@ class PairRules:
     Parameters
     ----------
     days : (float, float) or tuple of such ranges
-        Shortest and longest time between the images [days], inclusive.
+        Shortest and longest time between the images [days], inclusive. Default: short and annual pairs, as in a run.
     same_orbit : bool
         Same relative orbit (Sentinel-2) or path-row (Landsat): another orbit sees the terrain from another angle, and
         errors of the elevation model then look like motion until `correct.parallax` removes them. Radar scenes always
@@ -57,7 +61,7 @@ class PairRules:
         Only pairs with this scene (an id).
     """
 
-    days: Days | tuple[Days, ...] = (5, 100)
+    days: Days | tuple[Days, ...] = (SHORT_DAYS, ANNUAL_DAYS)
     same_orbit: bool = True
     same_sensor: bool = True
     max_sun_difference: float | None = None

@@ -58,7 +58,8 @@ def track(
         From `make_pairs`. Their scenes are found by id. Where the tiles of an archive overlap, several pairs may come
         from the same two overpasses. The first pair that measures a cell keeps it; the later ones have no data there.
     kernel : Kernel or callable, optional
-        Default `NCC()`, for radar `ogive.kernels.Speckle()`. `Multipass()`, which runs use, finds its own search range.
+        Default `Multipass()`, as in a run; it finds its own search range. `NCC()` is the default with a `prior`, or a
+        `stack` without `ice`, and `ogive.kernels.Speckle()` for radar.
         A plain function is wrapped in `ogive.kernels.Custom` with its defaults.
     prior : xr.Dataset or (float, float), optional
         Velocity to search around [meter/year]: `vx` and `vy` on dims (y, x) in the cube's coordinate system, or two
@@ -149,14 +150,15 @@ def track(
     """
     assert isinstance(cube, xr.Dataset)
     # 1. Refuse what does not fit together.
-    kernel = matcher(kernel, pairs)
+    needs_guided = prior is not None or (stack not in (None, "none") and ice is None)
+    kernel = matcher(kernel, pairs, needs_guided=needs_guided)
     if stack is not None or prior is None:  # a prior turns off the default stack of `Speckle`
         stack = stack_of(kernel, stack)
     if len(pairs) == 0:
         raise PairError("pairs", rule="at least one pair is needed", value=0, fix="relax the rules of the pairs")
     pairs = locate_pairs(cube, pairs)
     geobox = grids.geobox_of(cube)
-    _check_grid(geobox)
+    check_grid(geobox)
     _check_kernel(kernel, has_prior=prior is not None, has_stack=stack is not None, has_ice=ice is not None)
     _check_choices(unreadable, lengths, geobox)
 
@@ -202,8 +204,12 @@ def track(
     return build_dataset(arrays, cube, layers=layers, kernel=kernel, blocks=blocks, settings=settings, lengths=lengths)
 
 
-def matcher(kernel: Kernel | Callable[..., Any] | None, pairs: pd.DataFrame | None = None) -> Kernel:
+def matcher(
+    kernel: Kernel | Callable[..., Any] | None, pairs: pd.DataFrame | None = None, *, needs_guided: bool = False
+) -> Kernel:
     """Return the kernel that `track` uses: `kernel` itself, a function wrapped in `Custom`, or the pairs' default.
+
+    `needs_guided` asks for a default that knows priors, and stacks without outlines.
 
     Raises
     ------
@@ -224,10 +230,10 @@ def matcher(kernel: Kernel | Callable[..., Any] | None, pairs: pd.DataFrame | No
             value=sorted(sensors),
             fix=advise("track each kind by itself, and join the velocities with {ogive.fuse}"),
         )
-    return NCC()
+    return NCC() if needs_guided else Multipass()
 
 
-def _check_grid(geobox: GeoBox) -> None:
+def check_grid(geobox: GeoBox) -> None:
     """Refuse a grid whose pixels are not square, or that is not a map projection."""
     ground.assert_map(geobox)
     width, height = abs(geobox.resolution.x), abs(geobox.resolution.y)

@@ -22,6 +22,7 @@ from ..errors import PairError, ParameterError
 from . import _orbits as orbits
 from ._common_ground import Bounds, CommonGround
 from ._geometries import drop_needless, find_mixed, name_geometries
+from ._rules import ANNUAL_DAYS
 from ._scenes import SceneCollection, Scenes, collect_scenes, warn_of_pairs
 from .pairs import (
     ANY_BASELINE_DAYS,
@@ -57,8 +58,8 @@ SHORT = (BaselineRange(5, 12, 2), BaselineRange(13, 25, 2), BaselineRange(26, 50
 """Baselines of 5 to 100 days in ranges that double; two partners each, so that one cloudy scene empties no range."""
 SEASONAL = BaselineRange(101, 299, 2)
 """Baselines of 101 to 299 days, for slow ice where no scenes are a year apart."""
-ANNUAL = BaselineRange(300, 430, 3)
-"""Baselines of about a year: in the same season, sun and snow are alike."""
+ANNUAL = BaselineRange(*ANNUAL_DAYS, 3)
+"""Baselines of about a year."""
 DEFAULT_BASELINES = (*SHORT, ANNUAL)
 """Default ranges of baselines, for ice of unknown speed."""
 

@@ -152,7 +152,7 @@ def select_pairs(
             fix = "widen days or dates; " + advise("{same_sensor=False} pairs two satellites of one orbit")
         raise PairError("pairs", rule="no pair of scenes follows the rules", value=report, fix=fix)
     # 3. The table of the pairs.
-    pairs = _tabulate_pairs(table, eligible[passing.first], eligible[passing.second])
+    pairs = tabulate_pairs(table, eligible[passing.first], eligible[passing.second])
     if warn and rules.reference is None:
         pairs = drop_needless(pairs, table)
         if len(pairs) < n_passing:
@@ -190,7 +190,7 @@ def _select_scenes(table: pd.DataFrame, rules: PairRules) -> Positions:
     return table[is_eligible].sort_values(["datetime", "id"], kind="stable").index.to_numpy(np.int64)
 
 
-def _tabulate_pairs(table: pd.DataFrame, i1: Positions, i2: Positions) -> pd.DataFrame:
+def tabulate_pairs(table: pd.DataFrame, i1: Positions, i2: Positions) -> pd.DataFrame:
     """Return the table of `make_pairs` for the pairs of the rows `i1` and `i2` of a `pairing_table`."""
     first = table.iloc[i1].reset_index(drop=True)
     second = table.iloc[i2].reset_index(drop=True)

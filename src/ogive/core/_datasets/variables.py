@@ -244,3 +244,11 @@ def _first_value(label: xr.DataArray) -> xr.Variable:
     values = label.transpose("mid_date", ...).values.reshape(label.sizes["mid_date"], -1)
     is_valid = pd.notna(values) & (values != "" if values.dtype.kind in "OTU" else True)
     return xr.Variable("mid_date", values[np.arange(len(values)), is_valid.argmax(1)], label.attrs)
+
+
+def read_shifts(ds: xr.Dataset) -> xr.Dataset:
+    """Return a result of `map_overlapping` that has velocities as pairs along `mid_date`; any other as it is."""
+    if not ("pair" in ds.dims and "mid_date" in ds.variables and {"vx", "dx"} <= set(ds)):
+        return ds
+    in_pixels = ["dx", "dy", "dx_error", "dy_error", "chip", "dxdx", "dxdy", "dydx", "dydy", "i1", "i2", "t1", "t2"]
+    return ds.drop_vars(in_pixels, errors="ignore").swap_dims(pair="mid_date").assign_attrs(kind="velocity")
