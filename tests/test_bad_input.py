@@ -212,7 +212,7 @@ def test_a_missing_file_is_told_of_and_its_pairs_are_flagged(desk: Desk) -> None
     assert not all(concerned)
     np.testing.assert_array_equal(unreadable, concerned)
     assert store.status(matches)["unreadable"] == 1
-    assert "scene_unreadable" in (matches.parent / "report.html").read_text().replace(" ", "_")
+    assert "1 scene could not be read: " in (matches.parent / "report.html").read_text()
 
 
 def test_nothing_but_missing_files(desk: Desk) -> None:

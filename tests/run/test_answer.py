@@ -31,7 +31,7 @@ from support.runs import answer_only, plain_report
 from support.valley import Valley
 
 SPEEDS, MEAN_OF_PROFILE = (150.0, 60.0), 6 / 7
-FIRST = ["Place", "Images", "Period", "Speed", "Measured"]
+FIRST = ["Place", "Period", "Speed", "Measured"]
 IDS = ["RGI2000-v7.0-G-11-00001", "RGI2000-v7.0-G-11-00002"]
 NAME = "<b>Großer</b> Ferner"
 
@@ -73,18 +73,19 @@ def test_the_speed_is_that_of_the_glacier_that_was_asked_for(result):
     assert speed["cover"] > 0.9
     assert speed["area"] == pytest.approx(400 * 960, rel=0.01)
     assert result.summary["Place"].startswith(f"{NAME} ({IDS[0]}), 46.04° N 7.7")
-    assert result.summary["Images"] == "Sentinel-2: 3 pairs of 3 scenes"
-    assert result.summary["Period"] == "2022-06-01 to 2022-07-31"
+    assert result.summary["Period"] == "2022-06-01 to 2022-07-31, from 3 pairs of 3 scenes (Sentinel-2)"
     assert float(result.summary["Speed"].split()[0]) == pytest.approx(speed["v"], abs=0.5)
-    assert "Take care" not in result.summary
+    assert re.fullmatch(
+        r"[^;]* one season only \(mostly Jun-Jul\), so this is no annual mean", result.summary["Take care"]
+    )
 
 
 @pytest.mark.slow
 def test_text_notebook_and_report_begin_with_the_answer(result):
     page, shown = result.report.read_text(encoding="utf-8"), result._repr_html_()
-    assert [line.partition(":")[0] for line in str(result).splitlines()[:5]] == FIRST
-    assert re.findall(r"<th [^>]*>(.*?)</th>", shown)[:5] == re.findall(r"<dt>(.*?)</dt>", page)[:5] == FIRST
-    assert len(str(result).splitlines()) <= 11
+    assert [line.partition(":")[0] for line in str(result).splitlines()[:4]] == FIRST
+    assert re.findall(r"<th [^>]*>(.*?)</th>", shown)[:4] == re.findall(r"<dt>(.*?)</dt>", page)[:4] == FIRST
+    assert len(str(result).splitlines()) <= 8
     assert json.loads(result.to_json())["summary"] == result.summary
     for text in (page, shown):
         assert "<b>" not in text
@@ -92,6 +93,7 @@ def test_text_notebook_and_report_begin_with_the_answer(result):
         assert unfolded.index(result.summary["Speed"]) < unfolded.index("<img")
         for detail in ("Registration", "The kernel multipass", "kernel.max_shift"):
             assert detail not in unfolded
+    assert len(re.sub(r"<style.*?</style>|<details.*?</details>|<[^>]*>", " ", page, flags=re.DOTALL).split()) < 1500
     assert "kernel.max_shift" in page
     assert "<td>–</td>" not in page.partition('id="provenance"')[2]
     for name in ("speed.tif", "glaciers.csv", "map.zarr", "velocity.zarr"):

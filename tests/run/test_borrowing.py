@@ -104,7 +104,7 @@ def test_a_year_between_faster_ones_in_a_run_and_a_region(tmp_path):
         assert set(series["time"].dt.year.values) == {2020}
     assert run.summary["Period"].startswith("2020-01-01 to 2020-12-31")
     assert "Change" not in run.summary
-    assert "6 scenes are borrowed for annual pairs (2019-07-26, 2019-08-25," in run.summary["Images"]
+    assert "6 of them borrowed from other years" in run.summary["Period"]
     for result, name in ((run, "run"), (region, "one")):
         assert "search.borrow" in result.notes["Borrowed scenes"]
         assert "(26 July 2019, 25 August 2019," in " ".join((tmp_path / name / "methods.txt").read_text().split())
@@ -131,7 +131,7 @@ def test_the_current_year_and_its_updates(tmp_path):
         search = config.search.model_copy(update={"datetime": "2020/2021"})
         wider = update(config.model_copy(update={"search": search}), progress=False)
     assert wider.summary["Period"].startswith("2020-01-01 to 2021-09-21")
-    assert "3 scenes are borrowed" in wider.summary["Images"]
+    assert "3 of them borrowed" in wider.summary["Period"]
     assert wider.tables["Speed"]["v"].item() == pytest.approx(30, abs=3)
 
 

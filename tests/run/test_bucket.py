@@ -103,7 +103,6 @@ def test_a_bucket_gets_the_files_of_a_folder_and_another_machine_goes_on(bucket,
     output = there.report.parent
     assert output == f"{bucket}/me/run"
     assert f"Report:     {output}/report.html" in str(there)
-    assert "map.png, series.png, speed.tif, glaciers.csv, map.zarr" in str(there)
     assert "data:image/png" in there._repr_html_()
     assert there.summary["Speed"] in there.report.read_text()
     assert json.loads(there.to_json())["velocity"] == f"{output}/velocity.zarr"

@@ -127,7 +127,7 @@ def test_report_stands_alone(result: run.RunResult) -> None:
     assert all(source.startswith("data:") for source in page.loaded)
     assert "script" not in page.tags
     assert not re.search(r"url\((?!['\"]?data:)|@import", text)
-    for title in ("Pairs against truth", "Series against truth", "Stable ground", "Flags"):
+    for title in ("Pairs against truth", "Series against truth", "Stable ground"):
         assert title in text
     assert not re.search("in 68 %|vx_nmad", text)
 

@@ -29,7 +29,7 @@ def make_texture(seed, width=1.2):
 
 
 @pytest.mark.slow
-def test_yearly_scenes_of_an_icefall_give_a_lower_bound(tmp_path):
+def test_yearly_scenes_of_an_icefall_give_a_speed_that_may_be_too_slow(tmp_path):
     """The tongue moves 40 m/yr. The western third keeps its relief, and gets new crevasses each year."""
     rows, columns = np.indices(SHAPE)
     (tmp_path / "images").mkdir()
@@ -46,17 +46,18 @@ def test_yearly_scenes_of_an_icefall_give_a_lower_bound(tmp_path):
     settings = {"output": tmp_path / "run", "invert": None, "workers": 1, "progress": False}
     result = og.measure(source=tmp_path / "images", ice=outline, **settings)
 
-    note = pd.read_csv(tmp_path / "run" / "glaciers.csv")["note"].item().split("; ")[-1]
+    note = pd.read_csv(tmp_path / "run" / "glaciers.csv")["note"].item()
+    note = next(part for part in note.split("; ") if "stuck" in part)
     mean = result.open_map().compute()
     is_marked = (mean["quality"] & 32 > 0).where((mean["glacier"] > 0) & (mean["flag"] == 0))
     assert int(note.split()[0]) == pytest.approx(100 * float(is_marked.mean()), abs=2)
     assert "too slow" in note
     assert "a few weeks" in note
-    assert note in result.summary["Take care"]
+    assert f"{note.split()[0]} % of the measured ice reads near zero and may be faster" in result.summary["Take care"]
     page = result.report.read_text(encoding="utf-8")
     assert 'href="#a-stuck-icefall"' in page.partition(note)[2].partition("</p>")[0]
     assert page.index(result.summary["Speed"]) < page.index("<img") < page.index(note)
-    assert result.summary["Speed"].startswith("at least ")
+    assert result.summary["Speed"][0].isdigit()
     methods = og.methods(result).text
     assert "median velocity of stable ground was subtracted" in methods
     assert "offsets" not in methods
@@ -79,18 +80,18 @@ def test_stagnant_ice_without_rock_gets_no_significant_mean():
 
 
 @pytest.mark.parametrize(
-    ("speed", "bound", "numbers"),
+    ("speed", "numbers", "is_doubted"),
     [
-        (Speed(0.0, 8.2, 54.0, 19.0, 0.9, 4e6), "under", [16, 54, 19]),
-        (Speed(0.3, 1.0, np.nan, np.nan, 0.9, 4e6), "under", [2.3]),
-        (Speed(30.4, 2.6, 40.0, 0.2, 0.9, 4e6, "stuck"), "at least", [30.4, 2.6, 40, 0.2]),
-        (Speed(1.0, 2.6, 40.0, 0.2, 0.9, 4e6, "stuck"), "unknown", [40, 0.2]),
+        (Speed(0.0, 8.2, 54.0, 19.0, 0.9, 4e6), [0, 8, 54, 19, 5], True),
+        (Speed(0.3, 1.0, np.nan, np.nan, 0.9, 4e6), [0.3, 1], True),
+        (Speed(30.4, 2.6, 40.0, 0.2, 0.9, 4e6, "stuck"), [30.4, 2.6, 40, 0.2, 5], False),
+        (Speed(1.0, 2.6, 40.0, 0.2, 0.9, 4e6, "stuck"), [1, 2.6, 40, 0.2, 5], True),
     ],
 )
-def test_a_mean_in_doubt_is_given_as_a_bound(speed, bound, numbers):
+def test_a_mean_is_always_given_and_then_its_doubt(speed, numbers, is_doubted):
     headline = describe_speed(speed, has_outlines=True)
-    assert headline.startswith(bound)
     assert read_numbers(headline) == numbers
+    assert ("not clearly moving" in headline) == is_doubted
 
 
 def test_only_raft_gets_a_warning_of_its_bias():

@@ -75,7 +75,7 @@ def test_a_calving_glacier_is_in_doubt_until_the_advice_is_followed(fjord, tmp_p
         result = measure(fjord, "RGI60-07.00001", tmp_path, check_errors=overwrite, **settings)
         assert read_speeds(result) == pytest.approx((365, 365, 365), rel=0.1)
         assert result.tables["Speed"]["area"].item() == pytest.approx(1.024e6, rel=0.01)
-        assert "0.51 km² lie in stable.water" in result.summary["Ice"]
+        assert "0.51 km² lie in stable.water" in result.notes["Ice"]
         assert "Calving front" not in result.notes
         for source in (result.open_map(), result.open_velocity()):
             assert og.areas.table(source, fjord / "rgi.gpkg")["v"].item() == pytest.approx(365, rel=0.1)
@@ -102,7 +102,7 @@ def test_what_lies_beyond_a_front_is_no_ice(fjord, tmp_path):
     assert read_speeds(result)[:2] == pytest.approx((365, 365), rel=0.15)
     assert result.tables["Speed"]["area"].item() == pytest.approx(1.024e6, rel=0.01)
     assert result.tables["Speed"]["cover"].item() > 0.9
-    assert "0.51 km² lie beyond the front" in result.summary["Ice"]
+    assert "0.51 km² lie beyond the front" in result.notes["Ice"]
     assert "Calving front" not in result.notes
 
 
@@ -132,9 +132,7 @@ def test_a_download_of_glims_gives_the_glacier_of_the_nearest_survey(tmp_path, a
     assert listed["id"].tolist() == ["G1", "G2"][: 1 + (area == "file")]
     assert (listed["outline_year"] == 2016).all()
     assert listed["v"][0] == pytest.approx(190, rel=0.1)
-    assert (
-        "from 2016, which is closer in time to the images than 2 other versions (1850, 2003)" in result.summary["Ice"]
-    )
+    assert "from 2016, which is closer in time to the images than 2 other versions (1850, 2003)" in result.notes["Ice"]
 
 
 @pytest.mark.slow

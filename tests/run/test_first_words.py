@@ -35,7 +35,7 @@ def test_a_command_prints_each_row_once_and_the_answer_first(path):
     assert "speed:" not in result.stderr
     before, after = (re.findall(r"^([\w ]+): +", part, re.M) for part in result.stdout.split("FIGURES"))
     assert [*before, *after] == list(run.report(path.parent / "result").list_rows())
-    assert after == ["Report", "Beside it"]
+    assert after == ["Report"]
     assert len(set(map(len, re.findall(r"^[\w ]+: +", result.stdout, re.M)))) == 1
     as_json = CliRunner().invoke(cli.app, ["run", str(path), "--json"], catch_exceptions=False)
     assert "Speed" in json.loads(as_json.stdout.removeprefix("FIGURES"))["summary"]

@@ -16,7 +16,7 @@ from ogive.core._velocity.map_variables import COARSE_STUCK, Remark
 from ogive.core.provenance import Correction
 from ogive.run import _guide as guide
 from ogive.run import result
-from ogive.run._answer import _describe_period
+from ogive.run._answer import _describe_season
 from ogive.run._html import doubts
 from ogive.run.config import RunConfig
 from ogive.run.region._report import write_report
@@ -110,7 +110,7 @@ def test_answer_and_coverage_give_the_same_shares_of_seasonal_cells():
     mean = make_mean(quality=Remark.SEASONAL | Remark.SOME_YEARS)
     mean["quality"][0, 1] = Remark.SOME_YEARS
     mean["v"][1, 1] = np.nan
-    for text in (_describe_period(mean, np.ones((2, 2), bool)), doubts.summarize_map(CONFIG, mean)):
+    for text in (_describe_season(mean, np.ones((2, 2), bool), "area"), doubts.summarize_map(CONFIG, mean)):
         assert re.search(r"50 % of the area[^%]*gap of over two months", text)
         assert re.search(r"25 % of the area[^%]*one season", text)
 

@@ -57,12 +57,12 @@ def test_rock_does_not_dilute_a_glacier_that_is_narrower_than_the_patch():
     assert measure(make_map(np.where(abs(ROW - 30) < 2, 300.0, 1.0))).v_fastest == 300
 
 
-def test_under_two_pixels_of_travel_give_an_upper_bound():
+def test_under_two_pixels_of_travel_give_the_speed_and_a_doubt():
     speed = np.where(abs(ROW - 30) < 8, 60.0, 1.0)
     brief = make_map(speed, end="2020-04-15")
     assert np.isnan(measure(brief).v_fastest)
-    assert measure(brief).upper_bound == pytest.approx(66, abs=0.5)
-    assert re.match(r"under 66 .*outlines", describe(brief))
+    assert measure(brief).doubtful == pytest.approx((60, 3), abs=0.5)
+    assert re.match(r"60 ± 3 .*snow or shadows", describe(brief))
     assert measure(make_map(speed, end="2020-05-15")).v_fastest == 60
 
 

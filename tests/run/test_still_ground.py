@@ -8,7 +8,7 @@ from affine import Affine
 import ogive as og
 from ogive.invert._pace.curve import read_paces
 from ogive.run._answer import describe_speed, measure_speed
-from ogive.run._paper.rock import summarize_rock
+from ogive.run._paper.rock import describe_rock
 from support.changing import GRID, list_days, make_changing, season
 from support.coasts import COLUMN
 from support.real_runs import measure_outlined
@@ -32,12 +32,12 @@ def test_the_fastest_ice_is_named_only_if_it_is_faster_than_the_fastest_rock():
 def test_the_summary_and_the_methods_give_the_scatter_on_rock():
     mean = make_map(make_pairs(make_patches(25.0)))
     patchy = make_map(make_pairs(make_patches(10.0) * (COLUMN % 40 < 8)))
-    assert summarize_rock(patchy.attrs).endswith("m/yr, so its errors were widened.")
+    assert "were added in quadrature" in describe_rock(patchy.attrs)
     rms = float(np.sqrt((mean["v"].where(mean["still_ground"]) ** 2).mean()))
     assert (
         f"cells of stable ground, the mean map had a root mean square speed of {rms:.0f} m/yr" in og.methods(mean).text
     )
-    assert summarize_rock(make_map(make_pairs(0.1 * ICE)).attrs).endswith("within its errors.")
+    assert "were added" not in describe_rock(make_map(make_pairs(0.1 * ICE)).attrs)
 
 
 @pytest.mark.parametrize(("pixels", "trust"), [(1.5, 0), (3.0, 1)])
@@ -67,11 +67,11 @@ def test_a_snowy_mountain_gets_no_glacier(data, name):
     folder = data / f"imagery/still_s2_planchon_{name}"
     ice = folder / "outline.geojson"
     result = measure_outlined(folder)
-    assert result.summary["Speed"].startswith("under ")
+    assert "not clearly moving" in result.summary["Speed"]
     assert result.tables["Speed"]["v_fastest"].isna().all()
     assert "Change" not in result.summary
     assert "Moving ground" not in result.notes
-    assert "On stable ground the map scatters by" in result.summary["Errors"]
+    assert "cells of stable ground, the mean map had" in " ".join(result.notes.values())
     pairs = result.open_velocity()
     on_rock = og.open_velocity(result.matches)["vx"].where(pairs["stable_ground"]).count(["y", "x"])
     sees_rock = (on_rock >= 50).compute()

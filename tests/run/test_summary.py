@@ -1,4 +1,4 @@
-"""Tables, sentences and the raster under the map."""
+"""Tables and the raster under the map."""
 
 import base64
 import re
@@ -17,7 +17,6 @@ from ogive.core import grid
 from ogive.errors import ParameterError
 from ogive.run import summary
 from ogive.run._html import background, figures
-from ogive.run._html import text as _wording
 from ogive.run._paper import describe_run
 from ogive.run.config import RunConfig
 
@@ -88,11 +87,6 @@ def test_tables_count_what_is_there(moving, tmp_path, monkeypatch) -> None:
     # Every cell is either valid or has at least one reason.
     flagged = (corrected["flag"].values != 0).mean()
     assert found["Flags"]["share of cells"].sum() >= flagged - 1e-9
-    text = summary.sentences(velocity, corrected, None, found)
-    parts = ("3 pairs of 3 scenes", "2021-07-01 to 2021-07-21", "30 x 33 cells", "80 m")
-    assert all(part in text[0] for part in parts)
-    # Above some hundred pairs, the page has a row for each year.
-    monkeypatch.setattr(summary, "MOST_PAIRS", 2)
     page = summary.write(tmp_path, RunConfig(), velocity, corrected, None, found).read_text()
     assert "scene.tif" not in page
     (tmp_path / "scene.tif").touch()
@@ -101,8 +95,6 @@ def test_tables_count_what_is_there(moving, tmp_path, monkeypatch) -> None:
     assert ">2021</td>" in page
     assert base64.b64encode((tmp_path / "map.png").read_bytes()).decode() in page
     words = " ".join(re.sub("<[^>]*>", " ", page).split())
-    assert f"Vectors on ice {100 * valid.mean():.3g} every cell within the ice outlines" in words
-    assert f"whole area {100 * float(corrected['vx'].notnull().mean()):.3g} every matched cell in every pair" in words
     assert "chips of 16 px, a step of 8 px and a search range of ±3 px" in words
     assert "subtracted from 3 of 3 pairs" in words
     assert "NMAD in x (px)" in words
@@ -145,11 +137,6 @@ def test_a_dem_shows_as_relief_through_still_ground(tmp_path, field: str) -> Non
     assert west - 0.15 > east > 0.6
 
 
-def test_every_flag_of_a_pair_is_explained() -> None:
-    of_series = {og.flags.TOO_FEW_PAIRS, og.flags.GAP, og.flags.SCREENED, og.flags.RANDOM_MATCHES}
-    assert set(_wording._FLAGS) == set(og.flags.MEANINGS) - of_series
-
-
 @pytest.mark.slow
 def test_a_run_without_a_valid_vector_says_so(moving) -> None:
     cube, _ = moving()
@@ -157,8 +144,7 @@ def test_a_run_without_a_valid_vector_says_so(moving) -> None:
     velocity["vx"][:] = velocity["vy"][:] = np.nan
     rock = xr.ones_like(velocity["vx"][0], bool)
     corrected = og.correct.stable_ground(velocity, rock)
-    text = " ".join(summary.sentences(velocity, corrected, None, summary.tables(velocity, corrected, rock, ~rock)))
-    assert "0.0 % are valid. No vector on stable ground is valid" in text
+    assert not summary._report_accuracy(summary.tables(velocity, corrected, rock, ~rock), {})
     assert "No pair had enough stable ground" in describe_run(corrected).text
 
 

@@ -168,7 +168,7 @@ def test_a_run_with_a_former_box_resumes_and_updates_with_the_speed_of_its_trunk
         update(run_file, progress=False)
         result = run.report(tmp_path / "out")
     assert json.loads((tmp_path / "out/run.json").read_text())["search"]["aoi"] == FORMER_BOXES[name]
-    assert "3 scenes" in result.summary["Images"]
+    assert "3 scenes" in result.summary["Period"]
     assert result.summary["Place"].startswith(name)
     assert result.summary["Speed"].endswith("on the trunk at 79.749° N 63.617° W")
     assert result.tables["Speed"]["v_fastest"].item() == pytest.approx(365, rel=0.02)

@@ -17,6 +17,7 @@ from ..core import ground, provenance
 from ..core._affine import apply_affine
 from ..core._attrs import IMAGE_DATES
 from ..core._datasets import standard_input
+from ..core._runtime.words import format_percent
 from ..core._velocity import not_asked
 from ..core._velocity.map_variables import Remark
 from ..core._velocity.median_map import time_dimension
@@ -54,6 +55,7 @@ VARIABLES = {
 }
 """Names and long names of the velocities of a place [meter/year]."""
 MAYBE_STUCK_NOTE = "may be stuck on standing relief, so the mean may be too slow (add images a few weeks apart)"
+NOT_SIGNIFICANT_NOTE = "no significant motion: the speed is below twice its error"
 _MIN_STUCK_SHARE = 0.05
 """Smallest share of stuck cells that gets a note. Fewer lower the mean by under a tenth, even on ice twice as fast."""
 _MIN_WATER_SHARE = 0.05
@@ -164,7 +166,7 @@ def table(
     """Return the result of `mean` as a table with a row for every outline and time, for `write_table`.
 
     Every place gets its rows, also one that misses the grid or has no geometry: `note` says why a row is empty,
-    or that it is far from any image.
+    that it is far from any image, that its speed is below twice its error, or what the mean map doubts.
     Outlines may overlap. Time and memory grow with their area.
 
     Parameters
@@ -206,7 +208,10 @@ def table(
     if bounds is not None:
         is_far = find_far_windows(to_epoch_days(bounds), to_epoch_days(read_image_dates(means)))
         reasons = np.where((has_value & is_far).ravel(), FAR, reasons)
-    rows["note"] = rows["note"].mask(reasons != "", (reasons.astype(object) + "; " + rows["note"]).str.rstrip("; "))
+    is_within_noise = np.where(columns["v"] < 2 * columns["v_error"], NOT_SIGNIFICANT_NOTE, "")
+    rows["note"] = [
+        "; ".join(filter(None, notes)) for notes in zip(reasons, rows["note"], is_within_noise, strict=True)
+    ]
     return rows
 
 
@@ -271,6 +276,10 @@ def describe_marks(times: Times, block: NDArray[Any], weights: NDArray[np.float6
     notes = [describe_stuck(times.measure_marked_share(Remark.MAYBE_STUCK, block, weights))]
     if times.kind == "map" and times.measure_marked_share(Remark.SOME_YEARS, block, weights) > 0.5:
         notes.append("the pairs leave out months of the period")
+    if times.kind == "map" and times.measure_marked_share(Remark.SEASONAL, block, weights) > 0.5:
+        notes.append("the speed of one season, such as summer, and no annual mean")
+    if share := times.measure_marked_share(Remark.CONTRADICTED, block, weights):
+        notes.append(f"the shortest pairs contradict {format_percent(share)} of the measured ice")
     return "; ".join(filter(None, notes))
 
 

@@ -1,4 +1,4 @@
-"""The summary ("answer") of a run in a few rows of text: place, images, period, speed, and measured share.
+"""The summary ("answer") of a run in a few rows of text: place, period, speed, measured share, and years.
 
 The terminal, a notebook and the report all begin with these rows.
 """
@@ -22,30 +22,31 @@ from ..core import grid, ground, provenance
 from ..core._runtime.quiet import suppress_log
 from ..core._runtime.words import format_count, format_percent
 from ..core._velocity.map_variables import Remark
+from ..core._velocity.period import BORROW_STEP
 from ..cube._bands import PREFIX
 from ..cube._masks import rasterize
+from ..products.regional.layout import describe_months
 from ..scenes._places.outlines import keep_polygons
 from ..scenes.gazetteer import whereabouts
-from ..track.ladder import describe_baselines
 from ..view._significance import find_significant
 from ._change import SpeedHistory, describe_change, read_histories
-from ._fastest import SIGMAS, measure_fastest
+from ._fastest import FASTEST_OF_OUTLINE, SIGMAS, measure_fastest
 from ._paper.data import name_sensor
 from ._paper.phrases import join
 from ._steps.glaciers import find_area, list_glaciers
-from ._steps.period import describe_borrowed
 from ._trunk import Trunk
 from .config import RunConfig
 from .report import format_value
 
+_MAX_LISTED_YEARS = 4
+"""Of more years, the summary names only the slowest and the fastest."""
 _MIN_MOVING_CELLS = 25
 """Least number of cells with a significant speed for a run without outlines to report a change. Fewer may be one false
 match that neighbouring chips share."""
-_SEASON_DAYS = 270
-"""Length of period above which the summary reports values that cover only one season [day]. Readers would take the mean
-of such a period for an annual mean."""
 _MIN_GAP_SHARE = 0.25
-"""The summary names unseen months from this share of the map on. A few cells of any glacier have them."""
+"""The summary names unseen months and seasons from this share of the map on. A few cells of any glacier have them."""
+_USUAL_MONTH_SHARE = 0.5
+"""Share of the cells with a seasonal mean that must be observed in a month to name that month."""
 _GRAVE_CONTRADICTION = 0.1
 """Contradicted cells are a doubt of the whole run if their errors add up to this fraction of all speeds. Their share
 of the area would not tell: the trunk of an outlet may fill a hundredth of its box."""
@@ -66,10 +67,11 @@ class Speed(NamedTuple):
         The size of that ice or area [m2].
     stuck : str
         The note of `areas.table` on how much of the ice may be stuck at zero displacement; "" if there is no such note.
-        With a note, the mean is a lower bound.
     contradiction : str
         A clause on the cells that their own shortest pairs contradict, if these matter to the whole run; else "".
-    is_like_rock, upper_bound
+    season : str
+        A clause that much of the map lacks seasons or months; else "".
+    is_like_rock, doubtful
         As in `Fastest`.
     position : str
         Where the fastest patch lies, in words; "" with outlines.
@@ -83,8 +85,9 @@ class Speed(NamedTuple):
     area: float
     stuck: str = ""
     contradiction: str = ""
+    season: str = ""
     is_like_rock: bool = False
-    upper_bound: float = np.nan
+    doubtful: tuple[float, float] | None = None
     position: str = ""
 
 
@@ -108,7 +111,7 @@ def measure_speed(mean: xr.Dataset, place: BaseGeometry, *, is_ice: bool) -> Spe
             cover=is_measured.sum() / n_cells,
             area=n_cells * ground.pixel_size(geobox) ** 2,
             is_like_rock=fastest.is_like_rock,
-            upper_bound=fastest.upper_bound,
+            doubtful=fastest.doubtful,
             position="" if fastest.position is None else _describe_position(*fastest.position, geobox),
         )
 
@@ -143,9 +146,8 @@ def tabulate_speed(speed: Speed) -> pd.DataFrame:
 
 
 def summarize(
-    raw: xr.Dataset,
+    pairs_used: xr.Dataset,
     mean: xr.Dataset,
-    series: xr.Dataset | None,
     area: BaseGeometry,
     glaciers: gpd.GeoDataFrame | None,
     trunk: Trunk | None = None,
@@ -153,8 +155,9 @@ def summarize(
 ) -> tuple[dict[str, str], Speed]:
     """Return a run's summary as text by heading ("Place", "Speed" and so on), and the numbers of the row "Speed".
 
-    `area` and `glaciers` are in the coordinate system of the mean map; `glaciers` is None without outlines. The speed
-    of a `trunk` takes the place of the fastest ice. The `histories` of `list_histories` give the row "Change".
+    `pairs_used` are the matches of the pairs that have a vector. `area` and `glaciers` are in the coordinate system of
+    the mean map; `glaciers` is None without outlines. The speed of a `trunk` takes the place of the fastest ice. The
+    `histories` of `list_histories` give the rows "Years" and "Change".
     """
     geobox = grid.geobox_of(mean)
     has_outlines = glaciers is not None
@@ -171,34 +174,45 @@ def summarize(
     inside = rasterize(polygon, geobox)
     location = "" if ground.is_picture_grid(geobox) else locate(polygon)
     name_and_location = ", ".join(filter(None, (name, location)))
-    sensors = [key.removeprefix(PREFIX) for key in provenance.read(raw).get("cube", {}) if key.startswith(PREFIX)]
+    sensors = [
+        key.removeprefix(PREFIX) for key in provenance.read(pairs_used).get("cube", {}) if key.startswith(PREFIX)
+    ]
     what = "ice" if has_outlines else "area"
+    pairs = f"{describe_pair_count(pairs_used)} ({name_sensors(sensors)})"
+    if borrowed := provenance.find_step(mean, BORROW_STEP):
+        pairs += f", {len(borrowed['scenes'])} of them borrowed from other years"
+    period = f"{mean.attrs['time_coverage_start'][:10]} to {mean.attrs['time_coverage_end'][:10]}"
+    measured = f"{format_percent(speed.cover)} of the {what} ({format_value(speed.area / 1e6, digits=2)} km²)"
+    advice = "" if has_outlines else ". Give glacier outlines to get a mean speed"
+    years = ""
+    if histories and glaciers is not None:
+        years = _describe_years(histories[0], is_one_of_several=len(glaciers) > 1)
     rows = {
         "Place": name_and_location or "Pictures without a georeference",
-        "Images": f"{name_sensors(sensors)}: {describe_pair_count(raw)}",
-        "Period": _describe_period(mean, inside, what),
+        "Period": f"{period}, from {pairs}",
         "Speed": headline,
+        "Measured": f"{measured}; each ± is one standard deviation{advice}",
+        "Years": years,
         "Change": describe_change(histories) if _has_motion(speed) else "",
-        "Measured": f"{format_percent(speed.cover)} of the {what} ({format_value(speed.area / 1e6, digits=2)} km²)",
     }
-    if borrowed := describe_borrowed(mean):
-        rows["Images"] += f"; {borrowed}"
+    speed = speed._replace(season=_describe_season(mean, inside, what))
     is_contradicted = inside & (mean["quality"].values & Remark.CONTRADICTED != 0)
-    if is_contradicted.any():
+    if mean["v_error"].values[is_contradicted].sum() > _GRAVE_CONTRADICTION * np.nansum(mean["v"].values[inside]):
         percent = format_percent(is_contradicted.sum() / inside.sum())
-        clause = f"{name_contradiction(mean)} on {percent} of the {what}"
-        if mean["v_error"].values[is_contradicted].sum() > _GRAVE_CONTRADICTION * np.nansum(mean["v"].values[inside]):
-            speed = speed._replace(contradiction=clause)
-        else:
-            rows["Measured"] += f"; {clause}"
-    if not has_outlines:
-        rows["Measured"] += ". Give glacier outlines to get a mean speed, and better speeds on narrow ice"
-    if series is not None:
-        days = np.diff(series["time_bnds"].values) / np.timedelta64(1, "D")
-        share = series["vx"].notnull().mean("time").values[inside].sum() / max(inside.sum(), 1)
-        windows = f"{format_count(len(days), 'window')} of {describe_baselines(days)}"
-        rows["Series"] = f"{windows}; on average, each has values on {format_percent(share)} of the {what}"
+        speed = speed._replace(contradiction=f"{name_contradiction(mean)} on {percent} of the {what}")
     return {topic: text for topic, text in rows.items() if text}, speed
+
+
+def _describe_years(glacier: SpeedHistory, *, is_one_of_several: bool) -> str:
+    """List the speed of a glacier in each calendar year, as its table has it; "" for fewer than two years."""
+    years = glacier.tabulate_years()
+    texts = [f"{format_speed(row['v'], row['v_error'])} in {row['start'].year}" for row in years.to_dict("records")]
+    if len(texts) < 2:
+        return ""
+    place = f"on {glacier.name}: " if is_one_of_several else ""
+    if len(texts) <= _MAX_LISTED_YEARS:
+        return place + ", ".join(texts)
+    return f"{place}slowest {texts[years['v'].argmin()]}, fastest {texts[years['v'].argmax()]} ({len(texts)} years)"
 
 
 def describe_pair_count(raw: xr.Dataset) -> str:
@@ -288,30 +302,31 @@ def describe_speed(speed: Speed, *, has_outlines: bool) -> str:
     Examples
     --------
     >>> describe_speed(Speed(87.34, 2.11, 131.2, 3.4, 1.0, 4e6), has_outlines=True)
-    '87.3 ± 2.1 m/yr on average, 131 ± 3 m/yr on the fastest ice'
+    '87.3 ± 2.1 m/yr on average, 131 ± 3 m/yr on the fastest 5 % of the ice'
     >>> describe_speed(Speed(np.nan, np.nan, 131.2, 3.4, 0.3, 4e6), has_outlines=True)
-    '131 ± 3 m/yr on the fastest ice that was measured; too little was measured for a mean'
+    '131 ± 3 m/yr on the fastest 5 % of the ice that was measured; too little was measured for a mean'
     >>> describe_speed(Speed(6.0, 8.2, 54.0, 19.0, 0.9, 4e6), has_outlines=True)
-    'under 22 m/yr on average, 54 ± 19 m/yr on the fastest ice'
+    '6 ± 8 m/yr on average (not clearly moving), 54 ± 19 m/yr on the fastest 5 % of the ice'
     """
     if not speed.cover:
         return "none was measured; the report shows why under Coverage"
     has_mean = np.isfinite(speed.v)
     is_moving = np.isfinite(speed.v_fastest)
-    fastest = f"{format_speed(speed.v_fastest, speed.v_fastest_error)} on the fastest ice"
+    where = FASTEST_OF_OUTLINE if has_outlines else "on the fastest ice"
+    fastest = f"{format_speed(speed.v_fastest, speed.v_fastest_error)} {where}"
     noise = "the noise on stable ground" if speed.is_like_rock else "its error"
     if has_mean:
-        average = f"{_describe_average(speed)} on average"
+        average = describe_mean(speed.v, speed.v_error, "on average")
         return f"{average}, {fastest}" if is_moving else f"{average}; no single cell moves by clearly more than {noise}"
     if has_outlines:
         text = f"{fastest} that was measured" if is_moving else f"no cell moves by clearly more than {noise}"
         return f"{text}; too little was measured for a mean"
     if is_moving:
         return f"{fastest} that was measured, at {speed.position}"
-    if np.isfinite(speed.upper_bound):
+    if speed.doubtful is not None:
         return (
-            f"under {format_value(speed.upper_bound, digits=2)} m/yr where the surface shifts most, at {speed.position}"
-            ". That shift is under two pixels, so it may be due to snow or shadows. Give outlines or a longer period"
+            f"{format_speed(*speed.doubtful)} where the surface shifts most, at {speed.position}"
+            "; that is under two pixels, and may be snow or shadows"
         )
     return f"no patch moves by clearly more than {noise}"
 
@@ -326,24 +341,10 @@ def _describe_trunk(trunk: Trunk) -> str:
     return f"{format_speed(trunk.v, trunk.v_error)} {place}"
 
 
-def _describe_average(speed: Speed) -> str:
-    """Write the mean speed with its error, or as an upper bound if it is not significant.
-
-    Matches that are stuck at zero displacement make the mean too low. If the ice may have such matches, a significant
-    mean is a lower bound, and no upper bound is known.
-    """
-    if not speed.stuck:
-        return describe_mean(speed.v, speed.v_error)
-    if speed.v > SIGMAS * speed.v_error or not np.isfinite(speed.v_error):
-        return f"at least {format_speed(speed.v, speed.v_error)}"
-    return "unknown"
-
-
-def describe_mean(speed: float, error: float) -> str:
-    """Write a mean speed with its error, or as an upper bound if it is not significant."""
-    if speed > SIGMAS * error or not np.isfinite(error):
-        return format_speed(speed, error)
-    return f"under {format_value(speed + SIGMAS * error, digits=2)} m/yr"
+def describe_mean(speed: float, error: float, where: str) -> str:
+    """Write a mean speed with its error and its place, and then say if it is not significant."""
+    doubt = " (not clearly moving)" if speed <= SIGMAS * error else ""
+    return f"{format_speed(speed, error)} {where}{doubt}"
 
 
 def format_speed(speed: float, error: float) -> str:
@@ -406,16 +407,29 @@ def _label_glacier(name: str, glacier_id: str) -> str:
     return name or glacier_id
 
 
-def _describe_period(mean: xr.Dataset, inside: NDArray[np.bool_], what: str = "area") -> str:
-    """State the period of the map, and the shares of the cells `inside` that were measured in only a part of it."""
-    first = mean.attrs["time_coverage_start"][:10]
-    last = mean.attrs["time_coverage_end"][:10]
-    quality = np.where(np.isfinite(mean["v"].values), mean["quality"].values, 0)[inside]
-    is_seasonal = (quality & Remark.SEASONAL) != 0
-    has_gaps = (quality & Remark.SOME_YEARS) != 0
-    clauses = [f"{first} to {last}"]
-    if has_gaps.sum() > _MIN_GAP_SHARE * np.isfinite(mean["v"].values[inside]).sum():
-        clauses.append(f"on {format_percent(has_gaps.mean())} of the {what}, the record has a gap of over two months")
-    if is_seasonal.any() and (pd.Timestamp(last) - pd.Timestamp(first)).days > _SEASON_DAYS:
-        clauses.append(f"{format_percent(is_seasonal.mean())} of the {what} was measured in one season only")
+def _describe_season(mean: xr.Dataset, inside: NDArray[np.bool_], what: str) -> str:
+    """Say that many of the cells `inside` are the mean of only a part of the period or year; "" if few are."""
+    has_value = inside & np.isfinite(mean["v"].values)
+    is_seasonal = has_value & (mean["quality"].values & Remark.SEASONAL != 0)
+    has_gaps = has_value & (mean["quality"].values & Remark.SOME_YEARS != 0)
+    clauses = []
+    if is_seasonal.sum() > _MIN_GAP_SHARE * has_value.sum():
+        percent = format_percent(is_seasonal.sum() / inside.sum())
+        months = name_usual_months(mean["months"].values[is_seasonal])
+        clauses.append(f"{percent} of the {what} was measured in one season only{months}, so this is no annual mean")
+    if has_gaps.sum() > _MIN_GAP_SHARE * has_value.sum():
+        percent = format_percent(has_gaps.sum() / inside.sum())
+        clauses.append(f"on {percent} of the {what}, the record has a gap of over two months")
     return "; ".join(clauses)
+
+
+def name_usual_months(months: NDArray[np.integer]) -> str:
+    """Name in brackets the months in which most cells were observed, or return "". A cell has a bit for each month."""
+    usual_months = 0
+    for month in range(12):
+        is_observed = (months >> month) & 1
+        if is_observed.any() and np.mean(is_observed) >= _USUAL_MONTH_SHARE:
+            usual_months |= 1 << month
+    if not usual_months:
+        return ""
+    return f" (mostly {', '.join(describe_months(usual_months).split())})"

@@ -95,6 +95,14 @@ class SpeedHistory:
         self.days = to_epoch_days(self.measured[["start", "end"]].to_numpy("M8[ns]"))
         self._speeds = self.measured[["v", "v_error"]].to_numpy(float)
 
+    def tabulate_years(self) -> pd.DataFrame:
+        """Return the rows of `areas.table` for the calendar years that have a mean."""
+        if self.end - self.start <= pd.Timedelta(days=JULIAN_YEAR):
+            return pd.DataFrame(self.windows.iloc[:0])
+        with suppress_log():
+            years = areas.table(self.series, self.windows.geometry.iloc[:1], every="year")
+        return pd.DataFrame(years).dropna(subset="v")
+
     def preview(self, span: Span) -> tuple[float, float]:
         """Return the plain mean of the speeds of a period's windows, and of their errors; NaN without any."""
         members = members_of(self.days, np.array(span, "M8[ns]"))

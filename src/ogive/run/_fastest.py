@@ -22,8 +22,9 @@ Mask = NDArray[np.bool_]
 FASTEST_SHARE = 0.05
 """The share of the outlined ice that is "the fastest ice". It is large enough for a median that resists false
 matches."""
+FASTEST_OF_OUTLINE = f"on the fastest {100 * FASTEST_SHARE:g} % of the ice"
 SIGMAS = 2.0
-"""A speed is significant above this many standard errors, and an upper bound lies as far above it."""
+"""A speed is significant above this many standard errors."""
 _PATCH_PX = 40
 """The side of the patch: five default cells. That is more than a chip, whose cells may all share one false match."""
 _MIN_PAIRS = 3
@@ -37,8 +38,8 @@ class Fastest(NamedTuple):
     v_error: float = np.nan
     position: tuple[float, float] | None = None
     """x and y of the middle of the patch; None with outlines."""
-    upper_bound: float = np.nan
-    """Given instead of `v` if the patch travels so little that snow and shadows could fake its motion."""
+    doubtful: tuple[float, float] | None = None
+    """The speed and error instead of `v`, if the patch travels so little that snow and shadows could fake that."""
     is_like_rock: bool = False
     """True if the ice seems to move, but the rock seems to move nearly as fast."""
 
@@ -58,7 +59,7 @@ def measure_fastest(mean: xr.Dataset, is_measured: Mask, *, is_ice: bool) -> Fas
         rows, columns = np.nonzero(cells)
         position = (float(mean["x"].values[columns].mean()), float(mean["y"].values[rows].mean()))
         if v * _count_years(mean) < MIN_TRAVEL_PX * image_pixel(mean):
-            return Fastest(position=position, upper_bound=v + SIGMAS * v_error)
+            return Fastest(position=position, doubtful=(v, v_error))
     # Selecting the fastest cells finds a speed in any noise. The fastest rock shows how much.
     if STILL_GROUND in mean:
         rock = _select_share(mean, mean[STILL_GROUND].values == 1)

@@ -57,7 +57,7 @@ OUTLET = Section(
 SHADOW = Section(
     "A moving shadow",
     looks="A gap, or false motion, follows the edge of a ridge's shadow. The edge moves with the sun.",
-    flags="Nothing. If shadows also move on stable ground, the errors are widened, and the row “Errors” says so.",
+    flags="Nothing. If shadows also move on stable ground, the errors are widened, and the section “Accuracy” says so.",
     remedy="Prefer the mean map to single pairs. Look at the images, and list bad ones in `search.leave_out`.",
 )
 SNOW = Section(
@@ -117,7 +117,7 @@ SEARCH = Section(
 ERRORS = Section(
     "Errors that are too small",
     looks="Pairs disagree by more than their errors.",
-    flags="The row “Errors”. Its checks miss a bias that affects only the ice.",
+    flags="The section “Accuracy”. Its checks miss a bias that affects only the ice.",
     remedy="Multiply the errors of pairs by the factor in the report. Compare with stakes.",
 )
 MISSING_PARTS = Section(

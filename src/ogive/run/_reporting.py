@@ -10,14 +10,18 @@ from numpy.typing import NDArray
 
 from .. import store
 from .._advice import advise_in
+from ..areas._means import MAYBE_STUCK_NOTE
 from ..core import provenance
 from ..core._datasets.axes import sort_pairs
 from ..core._inputs.arguments import accepts_text
 from ..core._runtime.progress import begin_step
+from ..core._runtime.words import format_count
+from ..core._storage._ledger import list_unreadable
 from ..core._storage.drafts import DRAFT_SUFFIX
+from ..core._storage.location import ledger
 from ..core._storage.paths import AnyPath, as_path
 from ..core._velocity.corrections import drop_map
-from ..errors import ParameterError, StoreError, command
+from ..errors import ParameterError, StoreError, command, join_names
 from ..store._ages import assert_same_age
 from ..store._run_place import write_place_name
 from ..store.migrations.runs import ensure_corrected
@@ -31,7 +35,7 @@ from ._guide import CONTRADICTED
 from ._html import reasons
 from ._html.doubts import summarize_map
 from ._html.ice import CALVING_ADVICE, MELANGE_ADVICE, describe_calving, describe_ice, describe_melange
-from ._paper.rock import describe_rock, summarize_rock
+from ._paper.rock import describe_rock
 from ._run import find_and_save_ground
 from ._schema.region import is_region
 from ._steps.areas import choose_dataset
@@ -56,7 +60,6 @@ from .result import (
     CHECK_TABLE,
     DOUBTS,
     FAILED_CHECK,
-    ICE,
     MEAN_MAP,
     SPEED_TABLE,
     STANDING_RELIEF,
@@ -65,6 +68,7 @@ from .result import (
 
 log = logging.getLogger("ogive")
 
+_MAYBE_FASTER = "reads near zero and may be faster"
 _MAX_LOADED_BYTES = 2**25
 """Velocity cubes up to this total size are loaded into memory once. For them, building the report's dozens of Dask
 graphs would take longer than the computation."""
@@ -141,10 +145,12 @@ def _report_stores(
     glaciers = list_glaciers(config, mean, area)
     trunk = measure_trunk(config, mean)
     histories = list_histories(mean, series, area, glaciers)
-    rows, speed = summarize(raw, mean, series, area, glaciers, trunk, histories)
     matched = find_matched_cells(raw)
     stable = _keep_matched(stable_mask(config, raw), matched)
     ice = _keep_matched(ice_mask(config, mean), matched)
+    tables = {**(extra or {}), **summary.tables(raw, velocity, stable, ice)}
+    pairs_used = raw.isel(mid_date=tables["Pairs"]["valid in all cells"].to_numpy() > 0)
+    rows, speed = summarize(pairs_used, mean, area, glaciers, trunk, histories)
     notes = reasons.list_reasons(config, raw, velocity, series, describe_ice(config, mean, glaciers))
     notes[MEAN_MAP] = summarize_map(config, mean)
     notes = {topic: RUN_FILE.translate(text) for topic, text in notes.items()}
@@ -172,11 +178,12 @@ def _report_stores(
         log.log(level, "%s", check.text)
 
     # 2. The answer, then the tables and the files for other programs.
-    doubts += [doubt for doubt in (speed.contradiction, speed.stuck, calving) if doubt]
-    rows |= _qualify_answer(notes, doubts, check, mean, lacks_series=series is None and config.invert is not None)
+    doubts += [speed.contradiction, speed.stuck.replace(MAYBE_STUCK_NOTE, _MAYBE_FASTER), speed.season, calving]
+    doubts += _list_failures(output, notes, check)
+    if any(doubts):
+        rows["Take care"] = "; ".join(filter(None, doubts))
     begin_step("drawing figures and report")
     show_answer(rows)
-    tables = {**(extra or {}), **summary.tables(raw, velocity, stable, ice)}
     if check.table is not None:
         tables[CHECK_TABLE] = check.table
     glacier_table = None if glaciers is None else tabulate_glaciers(mean, glaciers)
@@ -232,24 +239,17 @@ def _list_chapters(config: RunConfig, velocity: xr.Dataset, series: xr.Dataset |
     return chapters
 
 
-def _qualify_answer(
-    notes: dict[str, str], doubts: list[str], check: RunCheck, mean: xr.Dataset, *, lacks_series: bool
-) -> dict[str, str]:
-    """Return the summary's rows on how reliable the speed is. The run's notes have the details."""
-    on_rock = summarize_rock(mean.attrs)
+def _list_failures(output: AnyPath, notes: dict[str, str], check: RunCheck) -> list[str]:
+    """Name the unreadable scenes, a search range that was too small, and errors that failed their check."""
+    failures = []
+    if scenes := list_unreadable(ledger(output / MATCHES)):
+        failures.append(f"{format_count(len(scenes), 'scene')} could not be read: {join_names(scenes)}")
     if "Warning" in notes:
-        doubts = [*doubts, "the ice may have moved further than the search range"]
-    if check.failed:
-        doubts = [*doubts, "the errors of single pairs are too small" if on_rock else "the errors are too small"]
-    rows = {}
-    if lacks_series:
-        rows["Series"] = notes["Time series"]
-    rows["Errors"] = " ".join(filter(None, ["± is one standard deviation.", on_rock, check.verdict]))
-    if notes.get(ICE):
-        rows[ICE] = notes[ICE]
-    if doubts:
-        rows["Take care"] = f"{'; '.join(doubts)}. The report says more."
-    return rows
+        failures.append("the ice may have moved further than the search range")
+    if check.failed and check.table is not None:
+        factor = check.table["factor needed"].iloc[0]
+        failures.append(f"the errors of single pairs are too small by a factor of {factor:.1f}")
+    return failures
 
 
 @accepts_text

@@ -29,7 +29,7 @@ from ..testing.plan import WorldSpec
 from ..testing.scenes import World, make_world
 from ._chain import run_area
 from ._display import get_receiver, send_answer_to
-from ._fastest import FASTEST_SHARE
+from ._fastest import FASTEST_OF_OUTLINE, FASTEST_SHARE
 from .config import MAP, SERIES, VELOCITY
 
 if TYPE_CHECKING:
@@ -112,7 +112,7 @@ def _insert_truth(world: Known, mean: xr.Dataset, answer: Mapping[str, str]) -> 
     vy, vx = world.glacier.window_velocity(start, end, coordinates["y"].values[:, None], coordinates["x"].values)
     speed = np.hypot(vy, vx)[world.glacier.ice(pixels)]
     fastest = np.quantile(speed, 1 - FASTEST_SHARE / 2)  # the median of the fastest share
-    truth = f"{speed.mean():.1f} m/yr on average, {fastest:.1f} m/yr on the fastest ice"
+    truth = f"{speed.mean():.1f} m/yr on average, {fastest:.1f} m/yr {FASTEST_OF_OUTLINE}"
     rows = list(answer.items())
     below_speed = list(answer).index("Speed") + 1
     rows.insert(below_speed, ("Truth", truth))

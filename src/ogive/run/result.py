@@ -16,7 +16,7 @@ from ..track._image_faults import FLAT_BORDER, REPEATED_IMAGE, REPEATED_PIXELS
 from ._display import embed_report, format_html, format_rows, shorten_path
 from ._guide import BIASED_KERNEL, CONTRADICTED
 from ._schema import elevation, structure
-from ._steps.exports import GLACIERS, is_export, list_exports
+from ._steps.exports import GLACIERS, is_export
 from ._steps.records import list_results, read_result_table
 from .config import MAP
 from .report import Chapter
@@ -100,8 +100,8 @@ class RunResult:
     files : tuple of Path
         The tables, maps and figures of the sections `areas`, `change`, `elevation` and `structure`.
     summary : dict of str to str
-        The rows that are printed: "Place", "Images", "Period", "Speed", "Measured", any warnings under "Take care",
-        and the findings of further sections.
+        The rows that are printed: "Place", "Period", "Speed" and "Measured"; where there is something to say,
+        "Years", "Change" and "Take care"; and the findings of further sections.
     """
 
     matches: AnyPath
@@ -243,13 +243,5 @@ class RunResult:
         return format_html(self.list_rows(), read_file(self.map), self.notes) + embed_report(self.report)
 
     def list_rows(self) -> dict[str, str]:
-        """Return what is printed: the summary, the path of the report, and the names of the main files beside it."""
-        folder = self.report.parent
-        names = [self.map.name, "series.png", "profile.png", *list_exports(folder), MAP]
-        if self.series:
-            names.append(self.series.name)
-        names.append(self.velocity.name)
-        for file in self.files:
-            names.append(file.name if file.parent == folder else file.parent.name)  # a subfolder stands for its files
-        files = ", ".join(name for name in dict.fromkeys(names) if (folder / name).exists())
-        return self.summary | {"Report": shorten_path(self.report), "Beside it": files}
+        """Return what is printed: the summary, and the path of the report."""
+        return self.summary | {"Report": shorten_path(self.report)}

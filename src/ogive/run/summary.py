@@ -40,8 +40,6 @@ from .result import CHECK, DOUBTS, FAILED_CHECK, MEAN_MAP
 if TYPE_CHECKING:
     from .config import RunConfig
 
-MOST_PAIRS = 300
-"""Up to this number of pairs the report has a row for each pair. With more, it has a row for each year."""
 _ACCURACY = ("Registration", CHECK, FAILED_CHECK)
 _ELSEWHERE = ("Warning", MEAN_MAP, *DOUBTS, *_ACCURACY)
 """The notes that the report shows in other places than its section "What was chosen, and why"."""
@@ -288,12 +286,11 @@ def write(
         **{chapter.heading: list(chapter.parts) for chapter in chapters},
         "Methods": [methods],
         "What was chosen, and why": choices,
-        "Coverage": [*describe_map(config, mean), *_report_coverage(raw, corrected, mean, series, found, outlines)],
+        "Coverage": [*describe_map(config, mean), *_report_coverage(corrected, series, outlines)],
         "Accuracy": _report_accuracy(found, notes),
         "Image pairs": _report_pairs(raw, found["Pairs"]),
     }
     rows = dict(answer or {})
-    rows.pop("Take care", None)  # the page gives the warnings below the map
     rows |= {chapter.topic: chapter.summary for chapter in chapters if chapter.summary}
     settings = config.model_dump(exclude=_list_unused_sections(config))
     is_one_glacier = glaciers is not None and len(glaciers) == 1  # its row repeats the answer and the warnings
@@ -324,59 +321,36 @@ def _write_methods(
 
 
 def _report_coverage(
-    raw: xr.Dataset,
-    corrected: xr.Dataset,
-    mean: xr.Dataset,
-    series: xr.Dataset | None,
-    tables: Mapping[str, pd.DataFrame],
-    outlines: gpd.GeoDataFrame | None,
+    corrected: xr.Dataset, series: xr.Dataset | None, outlines: gpd.GeoDataFrame | None
 ) -> list[str | Exhibit]:
-    """Return the parts of the section "Coverage": how many values are valid, and why the others are missing."""
+    """Return the parts of the section "Coverage" that say why values are missing."""
     from ._html import figures  # loads matplotlib
 
-    shares = _compute_valid_shares(corrected, tables["Pairs"])
-    windows = None if series is None else _measure_windows(series)
-    if windows is not None:
-        shares["series"] = windows.valid
-    shares["map"] = float(mean["v"].count() / (mean["flag"] != flags.NOT_ASKED).sum())
-    findings = _wording.findings(raw, shares, tables.get("Stable ground"), windows, mean)
-    parts: list[str | Exhibit] = [
-        *(text for text in findings if text != _wording.describe_uncorrected(mean)),  # that one is a warning
-        _wording.VALID,
-        _wording.shares_table(shares),
-    ]
-    if series is not None:
-        parts.append(_wording.without_advice(coverage(series)))
-    parts.append(figures.flag_map(corrected, outlines))
-    if "Flags" in tables:
-        parts.append(_wording.exhibit("Flags", tables["Flags"]))
-    return parts
+    flag_map = figures.flag_map(corrected, outlines)
+    return [flag_map] if series is None else [_wording.without_advice(coverage(series)), flag_map]
 
 
 def _report_accuracy(tables: Mapping[str, pd.DataFrame], notes: Mapping[str, str]) -> list[Part]:
     """Return the parts of the section "Accuracy". It shows all tables that belong to no other section."""
     parts: list[Part] = []
-    if "Stable ground" in tables:
+    has_ground = "Stable ground" in tables and tables["Stable ground"]["vectors"].any()
+    if has_ground:
         parts.append(_wording.ERRORS)
     parts += [link_note(topic, notes[topic]) for topic in _ACCURACY if topic in notes]
     for name, table in tables.items():
-        if name not in ("Profile", "Flags", "Pairs"):
+        if name not in ("Profile", "Flags", "Pairs") and (has_ground or name != "Stable ground"):
             parts.append(_wording.exhibit(name, table))
     return parts
 
 
 def _report_pairs(raw: xr.Dataset, pairs: pd.DataFrame) -> list[str | Exhibit]:
-    """Return the parts of the section "Image pairs": the figure of their network, and their table."""
+    """Return the parts of the section "Image pairs": the figure of their network, and their medians by year."""
     from ._html import figures  # loads matplotlib
 
     parts: list[str | Exhibit] = []
     if len(pairs) > 1:
         parts.append(figures.pair_network(raw))
-    if len(pairs) > MOST_PAIRS:
-        parts.append(_wording.exhibit("Pairs by year", by_year(pairs).astype({"year": str})))
-    else:
-        parts.append(_wording.exhibit("Pairs", pairs))
-    return parts
+    return [*parts, _wording.exhibit("Pairs by year", by_year(pairs).astype({"year": str}))]
 
 
 def _list_files(output: AnyPath, chapters: Sequence[Chapter], *, has_series: bool) -> dict[str, str]:
@@ -406,35 +380,6 @@ def _list_unused_sections(config: "RunConfig") -> set[str]:
     """Return the optional sections that the run file leaves at their defaults. The report omits their settings."""
     optional = ("region", "areas", "change", "elevation", "structure")
     return {name for name in optional if getattr(config, name) == type(config).model_fields[name].default}
-
-
-def sentences(
-    raw: xr.Dataset, corrected: xr.Dataset, series: xr.Dataset | None, found: dict[str, pd.DataFrame]
-) -> list[str]:
-    """Return the findings of a run, one sentence each; `found` is the result of `tables`."""
-    shares = _compute_valid_shares(corrected, found["Pairs"])
-    windows = None if series is None else _measure_windows(series)
-    findings = _wording.findings(raw, shares, found.get("Stable ground"), windows, corrected)
-    return findings if series is None else findings + coverage(series)
-
-
-def _compute_valid_shares(velocity: xr.Dataset, pairs: pd.DataFrame) -> dict[str, float]:
-    """Return the shares of valid vectors over all pairs, by the names of their columns."""
-    shares = {str(name): float(column.mean()) for name, column in pairs.filter(like="valid ").items()}
-    if "valid in all cells" not in shares:
-        shares["valid in all cells"] = float(velocity["vx"].notnull().mean())
-    return shares
-
-
-def _measure_windows(series: xr.Dataset) -> _wording.Windows:
-    """Compute the share of valid values in a series and their mean error, in one pass."""
-    valid = series["vx"].notnull()
-    errors = ((series["vx_error"] + series["vy_error"]) / 2).where(valid)
-    share = valid.sum() / (series["flag"] != flags.NOT_ASKED).sum()
-    totals = xr.Dataset({"share": share, "error_sum": errors.sum(), "n_errors": errors.count()}).compute()
-    n_errors = int(totals["n_errors"])
-    mean_error = float(totals["error_sum"]) / n_errors if n_errors else math.nan
-    return _wording.Windows(number=series.sizes["time"], valid=float(totals["share"]), error=mean_error)
 
 
 def fastest(velocity: xr.Dataset) -> tuple[float, float]:

@@ -157,7 +157,7 @@ def test_the_products_open_with_plain_libraries(mapped):
     assert len(og.catalog(region_output=result.output)["region"].read()) == 2
     assert json.loads(result.to_json())["report"] == f"{result.output}/report.html"
     assert "data:image/png" in result._repr_html_()
-    assert [line.partition(":")[0] for line in str(result).splitlines()[:4]] == ["Place", "Images", "Period", "Speed"]
+    assert [line.partition(":")[0] for line in str(result).splitlines()[:3]] == ["Place", "Period", "Speed"]
     assert result.glaciers.query("year == year.max()").nlargest(1, "v_median")["id"].item() in result.summary["Speed"]
 
 

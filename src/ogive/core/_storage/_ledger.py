@@ -389,6 +389,11 @@ def _parse_plan(data: bytes, name: str) -> Plan:
     return Plan(**content)
 
 
+def list_unreadable(rows: list[dict[str, Any]]) -> list[str]:
+    """Return the ids of the scenes that these rows of a ledger call unreadable."""
+    return sorted({record["scene"] for row in rows for record in row.get("unreadable", ())})
+
+
 def count_blocks(ledger: Ledger, plan: Plan) -> dict[str, int]:
     """Count the blocks of a plan, or of the next plan if there is one, and the rows by their status."""
     next_plan = ledger.plan(NEXT)
@@ -396,7 +401,7 @@ def count_blocks(ledger: Ledger, plan: Plan) -> dict[str, int]:
     rows = ledger.rows()
     failed = sum(row["status"] == "failed" for row in rows)
     totals = {"blocks": latest.count, "done": len(ledger.find_done(latest, rows)), "failed": failed}
-    if unreadable_scenes := {record["scene"] for row in rows for record in row.get("unreadable", ())}:
+    if unreadable_scenes := list_unreadable(rows):
         totals["unreadable"] = len(unreadable_scenes)
     if next_plan is not None:
         totals["new"] = sum(next_plan.chunks[0]) - sum(plan.chunks[0])

@@ -11,10 +11,9 @@ from ...core import provenance
 from ...core._runtime.words import format_percent
 from ...core._velocity.map_variables import COARSE_STUCK, Remark
 from ...core._velocity.rock_check import read_check
-from ...products.regional.layout import describe_months
 from ...track._image_faults import FLAT_BORDER, REPEATED_IMAGE, REPEATED_PIXELS
 from .. import _guide as guide
-from .._answer import mask_place, name_contradiction
+from .._answer import mask_place, name_contradiction, name_usual_months
 from .._guide import Doubt
 from ..config import RunConfig
 from ..report import Chapter
@@ -50,8 +49,6 @@ _SECTIONS = {
     "Registration": guide.OFFSETS,
 }
 """The section of the guide for each of a run's notes that can state a doubt."""
-_USUAL_MONTH_SHARE = 0.5
-"""Share of the cells with a seasonal mean that must be observed in a month for the report to name that month."""
 
 
 def link_note(topic: str, text: str) -> str | Doubt:
@@ -76,7 +73,7 @@ def list_warnings(
 
 def _describe_failed_check(mean: xr.Dataset) -> str:
     """Say what too small errors of the pairs mean for the answer. The section "Accuracy" has the whole check."""
-    text = "The errors of single pairs are too small, by the factor in the row “Errors”."
+    text = "The errors of single pairs are too small, by the factor in the section “Accuracy”."
     if read_check(mean.attrs) is None:
         return f"{text} The map itself could not be checked. To be safe, apply that factor to its errors too."
     return f"{text} Do not apply that factor to the map or the speed above: they were checked on stable ground."
@@ -111,7 +108,7 @@ def _find_doubtful_cells(mean: xr.Dataset, has_value: NDArray[np.bool_]) -> list
     quality = mean["quality"].values
     is_seasonal = (quality & Remark.SEASONAL) != 0
     is_coarse = mean[COARSE_STUCK].values == 1 if COARSE_STUCK in mean else np.zeros_like(has_value)
-    season = _name_usual_months(mean["months"].values[is_seasonal & has_value])
+    season = name_usual_months(mean["months"].values[is_seasonal & has_value])
     return [
         (
             is_seasonal,
@@ -142,15 +139,3 @@ def _find_doubtful_cells(mean: xr.Dataset, has_value: NDArray[np.bool_]) -> list
             Doubt("no pair was good, so the speed comes from neighbouring cells", guide.SNOW),
         ),
     ]
-
-
-def _name_usual_months(months: NDArray[np.integer]) -> str:
-    """Name in brackets the months in which most cells were observed, or return "". A cell has a bit for each month."""
-    usual_months = 0
-    for month in range(12):
-        is_observed = (months >> month) & 1
-        if is_observed.any() and np.mean(is_observed) >= _USUAL_MONTH_SHARE:
-            usual_months |= 1 << month
-    if not usual_months:
-        return ""
-    return f" (mostly {', '.join(describe_months(usual_months).split())})"

@@ -1,4 +1,4 @@
-"""The words for the checks on stable ground, in a run's summary, its report and its methods paragraph."""
+"""The words for the checks on stable ground, in a run's report and its methods paragraph."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -8,17 +8,6 @@ import numpy as np
 from ...core._runtime.words import format_count, format_percent
 from ...core._velocity.rock_check import SERIES_CHECK, RockCheck, read_check
 from ..report import format_value
-
-
-def summarize_rock(attrs: Mapping[Any, Any]) -> str:
-    """Give the scatter on stable ground of a map with these attributes as a sentence; "" if it was not checked."""
-    check = read_check(attrs)
-    if check is None:
-        return ""
-    text = f"On stable ground the map scatters by {_format(check.rms)} m/yr"
-    if check.added.any():
-        return f"{text}, so its errors were widened."
-    return f"{text}, which is within its errors."
 
 
 def describe_rock(attrs: Mapping[Any, Any]) -> str:

@@ -36,24 +36,6 @@ class RunCheck(NamedTuple):
     failed: bool
     """True if the stated errors are too small."""
 
-    @property
-    def verdict(self) -> str:
-        """The outcome as one sentence, for the row "Errors"."""
-        subject = "The errors of single pairs"
-        if self.table is None:
-            return f"{subject} could not be checked."
-        row = self.table.iloc[0]
-        check = (
-            "a check against apparent sideways motion" if row["check"] == ACROSS_FLOW else "a check on stable ground"
-        )
-        if row["errors"] == "too small":
-            return f"{subject} are too small by a factor of {row['factor needed']:.1f}, according to {check}."
-        if row["errors"] == "undecided":
-            return f"{subject} may be too small: {check} was inconclusive."
-        if row["errors"] == "too large":
-            return f"{subject} are larger than needed, according to {check}."
-        return f"{subject} passed {check}."
-
 
 def check_errors(
     raw: xr.Dataset,

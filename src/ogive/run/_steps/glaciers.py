@@ -8,7 +8,6 @@ import xarray as xr
 from shapely.geometry.base import BaseGeometry
 
 from ... import areas
-from ...areas._means import MAYBE_STUCK_NOTE
 from ...core import grid
 from ...core._runtime.quiet import suppress_log
 from ...cube.places import name_rows
@@ -102,9 +101,6 @@ def tabulate_glaciers(mean: xr.Dataset, glaciers: gpd.GeoDataFrame) -> gpd.GeoDa
         start=mean.attrs["time_coverage_start"][:10],
         end=mean.attrs["time_coverage_end"][:10],
     )
-    notes = (table["note"] + "; no significant motion: the speed is below twice its error").str.removeprefix("; ")
-    may_be_stuck = table["note"].str.contains(MAYBE_STUCK_NOTE, regex=False)
-    table["note"] = table["note"].mask((table["v"] == 0) & ~may_be_stuck, notes)
     if glaciers["outline_year"].notna().any():
         table["outline_year"] = glaciers["outline_year"].astype("Int64").array
     optional_columns = [name for name in OPTIONAL_COLUMNS if name in table]

@@ -83,15 +83,6 @@ def record_run_period(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
     return record_period(velocity, start, end)
 
 
-def describe_borrowed(result: xr.Dataset) -> str:
-    """Name the days of the scenes that the pairs of a result have borrowed, in a clause; "" if there are none."""
-    step = provenance.find_step(result, BORROW_STEP)
-    if step is None:
-        return ""
-    days = ", ".join(sorted(set(step["scenes"].values())))
-    return f"{format_count(len(step['scenes']), 'scene is', 'scenes are')} borrowed for annual pairs ({days})"
-
-
 def explain_borrowed(result: xr.Dataset) -> str:
     """Return the note that lists the borrowed scenes of a result, and how to do without them; "" if there are none."""
     step = provenance.find_step(result, BORROW_STEP)

@@ -164,7 +164,7 @@ def _format_cell_size(grid: GeoBox) -> str:
 
 
 def summarize_region(glaciers: gpd.GeoDataFrame, units: pd.DataFrame) -> dict[str, str]:
-    """Summarise a region's place, images, period, speed and coverage, under the same headings as an ordinary run.
+    """Summarise a region's place, period, speed and coverage, under the same headings as an ordinary run.
 
     Speeds are those of the year that the report maps.
     """
@@ -177,19 +177,20 @@ def summarize_region(glaciers: gpd.GeoDataFrame, units: pd.DataFrame) -> dict[st
     speed = f"no glacier has a value in {year}"
     if len(measured):
         fastest = measured.nlargest(1, "v_whole").iloc[0]
-        of_fastest = describe_mean(fastest["v_whole"], fastest["v_whole_error"])
-        speed = f"in {year}, {of_fastest} on {fastest['id']}"
+        where = f"on the fastest ({fastest['id']})" if len(measured) > 1 else f"on {fastest['id']}"
+        speed = describe_mean(fastest["v_whole"], fastest["v_whole_error"], where)
         if len(measured) > 1:
-            typical = describe_mean(measured["v_whole"].median(), measured["v_whole_error"].median())
-            speed = f"in {year}, {typical} on the median glacier, {of_fastest} on the fastest ({fastest['id']})"
+            typical = measured[["v_whole", "v_whole_error"]].median()
+            speed = f"{describe_mean(typical['v_whole'], typical['v_whole_error'], 'on the median glacier')}, {speed}"
+        speed = f"in {year}, {speed}"
     pairs = format_count(_format_sum(done["pairs"]), "pair")
     scenes = format_count(_format_sum(done["scenes"]), "scene")
+    period = f"{years[0]} to {years[-1]}" if len(years) > 1 else str(years[0])
     centres = gpd.GeoSeries.from_xy(rows["lon"], rows["lat"], crs=4326)
     area = format_value(float(rows["area_km2"].sum()))
     return {
         "Place": f"{format_count(format_value(len(rows)), 'glacier')}, {locate(centres)}",
-        "Images": f"{name_sensors(set(done['sensor']))}: {pairs} of {scenes}",
-        "Period": f"{years[0]} to {years[-1]}" if len(years) > 1 else str(years[0]),
+        "Period": f"{period}, from {pairs} of {scenes} ({name_sensors(set(done['sensor']))})",
         "Speed": speed,
         "Measured": f"{format_percent(by_year['covered'].to_dict()[year])} of the ice ({area} km²) in {year}",
     }
