@@ -89,7 +89,7 @@ def press(seen: Watched, control: str) -> None:
 
 def says(seen: Watched, control: str, words: str) -> None:
     """Wait until a place on the page says something; an error is shown instead of a timeout."""
-    place = seen.page.locator(control).filter(has_text=re.compile(words))
+    place = seen.page.locator(control).filter(has_text=re.compile(words, re.DOTALL))
     wrong = seen.page.locator(".ogive-error[role=alert]:visible")
     place.or_(wrong).first.wait_for()
     assert wrong.count() == 0, wrong.first.inner_text()
