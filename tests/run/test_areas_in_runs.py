@@ -138,7 +138,7 @@ def test_errors_that_fail_their_check_get_a_warning(
     og.write(flattering, output / VELOCITY, overwrite=True, progress=False)
     with caplog.at_level(logging.WARNING, "ogive"):
         printed = " ".join(invoke("report", output).stdout.split())
-    assert "Take care: the errors of single pairs are too small" in printed
+    assert "the errors of single pairs are too small by a factor of" in printed.partition("Take care:")[2]
     assert "errors are too small" not in caplog.text, "a command says it once, in its answer"
     page = (output / "report.html").read_text()
     assert "<strong>Warning.</strong> The errors of single pairs are too small" in page

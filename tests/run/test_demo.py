@@ -156,7 +156,7 @@ def test_a_second_call_matches_nothing_again(
     # Elsewhere, from nothing: every chunk of every store has the same bytes.
     demo(tmp_path / "other", spec=SPEC, progress=False)
     stores = list(again.velocity.parent.glob("*.zarr"))
-    assert {path.stem for path in stores} == {"matches", "velocity", "map", "corrections", "series"}
+    assert {path.stem for path in stores} == {"matches", "velocity", "map", "series"}
     n_filtered = store.status(again.matches)["blocks"]  # these are removed once the pairs are corrected
     assert len(computed) == n_filtered + sum(store.status(path)["blocks"] for path in stores)
     assert files(tmp_path / "other" / "result") == before

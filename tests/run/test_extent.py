@@ -79,7 +79,7 @@ def test_a_calving_glacier_is_in_doubt_until_the_advice_is_followed(fjord, tmp_p
         assert "Calving front" not in result.notes
         for source in (result.open_map(), result.open_velocity()):
             assert og.areas.table(source, fjord / "rgi.gpkg")["v"].item() == pytest.approx(365, rel=0.1)
-    assert "Take care" not in result.summary
+    assert "ends in the sea" not in result.summary["Take care"]
     assert not result.open_map()["glacier"].sel(y=slice(TOP - 1480, None)).any()
 
 

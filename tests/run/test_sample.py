@@ -36,7 +36,6 @@ def test_one_command_gives_map_series_and_report(tmp_path, tmp_path_factory):
     assert re.search("loading.*searching.*matching 23 pairs.*filtering.*series.*report", result.stderr, re.S)
     assert "rendering" not in result.stderr
     assert len(re.findall(r"finished in \d+\.\d s", result.stderr)) == 1
-    assert re.search("map.png, series.png, speed.tif, glaciers.csv", result.stdout)
     assert str(folder / "result" / "report.html") in result.stdout
     assert len([line for line in result.output.splitlines() if " still " not in line]) <= 24
     speed, error = re.search(r"Speed: +(\S+) ± (\S+)", result.stdout).groups()

@@ -178,6 +178,8 @@ def _report_stores(
         log.log(level, "%s", check.text)
 
     # 2. The answer, then the tables and the files for other programs.
+    if series is None and config.invert is not None:
+        rows["Series"] = notes["Time series"]
     doubts += [speed.contradiction, speed.stuck.replace(MAYBE_STUCK_NOTE, _MAYBE_FASTER), speed.season, calving]
     doubts += _list_failures(output, notes, check)
     if any(doubts):

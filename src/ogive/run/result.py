@@ -101,7 +101,7 @@ class RunResult:
         The tables, maps and figures of the sections `areas`, `change`, `elevation` and `structure`.
     summary : dict of str to str
         The rows that are printed: "Place", "Period", "Speed" and "Measured"; where there is something to say,
-        "Years", "Change" and "Take care"; and the findings of further sections.
+        "Years", "Change", "Series" (why there is none) and "Take care"; and the findings of further sections.
     """
 
     matches: AnyPath

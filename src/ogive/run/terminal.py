@@ -46,8 +46,9 @@ def show(console: Console, title: str, frame: pd.DataFrame) -> None:
         is_empty = len(cells) > 0 and not cells[column].str.strip(" –").any()
         if is_empty:
             continue
-        # Headings may break between words, cells may not.
-        unbreakable = [*heading.split(), *cells[column]]
+        # Headings and notes may break between words, other cells may not.
+        texts = " ".join(cells[column]).split() if heading == "Note" else cells[column]
+        unbreakable = [*heading.split(), *texts]
         width = max(map(len, unbreakable), default=0) + _FRAME
         if shown and (left_out or width > room):
             left_out.append(heading)

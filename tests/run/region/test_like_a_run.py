@@ -85,7 +85,7 @@ def test_the_year_after_a_surge_beside_named_water(tmp_path):
     assert row.area_km2 == pytest.approx(0.77, rel=0.01)
     assert row.v_whole == pytest.approx(15, abs=2)
     assert 5 < row.v_whole_error < 10, "no pair tells whether the surge lasted into January"
-    assert f"under {row.v_whole + 2 * row.v_whole_error:.0f} m/yr" in region.summary["Speed"]
+    assert f"{row.v_whole:.0f} ± {row.v_whole_error:.0f} m/yr on G1 (not clearly moving)" in region.summary["Speed"]
     assert row.v_p90 < 1.2 * row.v_median, "the margins are no faster than the centre"
     # Users get the same from the file as they downloaded it, with its old survey and its water.
     (of_mosaic,) = og.areas.table(region.open_mosaic(), ice).itertuples()
@@ -125,4 +125,4 @@ def test_a_still_snowy_mountain(data, tmp_path):
     options = {"mean_factor": 1.8, "run": measure_outlined(folder)}
     rows, region, _ = compare_routes(folder / "outline.geojson", folder / "images", 2026, tmp_path, **options)
     assert (rows["v_whole"] < 1.96 * rows["v_whole_error"]).all()
-    assert "±" not in region.summary["Speed"], "no speed is named"
+    assert region.summary["Speed"].count("±") == region.summary["Speed"].count("not clearly moving")
