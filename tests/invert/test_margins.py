@@ -92,6 +92,14 @@ def test_a_block_that_slides_through_its_outline_keeps_its_speed():
     assert abs(drift) < 1.2 * abs(DRIFT)
 
 
+@pytest.mark.slow
+def test_a_fan_that_calves_along_its_outline_shows_no_drift():
+    is_ice, _ = make_tongue()
+    from_head = EAST + 1j * (NORTH - 2400)
+    flow = 90 * from_head / abs(from_head) * (1 + 0.5 * np.cos(NORTH / 400))
+    assert measure_drift(flow, is_ice, is_ice)[0] == pytest.approx(measure_drift(flow, is_ice, None)[0], abs=1)
+
+
 def test_a_front_at_water_and_the_edge_of_the_map_are_no_margins():
     is_ice = (abs(EAST) < 1000) & (NORTH > 0)
     inward = find_margins(is_ice, NORTH < 0, 80.0)

@@ -25,6 +25,9 @@ _REAL_INFLOW = 5.0
 """1 sigma of the real flow across the margin in one cell [meter/year]."""
 _ITERATIONS = 20
 _CAUCHY_SCALES = 1.5
+_MAX_MISFIT = 2.5
+"""If the inflow scatters by more than this many times its noise, much ice does cross the outline, and it shows no
+drift. Alpine glaciers have 0.6 to 1.4, and a tongue that calves along much of its outline has over 5."""
 _STRETCH_PX = 64
 """The cells in a square of this side are one independent stretch of the margin."""
 _OPEN_STRETCHES = 3.0
@@ -82,6 +85,9 @@ def measure_drift(fits: Fits, inward: Complex, position: Complex) -> Drift:
         residual = inflow - design @ solution
         scatter = max(MAD_TO_SIGMA * np.median(np.abs(residual)), _REAL_INFLOW)
         trust = 1 / (1 + (residual / (_CAUCHY_SCALES * scatter)) ** 2)
+    noise_variance = (fits["local_error_x"] ** 2 + fits["local_error_y"] ** 2)[is_used] / 2 + _REAL_INFLOW**2
+    if MAD_TO_SIGMA * np.median(np.abs(residual) / np.sqrt(noise_variance)) > _MAX_MISFIT:
+        return NO_DRIFT
 
     # How many independent stretches face each direction?
     squares = np.floor(position[is_used].real / _STRETCH_PX) + 1j * np.floor(position[is_used].imag / _STRETCH_PX)
