@@ -116,3 +116,10 @@ def test_tables_mark_a_season_a_contradiction_and_a_speed_within_its_noise():
     summer["quality"][0, 0] |= np.uint8(Remark.CONTRADICTED)
     (note,) = og.areas.table(summer, BOX)["note"]
     assert all(words in note for words in ("one season", "contradict 1 % of", "below twice its error"))
+
+
+def test_a_cell_of_which_the_map_believes_one_pair_has_no_series():
+    pairs, mean = make_patchy()
+    cell = pairs.isel(y=[0], x=[0])
+    assert og.invert(cell, mean=mean)["v"].notnull().any()
+    assert og.invert(cell, mean=mean.assign(count=mean["count"].clip(max=1)))["v"].isnull().all()
