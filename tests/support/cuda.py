@@ -2,7 +2,7 @@
 
 `cuda_shim.h` says what a kernel needs of CUDA in terms of C++. A `Cpu` takes the place of a GPU in `_gpu.ncc.match`,
 so the kernels *and* the code that launches them are tested without a device. It finds what a device would not report:
-memory that is read before it is written (NaN), writes beside an array, arguments of another type than the kernel's,
+memory that is read before it is written, writes beside an array, arguments of another type than the kernel's,
 barriers that only some threads reach, and, by running the threads backwards, barriers that are missing.
 """
 
@@ -14,7 +14,7 @@ import shutil
 import subprocess
 import tempfile
 from contextlib import AbstractContextManager, nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from importlib import resources
 from pathlib import Path
 from typing import Any
@@ -58,11 +58,16 @@ class Cpu:
         CUDA source; by default that of NCC.
     memory : int
         What it says that it has [bytes].
+    reuses_memory : bool
+        Hand out memory as CuPy's pool does: zeros at first, then whatever the last array of that size held.
+        Otherwise it is full of NaN, or of the greatest whole number.
     """
 
     backwards: bool = False
     code: str = ""
     memory: int = 16 << 30
+    reuses_memory: bool = False
+    _last: dict[int, NDArray[np.uint8]] = field(default_factory=dict, compare=False, repr=False)
 
     def turn(self) -> AbstractContextManager[None]:
         """Nobody need wait."""
@@ -75,10 +80,14 @@ class Cpu:
         return there
 
     def empty(self, shape: tuple[int, ...], dtype: DTypeLike) -> NDArray[Any]:
-        """An array on the device, full of NaN or of the greatest whole number."""
+        """An array on the device that nobody has written yet."""
         size = int(np.prod(shape)) * np.dtype(dtype).itemsize
         around = np.full(size + 2 * GUARD, 255, np.uint8)
-        return around[GUARD : GUARD + size].view(dtype).reshape(shape)
+        inside = around[GUARD : GUARD + size]
+        if self.reuses_memory:
+            inside[:] = self._last.get(size, 0)
+            self._last[size] = inside
+        return inside.view(dtype).reshape(shape)
 
     def get(self, array: NDArray[Any]) -> NDArray[Any]:
         """A copy of an array of the device."""

@@ -59,8 +59,8 @@ class Multipass(KernelBase):
     enhance : str
         Pre-filter, a name in `ogive.kernels.enhance.FILTERS`.
     backend : {"auto", "numba", "cupy", "reference"}
-        Device and code for the search of integer offsets; "auto" takes a GPU that passes a self-test. The other steps
-        run on the CPU. "cupy" has never run on a GPU.
+        Device and code for the search of integer offsets. The other steps run on the CPU, so a GPU gains little, and
+        "auto" is "numba". "cupy" has never run on a GPU.
     shortcuts : bool
         Let chips share their sums, count masked pixels as 0, and search only near the wanted cells. Without these
         shortcuts, matching is slower and no more accurate.
@@ -292,8 +292,7 @@ class Multipass(KernelBase):
         return Lattice((top, left), plan.cell, (ny, nx)), (rows, columns)
 
     def _engine(self) -> Engine:
-        suits = all(ncc.suits(Geometry((chip,), self._plan.cell, 0, 0)) for chip in self.chips)
-        if self.backend == "cupy" or (self.backend == "auto" and suits and ncc.available()):
+        if self.backend == "cupy":
             return partial(ncc.match, fine=None, device=self._device())
         if self._plan.shortcuts and self.backend != "reference":
             return short_search.match

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from ... import flags
 from ..._advice import advise, register_stored
 from ...errors import quote_value
 from .._contract import Displacements
@@ -142,9 +143,12 @@ def _match_on_device(
 ) -> Displacements:
     g, (sizes, ny, nx), scenes = pairs[0][0].geometry, passes[0].wanted.shape, Scenes(device)
     with device.turn():
-        judged, fraction, out = (
-            device.empty((planes, ny, nx), np.float32) for planes in (sizes * len(JUDGED), sizes, len(ANSWERS))
-        )
+        # A search writes only the cells that it wants, and CuPy reuses the memory of earlier ones.
+        unsearched = np.full((sizes, len(JUDGED), ny, nx), np.nan, np.float32)
+        unsearched[:, JUDGED.index("flag")] = flags.NO_DATA
+        judged = device.put(unsearched)
+        fraction = device.empty((sizes, ny, nx), np.float32)
+        out = device.empty((len(ANSWERS), ny, nx), np.float32)
         for search in passes:
             asked, kinds = _classify(scenes, pairs, search, fraction)
             for tile in tiles(pairs, search, budget):
