@@ -57,14 +57,14 @@ def test_every_window_is_the_slice_of_the_whole(whole, tmp_path):
 
 @pytest.mark.slow
 def test_images_of_different_pixels_are_matched_without_a_shift(tmp_path):
-    photograph(tmp_path / "2020-07-01.tif", grid(1, 200))
-    photograph(tmp_path / "2020-08-01.tif", grid(1, 200, 600000.4, 5200000.3), east=3, north=-2)
-    photograph(tmp_path / "2020-09-01.tif", grid(0.31, 640, 600001.1, 5199999.7), east=3, north=-2)
+    photograph(tmp_path / "2020-07-02.tif", grid(1, 200))
+    photograph(tmp_path / "2020-08-02.tif", grid(1, 200, 600000.4, 5200000.3), east=3, north=-2)
+    photograph(tmp_path / "2020-09-02.tif", grid(0.31, 640, 600001.1, 5199999.7), east=3, north=-2)
     cube = og.open_cube(local_items(tmp_path))
     # The pixels of most images, not the finest.
     assert float(cube["x"][1] - cube["x"][0]) == 1
     assert cube["resampled"].values.tolist() == [False, True, True]
-    pairs = og.make_pairs(cube, days=(1, 90), reference="2020-07-01")
+    pairs = og.make_pairs(cube, days=(1, 90), reference="2020-07-02")
     velocity = og.track(cube, pairs, og.NCC(chip=32, search=6, step=16)).compute()
     way = velocity[["vx", "vy"]] * velocity["date_dt"] / 365
     assert np.isfinite(velocity["vx"]).mean() > 0.9

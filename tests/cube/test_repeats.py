@@ -1,8 +1,10 @@
-"""Images that repeat their pixels, or each other, never read slow without a warning."""
+"""Images that repeat their pixels, or each other, and composites give the right speed or none."""
 
 import numpy as np
+import pandas as pd
 import pytest
 import rasterio
+import xarray as xr
 from scipy import ndimage
 
 import ogive as og
@@ -44,18 +46,52 @@ def test_no_real_image_is_taken_for_enlarged_and_most_enlarged_ones_are_found(da
     assert np.isclose(factors, 1.5, rtol=0.05).mean() > 0.9
 
 
-@pytest.mark.slow
+def make_cube(shifts, times):
+    images = [texture((96, 96), (0, shift)) for shift in shifts]
+    coords = {"time": pd.to_datetime(times), "y": 5_150_000 - 10.0 * np.arange(96), "x": 420_000 + 10.0 * np.arange(96)}
+    return xr.DataArray(images, coords, attrs={"crs": "EPSG:32632"})
+
+
 @pytest.mark.parametrize("is_written", [False, True])
-def test_an_array_gets_each_warning_once(tmp_path, caplog, is_written):
-    images = np.stack([enlarge(texture((70, 70), (0, shift)), 2) for shift in (0, 1, 1)])
-    lazy = og.map_overlapping(KERNEL, images, [(0, 1), (0, 2)], tile=9)
-    if is_written:
-        og.write(lazy, tmp_path / "shifts.zarr", progress=False)
-    else:
-        lazy.compute()
-    pixels, image = sorted(caplog.messages)
-    assert "2.0 times by nearest neighbour" in pixels
-    assert "position 1 and position 2 have the same pixels" in image
+def test_an_enlarged_array_is_refused(tmp_path, is_written):
+    images = np.stack([enlarge(texture((70, 70), (0, shift)), 2) for shift in (0, 1)])
+    lazy = og.map_overlapping(KERNEL, images, [(0, 1)], tile=9)
+    with pytest.raises(og.OgiveError, match=r"position 0.*nearest neighbour.*2\.0 times"):
+        og.write(lazy, tmp_path / "shifts.zarr", progress=False) if is_written else lazy.compute()
+
+
+def test_an_image_under_two_dates_is_left_out_or_refused(caplog):
+    cube = make_cube([0, 1, 1, 3], ["2020-07-02", "2020-07-12", "2020-07-22", "2020-08-01"])
+    velocity = og.track(cube, og.make_pairs(cube), KERNEL).compute()
+    assert velocity["date_dt"].values.tolist() == [30]
+    assert velocity["vx"].median() == pytest.approx(365, rel=0.01)
+    assert "2020-07-12T00:00:00, 2020-07-22T00:00:00 have the same pixels" in caplog.text
+    lazy = cube.chunk()
+    with pytest.raises(og.OgiveError, match="2020-07-12 and 2020-07-22: must differ"):
+        og.track(lazy, og.make_pairs(lazy), KERNEL).compute()
+
+
+@pytest.mark.parametrize(
+    "times", [["2020-06-01", "2020-07-01", "2021-07-01"], ["2020-06-30", "2020-07-31", "2021-07-31"]]
+)
+def test_only_long_pairs_of_monthly_composites_are_matched(times):
+    cube = make_cube([0, 1, 2], times)
+    with pytest.raises(og.OgiveError, match="monthly composites"):
+        og.track(cube, og.make_pairs(cube), KERNEL)
+    assert og.track(cube, og.make_pairs(cube, days=(300, 430)), KERNEL).sizes["mid_date"] == 2
+    scenes = cube.assign_coords(time=cube["time"] + np.timedelta64(10, "h"))
+    assert og.track(scenes, og.make_pairs(scenes), KERNEL).sizes["mid_date"] == 3
+
+
+@pytest.mark.slow
+def test_a_run_leaves_out_an_image_under_two_dates(tmp_path):
+    for day, shift in ((2, 0), (9, 1), (16, 1), (23, 3)):
+        save(tmp_path / "images" / f"199007{day:02}.tif", texture((140, 140), (0, shift)))
+    with answer_only():
+        result = og.measure(source=tmp_path / "images", output=tmp_path / "run", invert=None, progress=False)
+    assert result.open_velocity()["date_dt"].values.tolist() == [21]
+    assert "2 scenes are in no pair" in result.notes["Pairs"]
+    assert "appears under another date" in result.notes["Pairs"]
 
 
 @pytest.mark.slow
@@ -73,9 +109,11 @@ def test_a_run_and_its_update_match_at_the_native_size_and_say_so(tmp_path):
         assert float(og.open_velocity(result.matches)["vx"].compute().median()) == pytest.approx(109.5, rel=0.1)
         assert "nearest neighbour" in result.summary["Take care"]
         export(11, 21)
+        with pytest.raises(og.OgiveError, match="1990-07-11 and 1990-07-21: must differ"):
+            og.update(tmp_path / "run", progress=False)
+        export(21, 21)
         updated = og.update(tmp_path / "run", progress=False)
     ratios = provenance.list_pixel_ratios(updated.open_velocity())
     assert len(ratios) > len(set(ratios)) == 1
     assert ratios[0] == pytest.approx(1.5, rel=0.03)
-    assert "two dates have the same image" in updated.summary["Take care"]
-    assert "1990-07-11 and 1990-07-21" in updated.notes["Repeated image"]
+    assert len(ratios) == 3

@@ -378,19 +378,20 @@ def test_a_custom_function_gets_windows_with_nan_and_its_gaps_are_flagged() -> N
 
     def function(one: Any, two: Any, valid1: Any, valid2: Any) -> Any:
         seen.append((np.isnan(one), valid1))
-        return np.array([[1, np.nan]]), np.array([[2, 3]])
+        return np.array([[0, np.nan]]), np.array([[0, 3]])
 
     kernel = Custom(function, step=8, chip=8, margin=4)
     assert isinstance(kernel, Kernel)
-    valid = np.ones((16, 24), bool)
-    valid[3, 5] = False
-    window = kernel.prepare(np.ones((16, 24), np.float32), valid)
+    halo = kernel.halo()
+    valid = np.ones((8 + 2 * halo, 16 + 2 * halo), bool)
+    valid[halo - 1, halo + 1] = False
+    window = kernel.prepare(np.random.default_rng(0).random(valid.shape, np.float32), valid)
     result = kernel.match(window, window)
     nan, usable = seen[0]
     assert nan.sum() == 1
     np.testing.assert_array_equal(nan, ~usable)
     assert result["flag"].tolist() == [[0, flags.NO_DATA]]
-    np.testing.assert_array_equal(result["dx"], np.array([[2, np.nan]], np.float32))
+    np.testing.assert_array_equal(result["dx"], np.array([[0, np.nan]], np.float32))
     with pytest.raises(ParameterError, match=r"margin: .*at least 0 px"):
         Custom(function, margin=-1)
 
@@ -449,9 +450,10 @@ def test_what_one_band_lacks_is_masked_in_all(multiband, scene) -> None:
 def test_a_custom_function_gets_all_bands() -> None:
     kernel = Custom(lambda one, two, valid1, valid2: (one.sum((0, 1))[None, :2], two[1, :1, :2]), 8, 8, 4)
     assert isinstance(kernel, Multiband)
-    image = np.arange(2 * 16 * 24, dtype=np.float32).reshape(2, 16, 24)
-    window = kernel.prepare(image, np.ones((16, 24), bool))
-    np.testing.assert_array_equal(kernel.match(window, window)["dx"], image[1, :1, :2])
+    image = np.random.default_rng(0).random((2, 8 + 2 * kernel.halo(), 16 + 2 * kernel.halo()), np.float32)
+    window = kernel.prepare(image, np.ones(image.shape[1:], bool))
+    first = kernel.halo() - 4
+    np.testing.assert_array_equal(kernel.call(window, window)[1], image[1, first : first + 1, first : first + 2])
 
 
 def test_a_prior_that_was_not_read_is_refused(scene) -> None:

@@ -213,7 +213,7 @@ def test_a_narrow_glacier_is_not_hidden_by_a_wide_one(tmp_path, caplog):
     small = shapely.box(left + 1900, bottom + 200, left + 2050, bottom + 1200)
     cube = og.open_cube(valley.sentinel(0, 30))
     outlines = gpd.GeoSeries([*valley.outlines().geometry, small], crs=32632)
-    og.masks.stable(og.track(cube, og.make_pairs(cube)), ice=outlines, buffer=50)
+    og.masks.stable(og.track(cube, og.make_pairs(cube), og.Multipass()), ice=outlines, buffer=50)
     assert re.search(r"Of the outlined ice, \d % is narrower", caplog.text)
 
 
@@ -222,7 +222,7 @@ def test_a_run_with_square_chips_on_narrow_ice_warns_once_and_in_its_answer(vall
     monkeypatch.setattr(summary, "write", plain_report)
     chips = measure(valley, IDS[1], "chips", kernel={"name": "ncc", "search": 4}, invert=None)
     assert caplog.text.count("narrower than the square chips") == 1
-    assert "ice narrower than the square chips reads too slow" in chips.summary["Take care"]
+    assert "ice narrower than the square chips is not measured" in chips.summary["Take care"]
 
 
 @pytest.mark.parametrize("is_verbose", [False, True])

@@ -1,22 +1,16 @@
 """The first lines and the table of glaciers say where ice may be stuck, and never that moving ice stands still."""
 
-import json
-
 import geopandas as gpd
 import numpy as np
 import pandas as pd
 import pytest
 import rasterio
 import shapely
-import xarray as xr
 from affine import Affine
 from scipy import ndimage
 
 import ogive as og
 from ogive.run._answer import Speed, describe_speed
-from ogive.run._guide import BIASED_KERNEL
-from ogive.run._html import reasons
-from ogive.run.result import DOUBTS
 from support.changing import BOX, WEST, make_changing
 from support.wording import read_numbers
 
@@ -92,14 +86,3 @@ def test_a_mean_is_always_given_and_then_its_doubt(speed, numbers, is_doubted):
     headline = describe_speed(speed, has_outlines=True)
     assert read_numbers(headline) == numbers
     assert ("not clearly moving" in headline) == is_doubted
-
-
-def test_only_raft_gets_a_warning_of_its_bias():
-    def make_matches(name):
-        return xr.Dataset(attrs={"provenance": json.dumps({"kernel": {"name": name}})})
-
-    notes = {name: reasons._describe_kernel_bias(make_matches(name)) for name in og.kernels.KERNELS}
-    assert [name for name, note in notes.items() if note] == ["raft"]
-    assert BIASED_KERNEL in DOUBTS
-    doubts = reasons.list_doubts({BIASED_KERNEL: notes["raft"]}, make_matches("raft"))
-    assert "raft underestimates the speed of slow ice" in doubts[0]

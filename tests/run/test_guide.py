@@ -28,15 +28,12 @@ CONFIG = RunConfig.model_validate({"search": {"source": "images"}})
 WARNINGS = {
     "Warning": guide.SEARCH,
     result.REPEATED_PIXELS: guide.REPEATS,
-    result.REPEATED_IMAGE: guide.REPEATS,
-    result.FLAT_BORDER: guide.MARGIN,
     result.MOVING_GROUND: guide.OFFSETS,
     result.CHANGED_OUTLINES: guide.MARGIN,
     result.SQUARE_CHIPS: guide.MARGIN,
     result.STANDING_RELIEF: guide.ICEFALL,
     result.CALVING: guide.MELANGE,
     guide.CONTRADICTED: guide.OUTLET,
-    guide.BIASED_KERNEL: guide.ERRORS,
 }
 
 

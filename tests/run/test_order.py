@@ -23,7 +23,7 @@ def make_config(folder, days):
         if orbit := ORBIT_OF_DAY.get(day % 5):
             name = f"S2A_MSIL2A_{date:%Y%m%d}T101559_N0500_R{orbit:03d}_T32TMS_B08.tif"
             with rasterio.open(folder / "images" / name, "w", "GTiff", 64, 64, 1, dtype="uint16", **place) as file:
-                file.write(pixels, 1)
+                file.write(pixels + day, 1)
     sections = {"search": {"source": str(folder / "images")}, "pairs": {"days": (40, 75)}, "kernel": {"name": "ncc"}}
     return runs.RunConfig.model_validate({"output": str(folder / "run"), **sections})
 

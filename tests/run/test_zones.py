@@ -70,8 +70,8 @@ def test_north_and_south_of_a_zone_are_one_grid(tmp_path):
     assert cube["resampled"].values.tolist() == [False, True, False, True]
     assert np.isfinite(cube["image"][0]).all()
     np.testing.assert_array_equal(cube["image"][0], cube["image"][2])
-    velocity = og.track(cube, og.make_pairs(cube, same_orbit=False), og.NCC(chip=16, search=4)).compute()
-    assert (velocity["corr"].median(("y", "x")) > 0.999).all()
+    shifts = og.map_overlapping(og.NCC(chip=16, search=4), cube["image"].values, [(0, 2), (1, 3)]).compute()
+    assert (shifts["corr"].median(("y", "x")) > 0.999).all()
 
 
 @answer_only()

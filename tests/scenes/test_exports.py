@@ -135,7 +135,7 @@ TWO_ORBITS = (0, 7, 10, 17, 20, 27)
 def save_dates(folder, days, name="ice_%Y%m%d", pixel=10.0, start="2017-08-03", crs="EPSG:32632"):
     grid = Affine(pixel, 0, 8, 0, -pixel, 46)
     for day in pd.Timestamp(start) + pd.to_timedelta(days, "D"):
-        save(folder / f"{day:{name}}.tif", texture(), grid=grid, crs=crs)
+        save(folder / f"{day:{name}}.tif", texture() + day.dayofyear, grid=grid, crs=crs)
 
 
 @pytest.mark.parametrize(

@@ -507,7 +507,7 @@ def test_the_command_says_what_is_left_out(tmp_path):
 @pytest.mark.slow
 def test_a_run_takes_the_folder_itself_and_follows_its_links(tmp_path):
     for day in (1, 20):
-        save(tmp_path / f"store/2021-07-{day:02}.tif", texture(side=128), dtype="uint8")
+        save(tmp_path / f"store/2021-07-{day:02}.tif", np.roll(texture(side=128), day // 20, 0), dtype="uint8")
     (tmp_path / "scenes").mkdir()
     for path in (tmp_path / "store").iterdir():
         (tmp_path / "scenes" / path.name).symlink_to(path)
@@ -586,7 +586,7 @@ def test_a_colour_image_cut_short(suffix, driver, tmp_path):
 @pytest.mark.slow
 def test_a_scene_without_the_band_is_named_and_the_rest_is_taken(tmp_path, caplog):
     for day, names in ((1, ["red", "nir"]), (10, ["red", "green"]), (20, ["red", "nir"])):
-        save(tmp_path / f"2021-07-{day:02}.tif", [texture(), texture(1)], names=names)
+        save(tmp_path / f"2021-07-{day:02}.tif", [texture(), texture(1) + day], names=names)
     assert og.open_cube(local_items(tmp_path), "nir").sizes["time"] == 2
     assert "'2021-07-10': has no band 'nir'" in caplog.text
     config = RunConfig(

@@ -26,6 +26,7 @@ from ogive.kernels._contract import Guided, Multiband
 from ogive.kernels._memory import Footprint
 from ogive.testing.velocity_cubes import velocity_cube
 from ogive.track import blocks as block_layer
+from ogive.track._flat_borders import REACH_PX
 from support import ROOT
 
 # The function and its module have one name; the package shows the function.
@@ -246,9 +247,12 @@ def test_a_users_function_is_explained(lazy) -> None:
     def still(image1, image2, valid1, valid2):
         return np.zeros((2, 10, 10))
 
-    cost = og.explain(lazy(Custom(still, margin=32))[0])
-    # Two windows of tiles of 80 px with 32 px around them.
-    assert cost.amplification == pytest.approx((240 + 3 * 64) * (264 + 4 * 64) / (240 * 264))
+    kernel = Custom(still, margin=32)
+    # Tiles of 80 px, with the halo around them.
+    around = 2 * (kernel.halo() + REACH_PX)
+    assert og.explain(lazy(kernel)[0]).amplification == pytest.approx(
+        (240 + 3 * around) * (264 + 4 * around) / (240 * 264)
+    )
 
 
 @pytest.mark.slow
@@ -259,8 +263,8 @@ def test_minutes_come_from_one_block_in_the_middle(lazy, monkeypatch) -> None:
     monkeypatch.setattr(MODULE, "time", SimpleNamespace(perf_counter=lambda: next(ticks)))
     cost = og.explain(velocity, workers=4, calibrate=True)
     # The middle of 2 x 3 x 4 blocks has the third pair, 10 x 10 of its 30 x 33 cells: two scenes, image and mask.
-    halo = NCC(chip=16, search=4, step=8, refine="quadric").halo()
-    assert [shape for _, shape in reader.reads] == 2 * [(80 + 2 * halo, 80 + 2 * halo)]
+    halo = NCC(chip=16, search=4, step=8, refine="quadric").halo() + REACH_PX
+    assert [shape for _, shape in reader.reads] == 2 * [(80 + 2 * halo, 264 - 160 + halo)]
     assert cost.minutes == pytest.approx(0.5 * (3 * 30 * 33) / 100 / 4)
     assert f"{cost.minutes:.0f} minutes on 4 threads" in str(cost)
 

@@ -179,7 +179,7 @@ def own(source: str, name: str = "match") -> FunctionType:
         ("shift(2)", "shift(3)"),
         ("1.0 * size", "2.0 * size"),
         ("least=0.5", "least=0.6"),
-        ("np.zeros(cells)", "np.ones(cells)"),
+        ("np.zeros(cells)", "np.full(cells, 3)"),
         ("STEP = 8", "STEP = 8.0"),
     ],
     ids=" -> ".join,

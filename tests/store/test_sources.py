@@ -145,7 +145,7 @@ def test_a_world_file_belongs_to_its_image(tmp_path, caplog):
         (tmp_path / f"scan_202006{day}.tfw").write_text(f"10\n0\n0\n-10\n{left}\n6699995\n")
 
     for day in ("01", "21"):
-        save(tmp_path / f"scan_202006{day}.tif", texture((64, 64)), None)
+        save(tmp_path / f"scan_202006{day}.tif", texture((64, 64)) + int(day), None)
         place(day, 600005)
     path = write(matches(og.local_items(tmp_path, crs=32632), grid=GRID), tmp_path / "m.zarr")
     place("21", 600025)

@@ -422,7 +422,7 @@ def test_a_scene_that_fails_in_places_leaves_the_rest_and_the_same_line_finishes
     pixels = reader.pixels
 
     def torn(scene, y, x):
-        if scene == bad and x.max() > 601000:
+        if scene == bad and x.min() > 600500:
             raise OSError("no such tile")
         return pixels(scene, y, x)
 

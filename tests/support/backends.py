@@ -2,7 +2,9 @@
 
 from dataclasses import asdict, dataclass
 
-from ogive.kernels import NCC
+import numpy as np
+
+from ogive.kernels import NCC, KernelBase
 from ogive.kernels._gpu.device import Device
 
 from .cuda import Cpu
@@ -26,3 +28,22 @@ def on(device: Device, kernel: NCC) -> NCC:
             return device
 
     return There(**{**asdict(kernel), "backend": "cupy"})
+
+
+@dataclass(frozen=True)
+class Uniform(KernelBase):
+    """A kernel that finds the same displacement everywhere, whatever the images show."""
+
+    dy: float
+    dx: float
+    step: int = 8
+    chip: int = 32
+
+    def halo(self) -> int:
+        return 32
+
+    def prepare(self, image, valid):
+        return valid
+
+    def match(self, first, second):
+        return self.answers(np.full(self.cells(first), self.dy), np.full(self.cells(first), self.dx))

@@ -41,13 +41,15 @@ def test_any_chunks_give_the_same_bits(expected, chunks, tile, batch):
 
 @pytest.mark.slow
 def test_a_function_is_a_kernel_and_its_result_can_be_stored(tmp_path):
-    def brighten(first, second, valid_first, valid_second):
+    def measure(first, second, valid_first, valid_second):
         change = (second - first)[32:-32:8, 32:-32:8]
-        return change, -change
+        return np.ones(change.shape), np.zeros(change.shape), change
 
-    lazy = og.map_overlapping(brighten, IMAGES, [(0, 1)], tile=7)
+    images = np.stack([IMAGES[0], np.roll(IMAGES[0], 1, 0)])
+    lazy = og.map_overlapping(measure, images, [(0, 1)], tile=7)
     stored = xr.open_zarr(og.write(lazy, tmp_path / "shifts.zarr", progress=False))
-    np.testing.assert_allclose(stored["dy"][0], (IMAGES[1] - IMAGES[0])[:96:8, :128:8], atol=1e-3)
+    assert (stored["dy"] == 1).all()
+    np.testing.assert_allclose(stored["corr"][0], (images[1] - images[0])[:96:8, :128:8], atol=1e-3)
 
 
 @pytest.mark.slow

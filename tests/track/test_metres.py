@@ -12,22 +12,16 @@ import ogive as og
 from ogive.core import ground
 from ogive.core.grid import geobox_of
 from ogive.errors import GridError, ParameterError
-from ogive.kernels import Custom
 from ogive.track.tile import try_tile
+from support.backends import Uniform
 from support.places import PLACES, box_at, distance
 
 RIGHT, DOWN = 3.0, -2.0
 
 
-def still(image1: Any, image2: Any, valid1: Any, valid2: Any) -> Any:
-    """A matcher that finds the same displacement everywhere."""
-    shape = tuple((n - 64) // 8 for n in image1.shape)
-    return np.full(shape, DOWN), np.full(shape, RIGHT), np.full(shape, 0.5)
-
-
 def matched(moving: Callable[..., Any], box: GeoBox, **options: Any) -> Any:
     cube, _ = moving(dates=("2021-07-01", "2021-07-31"), grid=box)
-    return og.track(cube, og.make_pairs(cube), still, **options)
+    return og.track(cube, og.make_pairs(cube), Uniform(DOWN, RIGHT), **options)
 
 
 @pytest.mark.slow
@@ -55,7 +49,7 @@ def test_every_tiling_gives_the_same_bytes(moving: Callable[..., Any], place: st
     assert np.unique(whole["vx"]).size > 20
     cube, _ = moving(dates=("2021-07-01", "2021-07-31"), grid=box)
     x, y = float(whole["x"][20]), float(whole["y"][11])
-    tried = try_tile(cube, og.make_pairs(cube), Custom(still), x=x, y=y, cells=6)
+    tried = try_tile(cube, og.make_pairs(cube), Uniform(DOWN, RIGHT), x=x, y=y, cells=6)
     there = whole.sel(y=tried["y"], x=tried["x"])
     for name in whole.data_vars:
         assert tried[name].values.tobytes() == there[name].values.tobytes(), name
@@ -74,7 +68,7 @@ def test_chips_and_expected_errors_are_as_large_as_on_the_ground(
     moving: Callable[..., Any], place: str, side: int, sigma: float
 ) -> None:
     cube, _ = moving(dates=("2021-07-01", "2021-07-31"), grid=box_at(*PLACES[place], shape=(80, 96)))
-    kernel = Custom(still, chip=32)
+    kernel = Uniform(DOWN, RIGHT)
     velocity = og.track(cube, og.make_pairs(cube), kernel).compute()
     assert velocity["chip_size_width"].values.max() == pytest.approx(side, abs=1)
     assert velocity["chip_size_height"].values.max() == pytest.approx(side, abs=1)
@@ -117,10 +111,10 @@ def test_degrees_are_refused_and_the_cure_works(moving: Callable[..., Any]) -> N
     degrees = GeoBox((240, 440), Affine(1e-4, 0, 10.0, 0, -1e-4, 60.0), "EPSG:4326")
     cube, reader = moving(dates=("2021-07-01", "2021-07-31"), grid=degrees)
     with pytest.raises(GridError, match=r"degrees are no lengths.*to_crs\(\"EPSG:32632\"\)"):
-        og.track(cube, og.make_pairs(cube), still)
+        og.track(cube, og.make_pairs(cube), Uniform(DOWN, RIGHT))
     assert reader.count == 0
     cured = og.grid.geobox_of(cube).to_crs("EPSG:32632")
     again, _ = moving(dates=("2021-07-01", "2021-07-31"), grid=cured)
-    velocity = og.track(again, og.make_pairs(again), still).compute()
+    velocity = og.track(again, og.make_pairs(again), Uniform(DOWN, RIGHT)).compute()
     pixel = ground.pixel_size(cured)
     assert float(velocity["v"].max()) == pytest.approx(pixel * np.hypot(RIGHT, DOWN) * 365 / 30, rel=1e-3)

@@ -47,7 +47,8 @@ def tiles(dates=DATES, **lefts: int) -> list[pystac.Item]:
 
 def cube_of(items, aoi):
     def pixels(scene, y, x):
-        return TEXTURE[((5100000 - y) // 10).astype(int) % 64, ((x - 600000) // 10).astype(int) % 400]
+        day = next(item.datetime.day for item in items if item.id == scene)  # each date has its own brightness
+        return day + TEXTURE[((5100000 - y) // 10).astype(int) % 64, ((x - 600000) // 10).astype(int) % 400]
 
     return og.open_cube(items, "nir", aoi=aoi, loader=FakeReader(pixels))
 
@@ -56,10 +57,10 @@ def places(pairs: pd.DataFrame) -> list[str]:
     return sorted(pairs["id1"].str[7:9] + "-" + pairs["id2"].str[7:9])
 
 
-def save(path: Path, left: int = 0, width: int = 64, data: slice = slice(None)) -> None:
+def save(path: Path, left: int = 0, width: int = 64, data: slice = slice(None), haze: int = 0) -> None:
     """A part of the texture, with data in some columns of the file."""
     values = np.zeros((64, width), "uint16")
-    values[:, data] = TEXTURE[:, left : left + width][:, data]
+    values[:, data] = TEXTURE[:, left : left + width][:, data] + haze
     profile = {"width": width, "height": 64, "count": 1, "dtype": "uint16", "crs": "EPSG:32632"}
     with rasterio.open(path, "w", transform=grid(left, width).affine, **profile) as file:
         file.write(values, 1)
@@ -136,7 +137,7 @@ def test_every_cell_is_measured_once_whatever_the_blocks(tmp_path: Path) -> None
 def test_exports_of_one_area_lose_no_ground_to_their_empty_parts(tmp_path: Path, names, filled) -> None:
     for date in ("20210701", "20210717"):
         for name, data in zip(names, (slice(0, 100), slice(50, None)), strict=True):
-            save(tmp_path / f"{name.format(date)}.tif", 0, 160, slice(None) if filled else data)
+            save(tmp_path / f"{name.format(date)}.tif", 0, 160, slice(None) if filled else data, int(date[-2:]))
     cube = og.open_cube(og.local_items(tmp_path))
     pairs = og.make_pairs(cube, same_orbit=False)
     assert len(pairs) == (1 if filled else 2)

@@ -9,12 +9,15 @@ import numpy as np
 import pytest
 import xarray as xr
 from numpy.lib.stride_tricks import sliding_window_view
+from scipy import ndimage
 
 import ogive as og
 from ogive.errors import ParameterError
 from ogive.kernels import Custom
+from ogive.kernels._user_function import read_result
 from support import ROOT
-from support.own_scenes import texture
+from support.own_scenes import save, texture
+from support.runs import answer_only
 
 SHAPE = (160, 200)
 CLOUD = np.s_[64:104, 72:120]
@@ -54,25 +57,70 @@ def read_example(name):
     return re.search(rf"^def {name}\(.*?^    return [^\n]*\n", (ROOT / "docs/cubes.md").read_text(), re.M | re.S)[0]
 
 
-def test_two_images_come_filled_and_give_the_same_bits_in_any_tiles(caplog):
+def test_two_images_come_as_textures_and_give_the_same_bits_in_any_tiles(caplog):
     def add_up(image1, image2):
-        return [sliding_window_view(image.round(), (72, 72))[::8, ::8].sum((2, 3)) for image in (image1, image2)]
+        return *search(image1, image2), sliding_window_view(image2.round(), (72, 72))[::8, ::8].sum((2, 3))
 
     images = 1000 * make_images()
     images[0, :50, 130:] = np.nan
     whole = match(add_up, images)
     assert whole["dx"].count() > 250
+    np.testing.assert_allclose(whole["corr"].median() / 72**2, 127.5, atol=2)
     xr.testing.assert_identical(whole, match(add_up, images, tile=3))
     assert_right(match(search))
     assert not caplog.messages
 
 
+def test_shading_that_stands_still_does_not_hold_a_function():
+    shading = 3 * ndimage.gaussian_filter(texture(SHAPE, seed=1), 8, mode="wrap") / 1000
+    assert_right(match(search, make_images() + shading))
+
+
+@pytest.mark.parametrize("wrong", [0.0, 2.3, 3.7, -30.0, 1e9, np.inf])
+def test_a_vector_counts_only_at_a_peak_of_the_correlation(wrong):
+    def make_function(dx):
+        return lambda image1, image2: (np.full(image1.shape, 2.0), np.full(image1.shape, dx))
+
+    right, found = match(make_function(3.3)), match(make_function(wrong))
+    assert_right(right, tolerance=0.4)
+    assert found["dx"].count() == 0
+    if np.isfinite(wrong):
+        assert (found["flag"].values[right["dx"].notnull()] == og.flags.LOW_CORRELATION).all()
+
+
+def test_masked_results_are_gaps():
+    def mask_every_other_row(image1, image2):
+        shifts = np.ma.array(search(image1, image2))
+        shifts[:, ::2] = np.ma.masked
+        return shifts
+
+    found = match(mask_every_other_row)["dx"]
+    assert found[::2].count() == 0
+    assert found[1::2].count() > 100
+
+
 def test_a_dense_result_belongs_to_the_centres_of_the_cells():
-    rows, columns = np.indices(SHAPE, float)
-    found = match(lambda image1, image2: (image1, image2), np.stack([rows, columns]), tile=7)
-    inner = found.isel(y=slice(1, -1), x=slice(1, -1))
-    np.testing.assert_array_equal(inner["dy"][:, 0], inner["y"])
-    np.testing.assert_array_equal(inner["dx"][0], inner["x"])
+    dy, dx = read_result(np.indices((24, 32), float), cells=(2, 3), step=8, margin=4)
+    np.testing.assert_array_equal(dy[:, 0], [7.5, 15.5])
+    np.testing.assert_array_equal(dx[0], [7.5, 15.5, 23.5])
+
+
+@pytest.mark.slow
+def test_an_update_takes_the_function_of_its_run(tmp_path):
+    def export(day):
+        save(tmp_path / "images" / f"199007{day:02}.tif", texture(SHAPE, (0, day // 10)))
+
+    export(2)
+    export(12)
+    with answer_only():
+        og.measure(source=tmp_path / "images", kernel=search, output=tmp_path / "run", invert=None, progress=False)
+        export(22)
+        with pytest.raises(ParameterError, match=r"function of your own.*og.update\(output, kernel=function\)"):
+            og.update(tmp_path / "run", progress=False)
+        with pytest.raises(ParameterError, match="must be that of the run"):
+            og.update(tmp_path / "run", kernel=lambda one, two: search(one, two), progress=False)
+        updated = og.update(tmp_path / "run", kernel=search, progress=False)
+    np.testing.assert_allclose(og.open_velocity(updated.matches)["vx"].mean(("y", "x")), [365] * 3, rtol=0.01)
 
 
 @pytest.mark.slow
@@ -101,8 +149,8 @@ def test_autorift_of_the_manual_finds_the_shift(tmp_path, caplog):
     found = match(Custom(call_peer, step=32), images)
     assert (np.hypot(found["dy"] - 2, found["dx"] - 3) < 0.1).mean() > 0.55
     assert not caplog.messages
-    og.map_overlapping(Custom(lambda a, b: call_peer(a, b) * [[[-1]], [[1]]], step=32), images, [(0, 1)])
-    assert "opposite sign of dy" in caplog.text
+    with pytest.raises(ParameterError, match="opposite sign of dy"):
+        og.map_overlapping(Custom(lambda a, b: call_peer(a, b) * [[[-1]], [[1]]], step=32), images, [(0, 1)])
 
 
 @pytest.mark.parametrize(
@@ -115,21 +163,20 @@ def test_autorift_of_the_manual_finds_the_shift(tmp_path, caplog):
         (lambda dy, dx: (-dx, dy), "swapped axes"),
     ],
 )
-def test_a_wrong_convention_is_named_with_the_result_that_mends_it(mistake, words, caplog):
-    og.map_overlapping(lambda image1, image2: mistake(*search(image1, image2)), make_images(), [(0, 1)])
-    (warning,) = caplog.messages
-    assert words in warning
-    mended = re.search("return `(.*)`", warning)[1]
+def test_a_wrong_convention_is_refused_with_the_result_that_mends_it(mistake, words):
+    with pytest.raises(ParameterError, match=words) as refusal:
+        og.map_overlapping(lambda image1, image2: mistake(*search(image1, image2)), make_images(), [(0, 1)])
+    mended = re.search("return `(.*)`", str(refusal.value))[1]
     assert eval(mended, dict(zip(("dy", "dx"), mistake(5, 7), strict=True))) == (5, 7)
 
 
-def test_a_function_for_8_bits_is_tried_too(caplog):
-    og.map_overlapping(lambda a, b: -search(a.astype(int), b.astype(int)), make_images(), [(0, 1)])
-    assert "opposite sign" in caplog.text
+def test_a_function_for_8_bits_is_tried_too():
+    with pytest.raises(ParameterError, match="opposite sign"):
+        og.map_overlapping(lambda a, b, *_: -search(a.astype(int), b.astype(int)), make_images(), [(0, 1)])
 
 
 @pytest.mark.parametrize("tile", [None, 6])
-def test_four_arguments_get_nan_and_lose_the_vectors_that_it_spoils(tile, caplog):
+def test_four_arguments_get_nan_and_lose_the_vectors_that_it_spoils(tile):
     seen = []
 
     def with_masks(image1, image2, valid1, valid2):
@@ -140,9 +187,6 @@ def test_four_arguments_get_nan_and_lose_the_vectors_that_it_spoils(tile, caplog
     assert all(seen)
     assert_right(found, share=0.4)
     assert found["dx"].min() == found["dx"].max() == 3
-    (warning,) = caplog.messages
-    assert "spoiled by NaN" in warning
-    assert "within 16 px" in warning
 
 
 def test_a_function_that_nan_spoils_everywhere_gives_no_still_ice(caplog):

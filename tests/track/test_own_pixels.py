@@ -77,10 +77,9 @@ def test_a_resolution_holds_for_all_scenes(items):
 
 
 @pytest.mark.slow
-def test_a_cube_in_memory_warns_of_enlarged_pixels(items, caplog):
-    velocity = track(items, change=lambda cube: cube.compute())
-    assert provenance.list_pair_pixels(velocity).tolist() == [10, 10]
-    assert "scenes of up to 30 m are matched on pixels of 10 m, and may read too slow" in caplog.text
+def test_a_cube_in_memory_with_enlarged_pixels_is_refused(items):
+    with pytest.raises(og.OgiveError, match=r"scenes of 30 m: must be matched on their own pixels.*a cube for each"):
+        track(items, change=lambda cube: cube.compute())
 
 
 @pytest.mark.slow

@@ -11,6 +11,7 @@ from ogive import view
 from ogive.errors import GridError, PairError, ParameterError
 from ogive.kernels import OrientationCorrelation, PhaseCorrelation
 from ogive.track.tile import try_tile
+from support.backends import Uniform
 from support.places import scale_factor
 
 KERNELS = [
@@ -78,13 +79,9 @@ def test_what_cannot_be_tried(
     assert reader.count == 0
 
 
-def test_a_function_of_the_user(moving: Callable[..., Any]) -> None:
-    def still(first: Any, second: Any, *valid: Any) -> Any:
-        cells = tuple((n - 64) // 8 for n in first.shape)
-        return np.full(cells, 2.0), np.zeros(cells)
-
+def test_a_kernel_of_the_user(moving: Callable[..., Any]) -> None:
     cube, _ = moving()
-    tile = try_tile(cube, og.make_pairs(cube), still, x=601_300, y=5_098_700, cells=4)
+    tile = try_tile(cube, og.make_pairs(cube), Uniform(2, 0), x=601_300, y=5_098_700, cells=4)
     # Two pixels of 10 m southwards on the map, in ten days; velocities are lengths on the ground.
     scale = scale_factor("EPSG:32632", tile["x"], tile["y"])
     np.testing.assert_allclose(tile["vy"].values[0], -20 * 36.5 / scale, rtol=1e-6)

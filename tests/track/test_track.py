@@ -11,6 +11,7 @@ import ogive as og
 from ogive import flags
 from ogive.errors import PairError, ParameterError
 from ogive.store.explain import UNUSED
+from ogive.track._flat_borders import REACH_PX
 from support.error_fields import raises_with
 from support.places import scale_factor
 
@@ -64,7 +65,7 @@ def test_nothing_is_read_before_compute_and_each_window_once(moving) -> None:
     assert np.isfinite(result["vx"].values).any()
     # Three scenes, three pairs that share them: one read per block and scene.
     assert reader.count == blocks * 3
-    halo = og.NCC(chip=16, search=4, step=8).halo()
+    halo = og.NCC(chip=16, search=4, step=8).halo() + REACH_PX
     assert max(h for _, (h, w) in reader.reads) <= 10 * 8 + 2 * halo
 
 
@@ -109,17 +110,17 @@ def test_bad_input_is_refused_before_anything_is_read(moving) -> None:
 
 @pytest.mark.slow
 def test_a_plain_function_is_a_kernel(moving) -> None:
-    cube, _ = moving()
+    cube, _ = moving(vy=-1.0, vx=-2.0)
 
     def still(image1, image2, valid1, valid2):
         shape = tuple((n - 64) // 8 for n in image1.shape)
-        return np.full(shape, 1.0), np.full(shape, 2.0), np.full(shape, 0.5)
+        return np.full(shape, 1.0), np.full(shape, -2.0), np.full(shape, 0.5)
 
     velocity = og.track(cube, og.make_pairs(cube, days=(10, 10)), still).compute()
     assert np.isfinite(velocity["vx"].values).all()
     # Pixels of 10 m on the map, in ten days; velocities are lengths on the ground.
     scale = np.broadcast_to(scale_factor("EPSG:32632", velocity["x"], velocity["y"]), velocity["vx"].shape)
-    np.testing.assert_allclose(velocity["vx"].values, 2 * 10 * 36.5 / scale, rtol=1e-6)
+    np.testing.assert_allclose(velocity["vx"].values, -2 * 10 * 36.5 / scale, rtol=1e-6)
     np.testing.assert_allclose(velocity["vy"].values, -1 * 10 * 36.5 / scale, rtol=1e-6)
 
     def wrong(*_):
@@ -147,7 +148,7 @@ def test_explain_counts_without_reading(moving) -> None:
     assert price.blocks == 2 * 3 * 4
     assert price.pairs == 3
     assert price.scenes == 3
-    halo = og.NCC(chip=16, search=4, step=8).halo()
+    halo = og.NCC(chip=16, search=4, step=8).halo() + REACH_PX
     # What was read is what was announced, less what lies outside the image.
     read = sum(h * w for _, (h, w) in reader.reads)
     assert read <= price.read_gigabytes * 1e9 / 5 <= read * ((240 + 2 * halo) * (264 + 2 * halo) / (240 * 264)) * 1.1

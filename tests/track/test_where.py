@@ -7,6 +7,7 @@ import xarray as xr
 import ogive as og
 from ogive import flags
 from ogive.errors import MaskError, StoreError
+from ogive.track._flat_borders import REACH_PX
 from support.error_fields import raises_with
 
 NCC = og.NCC(chip=16, search=3, step=8)
@@ -102,4 +103,7 @@ def test_only_the_window_around_the_wanted_cells_is_read(moving):
     where = np.zeros(og.track(cube, pairs, NCC)["vx"].shape[1:], bool)
     where[9:11, 10:13] = True
     assert og.track(cube, pairs, NCC, tile=8, where=where)["vx"].compute().count() == 6
-    assert [shape for _, shape in reader.reads] == [(2 * 8 + 2 * NCC.halo(), 3 * 8 + 2 * NCC.halo())] * 2
+    halo = NCC.halo() + REACH_PX
+    assert [shape for _, shape in reader.reads] == [
+        (9 * 8 + 2 * 8 + halo, 10 * 8 + 3 * 8 + halo)
+    ] * 2  # from the corner

@@ -44,17 +44,23 @@ def find_narrow(ice: Mask, width: float) -> Mask:
     return narrow
 
 
+def measure_square_chips(matches: Any) -> float:
+    """Return the width of the smallest chip [cells] of matches without strips; 0 for all other matches."""
+    history = provenance.read(matches) if isinstance(matches, xr.Dataset) else {}
+    kernel = history.get("kernel", {})
+    if not kernel.get("chip") or "ice" in history or not (pixel := provenance.pixel_size(matches)):
+        return 0.0
+    return float(np.min(kernel["chip"]) * pixel / abs(grid.geobox_of(matches).resolution.x))
+
+
 def describe_square_chips(matches: Any, rasterize_ice: Callable[[GeoBox], Mask]) -> str:
     """Return a warning if outlined ice is narrower than the square chips that matched it; otherwise "".
 
     That holds for a tenth of all ice, or for most of one glacier that has the area of a chip.
     """
-    history = provenance.read(matches) if isinstance(matches, xr.Dataset) else {}
-    kernel = history.get("kernel", {})
-    if not kernel.get("chip") or "ice" in history or not (pixel := provenance.pixel_size(matches)):
+    if not (chip_cells := measure_square_chips(matches)):
         return ""
     cells = grid.geobox_of(matches)
-    chip_cells = np.min(kernel["chip"]) * pixel / abs(cells.resolution.x)
     ice = rasterize_ice(cells.zoom_out(chip_cells / _PIXELS_PER_CHIP))
     narrow = find_narrow(ice, _PIXELS_PER_CHIP)
     glaciers = ndimage.label(ice)[0][ice]
@@ -65,5 +71,5 @@ def describe_square_chips(matches: Any, rasterize_ice: Callable[[GeoBox], Mask])
         return ""
     return (
         f"Of the outlined ice, {format_percent(share)} is narrower than the square chips that matched it "
-        f"({chip_cells * ground.pixel_size(cells):.3g} m). That ice reads too slow, by more than its errors allow."
+        f"({chip_cells * ground.pixel_size(cells):.3g} m). They follow the rock, so the mean map leaves it empty."
     )

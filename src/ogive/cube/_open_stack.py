@@ -227,9 +227,18 @@ def _common_vertical_crs(rasters: Sequence[DatedRaster]) -> str:
 
 def make_scene(raster: DatedRaster, unit: str, nodata: float | None) -> Scene:
     """Convert a raster to a `Scene` in this unit; `nodata` marks voids in addition to the raster's own values."""
-    further = () if nodata is None or math.isnan(nodata) else (float(nodata),)
-    file = replace(raster.file, unit=unit, nodata=tuple(sorted({*raster.file.nodata, *further})))
-    return Scene((Band(file, file.scale, file.offset),), None, "", raster.sign)
+    file = replace(raster.file, unit=unit)
+    return add_void(Scene((Band(file, file.scale, file.offset),), None, "", raster.sign), nodata)
+
+
+def add_void(scene: Scene, nodata: float | None) -> Scene:
+    """Return a copy of the scene in whose file this stored value is a void too."""
+    if nodata is None or math.isnan(nodata):
+        return scene
+    (band,) = scene.bands
+    assert isinstance(band.asset, QuantityFile)
+    asset = replace(band.asset, nodata=tuple(sorted({*band.asset.nodata, float(nodata)})))
+    return replace(scene, bands=(replace(band, asset=asset),))
 
 
 def _set_target_grid(scene: Scene, grid: GeoBox) -> Scene:

@@ -1,10 +1,14 @@
-"""Images that were enlarged by nearest neighbour, the default of Earth Engine and stackstac.
+"""Images that repeat their pixels, or repeat another image.
 
-The same rows and columns repeat in every such image. Small shifts lock to that pattern, so slow ice reads too slow, and
-stable ground cannot show it.
+Earth Engine and stackstac enlarge by nearest neighbour. The same rows and columns then repeat in every image. Small
+shifts lock to that pattern, so slow ice reads too slow, and stable ground cannot show it.
 """
 
-from collections.abc import Mapping
+import logging
+import zlib
+from collections import defaultdict
+from collections.abc import Collection, Mapping
+from contextlib import suppress
 from statistics import median_high
 
 import numpy as np
@@ -15,12 +19,13 @@ from odc.geo.geobox import GeoBox
 from ..core import grid as grids
 from ..core._affine import apply_affine
 from ..core._crs import get_transformer
-from ..core._inputs.urls import is_url
-from ..errors import ReadError
-from ._io.rasters import OwnFile
+from ..errors import PairError, ReadError, join_names
+from ..scenes._acquisitions import OVERPASS
 from ._pixel_sizes import OWN_PIXEL, group_sizes
 from ._stack import Scene, SceneStack
 from ._window_reader import Windows, stack_behind
+
+log = logging.getLogger("ogive")
 
 _PATCH_PX = 24
 """The side of a patch. It holds whole periods of the usual enlargements: 1.5, 2, 3, 4 and 6."""
@@ -35,6 +40,10 @@ _MIN_REPEATED_SHARE = 0.1
 """The share of repeated edges from which an image is enlarged. Web Mercator reaches it at a latitude of 26°."""
 _SAMPLE_PX = 384
 """The side of the window that is read from a file."""
+_STRIDE_PX = 8
+"""The spacing of the pixels by which images are compared."""
+_MIN_CHANGES = 32
+"""A pattern needs this many changes of brightness. Blank and saturated windows are equal on any two dates."""
 
 
 def measure_enlargement(image: NDArray[np.floating]) -> float:
@@ -90,9 +99,8 @@ def find_native_pixels(cube: xr.Dataset, known: Mapping[str, float]) -> dict[str
     assert stack is not None
     grid = grids.geobox_of(cube)
     sizes = {}
-    for scene_id, scene in zip(cube["scene_id"].values, windows.scenes() or [], strict=True):
-        asset = scene.bands[0].asset
-        if scene_id not in known and (isinstance(asset, OwnFile) or not is_url(asset.href)):
+    for k, (scene_id, scene) in enumerate(zip(cube["scene_id"].values, windows.scenes() or [], strict=True)):
+        if scene_id not in known and not windows.is_archived(k):
             size = _measure_native_pixel(stack, scene, grid)
             if size * (1 - _MIN_REPEATED_SHARE) >= abs(grid.resolution.x):
                 sizes[str(scene_id)] = size
@@ -129,3 +137,53 @@ def mark_native_pixels(cube: xr.Dataset, sizes: Mapping[str, float]) -> xr.Datas
     present = cube[OWN_PIXEL].values if OWN_PIXEL in cube.coords else abs(grids.geobox_of(cube).resolution.x)
     native = [sizes.get(scene_id, 0.0) for scene_id in cube["scene_id"].values]
     return cube.assign_coords({OWN_PIXEL: ("time", np.maximum(present, native))})
+
+
+def hash_pattern(image: NDArray[np.floating]) -> int | None:
+    """Return a checksum of some pixels of an image (..., y, x); None if they show no pattern."""
+    sparse = image[..., ::_STRIDE_PX, ::_STRIDE_PX]
+    values = sparse[np.isfinite(sparse)]
+    has_pattern = np.count_nonzero(values[1:] != values[:-1]) >= max(_MIN_CHANGES, values.size / 4)
+    return zlib.crc32(values.data) if has_pattern else None
+
+
+def are_two_dates(times: NDArray[np.datetime64]) -> bool:
+    """Test whether some times are of more than one overpass, whose overlapping tiles rightly have the same pixels."""
+    return bool(np.ptp(times) > np.timedelta64(OVERPASS))
+
+
+def find_repeated_images(cube: xr.Dataset, keep: Collection[str] = ()) -> tuple[str, ...]:
+    """Return and log the ids of the user's images that appear under several dates, except those to `keep`.
+
+    Nothing tells which date is right, so all are returned. Only images with equal centres are compared whole.
+
+    Raises
+    ------
+    PairError
+        Fewer than two images would be left.
+    """
+    image = cube["image"].variable
+    windows = Windows(image, cube["mask"].variable)
+    centre = [slice(max(0, (size - _SAMPLE_PX) // 2), (size + _SAMPLE_PX) // 2) for size in image.shape[-2:]]
+
+    def group_equal(scenes: Collection[int], *part: slice) -> list[list[int]]:
+        by_pattern = defaultdict(list)
+        for scene in scenes:
+            with suppress(ReadError):  # the matching reports it
+                by_pattern[hash_pattern(image[(scene, ..., *part)].values)].append(scene)
+        by_pattern.pop(None, None)
+        return [group for group in by_pattern.values() if are_two_dates(cube["time"].values[group])]
+
+    own = [scene for scene in range(cube.sizes["time"]) if not windows.is_archived(scene)]
+    repeated = []
+    for candidates in group_equal(own, *centre):
+        for group in group_equal(candidates):
+            ids = [str(scene) for scene in cube["scene_id"].values[group]]
+            if left_out := [scene for scene in ids if scene not in keep]:
+                text = "%s have the same pixels, so a date is wrong. Left out: %s. Fix: remove the wrong one"
+                log.warning(text, join_names(ids), join_names(left_out))
+                repeated += left_out
+    if repeated and cube.sizes["time"] - len(repeated) < 2:
+        fix = "leave out the images whose dates are wrong"
+        raise PairError("images", rule="of two dates must differ", value=f"repeats in {join_names(repeated)}", fix=fix)
+    return tuple(repeated)

@@ -104,6 +104,10 @@ class SceneStack(BackendArray):
         self.shape = (len(scenes), *((bands,) if bands > 1 else ()), *geobox.shape)
         self.dtype = np.dtype(np.float32 if kind == "image" else np.uint8)
 
+    def scene_at(self, time: int) -> Scene:
+        """Return the scene at a position along time."""
+        return self.scenes[time]
+
     def __getitem__(self, key: indexing.ExplicitIndexer) -> Any:
         """Read the pixels that xarray's indexer selects."""
         return indexing.explicit_indexing_adapter(key, self.shape, indexing.IndexingSupport.OUTER, self._read)

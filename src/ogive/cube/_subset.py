@@ -7,7 +7,7 @@ import xarray as xr
 from xarray.core.indexing import LazilyIndexedArray
 
 from ..core._tokenize.bytecode import object_state
-from ._stack import Key, SceneStack, _Selection
+from ._stack import Key, Scene, SceneStack, _Selection
 
 _PROBE_SCENES = 8
 """Scenes of all years that are always included: `_unreadable` probes them to tell a missing scene from an outage."""
@@ -21,6 +21,9 @@ class _SomeScenes(SceneStack):
         super().__init__(scenes, stack.geobox, stack.kind, stack.reader, stack.resampling)
         self.shape = stack.shape
         self._places = {time: position for position, time in enumerate(times)}
+
+    def scene_at(self, time: int) -> Scene:
+        return self.scenes[self._places[time]]
 
     def _select(self, key: Key) -> _Selection:
         times = np.asarray(np.arange(self.shape[0])[key[0]])

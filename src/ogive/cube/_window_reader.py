@@ -19,6 +19,7 @@ from ..errors import ReadError
 from . import quality
 from ._io import cache_policy
 from ._io.cache_policy import Margins, Need
+from ._io.rasters import OwnFile
 from ._stack import Scene, SceneStack, prefetch
 from ._subset import restrict_scenes
 from ._unreadable import assert_archive_reachable, unwrap_lazy
@@ -123,6 +124,12 @@ class Windows:
         """Return True if any scene is read over the network."""
         return is_remote(self)
 
+    def is_archived(self, scene: int) -> bool:
+        """Test whether the scene at this position is read from an archive, and is not a file or array of the user."""
+        scenes = _list_selected_scenes(self.image[scene : scene + 1])
+        asset = scenes[0].bands[0].asset if scenes else None
+        return asset is not None and not isinstance(asset, OwnFile) and is_url(asset.href)
+
     def ahead(
         self,
         scenes: Iterable[int],
@@ -161,6 +168,11 @@ def stack_behind(source: Any) -> SceneStack | None:
     """Return the files that a job's source reads its images from; None if it is in memory."""
     stack = unwrap_lazy(variables_of(source)[0])
     return stack if isinstance(stack, SceneStack) else None
+
+
+def is_in_memory(variable: xr.Variable) -> bool:
+    """Test whether a variable holds its values, without reading them."""
+    return isinstance(variable._data, np.ndarray)  # `.data` would read a lazily indexed cube
 
 
 def is_remote(source: Any) -> bool:
@@ -250,8 +262,8 @@ def _list_selected_scenes(variable: xr.Variable) -> list[Scene] | None:
     """Return the scenes along a lazily indexed variable's time; None if it is in memory."""
     if (lazy := _find_selection(variable)) is None:
         return None
-    positions = np.arange(len(lazy.array.scenes))[lazy.key.tuple[0]]
-    return [lazy.array.scenes[k] for k in np.atleast_1d(positions)]
+    positions = np.arange(lazy.array.shape[0])[lazy.key.tuple[0]]
+    return [lazy.array.scene_at(k) for k in np.atleast_1d(positions)]
 
 
 def _regrid(variable: xr.Variable, grid: GeoBox) -> xr.Variable:

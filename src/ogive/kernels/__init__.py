@@ -16,7 +16,8 @@ Every tiling must give the same bits (tests/track/test_blocks.py). Therefore:
 
 from collections.abc import Callable
 
-from ._contract import Custom, Displacements, Kernel, KernelBase
+from ._contract import Displacements, Kernel, KernelBase
+from .custom import Custom
 from .flow import HornSchunck, HornSchunckReference
 from .flow_net import FlowNet
 from .multipass import Multipass

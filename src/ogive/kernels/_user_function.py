@@ -1,4 +1,4 @@
-"""The call of a user's matching function: its arguments, the gaps in its images, and the shape of its result."""
+"""The call of a user's matching function: its arguments, the cells in gaps, and the shape of its result."""
 
 import inspect
 from collections.abc import Callable
@@ -24,16 +24,10 @@ def takes_masks(function: Callable[..., Any]) -> bool:
     return all(default is None or default is inspect.Parameter.empty for default in defaults)
 
 
-def fill_gaps(image: NDArray[np.float32], valid: NDArray[np.bool_]) -> NDArray[np.float32]:
-    """Give each pixel in a gap the value of the nearest valid one. A constant would add an edge that stands still."""
-    if valid.all() or not valid.any():
-        return np.nan_to_num(image)
-    rows, columns = ndimage.distance_transform_edt(~valid, return_distances=False, return_indices=True)
-    return np.asarray(image[..., rows, columns])
-
-
 def read_result(result: Any, cells: tuple[int, int], step: int, margin: int) -> list[NDArray[np.float32]]:
     """Return `dy`, `dx` and perhaps `corr` on the cells. Of a dense result, a cell gets the mean of its pixels.
+
+    Masked values count as NaN.
 
     Raises
     ------
@@ -41,7 +35,7 @@ def read_result(result: Any, cells: tuple[int, int], step: int, margin: int) -> 
         The result has another number of parts, or another shape.
     """
     window = (cells[0] * step + 2 * margin, cells[1] * step + 2 * margin)
-    parts = [np.asarray(part, np.float32) for part in result] if np.iterable(result) else []
+    parts = [np.ma.filled(np.ma.asarray(part, np.float32), np.nan) for part in result] if np.iterable(result) else []
     if len(parts) not in (2, 3) or any(part.shape not in (cells, window) for part in parts):
         found = getattr(result, "shape", [part.shape for part in parts] or type(result).__name__)
         is_opencv = found == (*window, 2)

@@ -9,8 +9,6 @@ from typing import NamedTuple
 TITLE = "Can I trust this map?"
 CONTRADICTED = "Contradicted map"
 """Key of `RunResult.notes` for a map that its shortest pairs contradict on a large part of the flow."""
-BIASED_KERNEL = "Biased kernel"
-"""Key of `RunResult.notes` for a kernel with a known bias that its errors do not include."""
 
 
 class Section(NamedTuple):
@@ -104,9 +102,9 @@ OFFSETS = Section(
 )
 REPEATS = Section(
     "Repeated pixels",
-    looks="Ice reads too slow. Images were enlarged by nearest neighbour, or one image appears under two dates.",
+    looks="Slow ice reads a little too slow, because the images were enlarged by nearest neighbour.",
     flags="A warning.",
-    remedy="Export the images with cubic resampling, or remove the duplicate.",
+    remedy="Export the images at their native pixel size.",
 )
 SEARCH = Section(
     "Ice beyond the search",

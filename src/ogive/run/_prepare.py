@@ -25,7 +25,7 @@ from ..core._storage._ledger import is_store
 from ..core._storage.paths import as_path
 from ..cube._io.cache_policy import reserve_run
 from ..cube._overcast import find_overcast
-from ..cube._repeats import find_native_pixels, mark_native_pixels
+from ..cube._repeats import find_native_pixels, find_repeated_images, mark_native_pixels
 from ..errors import PairError, ParameterError, StoreError, join_names
 from ..track import radar, stack_of, track
 from ..track.ladder import candidate_pairs
@@ -103,7 +103,7 @@ class _Scenes:
     items: pystac.ItemCollection
     """All scenes that were found, with unreadable products replaced by their fallbacks."""
     cube: xr.Dataset
-    """The scenes that may be paired: those with a usable pixel that are neither overcast nor in `copies`."""
+    """The scenes that may be paired: those with a usable pixel that are neither screened out nor in `copies`."""
     copies: set[str]
     """The ids of scenes from other UTM zones that duplicate a tile in the run's own zone."""
     usable_fraction: pd.Series | None
@@ -198,17 +198,19 @@ def prepare_matching(
     scenes = _open_scenes(config, items)
     if check:
         scenes = _preview_scenes(config, scenes, fallbacks, choices, get_client)
-    overcast = () if choices is None else choices.overcast
+    screening = choices or Choices()
     if check and is_choosing:
-        overcast = _screen_scenes(config, scenes, keep=history.get("items", ()))
-    scenes = replace(scenes, cube=drop_scenes(scenes.cube, overcast))
+        keep = history.get("items", ())
+        repeated = find_repeated_images(scenes.cube, keep)
+        screening = Choices(overcast=_screen_scenes(config, scenes, keep), repeated=repeated)
+    scenes = replace(scenes, cube=drop_scenes(scenes.cube, screening.screened))
     cube = scenes.cube
 
     # 2. The choices. A begun run keeps those that it has saved, and makes them again if they are lost.
     ice, step = (_resume_ice(config, cube, kernel), None) if history else choose_ice(config, cube, kernel)
     if choices is None:
         choices = choose(config, cube, kernel, partial(_survey_scenes, config, scenes))
-        choices = replace(choices, step=step, polygon=polygon, overcast=overcast)
+        choices = replace(choices, step=step, polygon=polygon, overcast=screening.overcast, repeated=screening.repeated)
         if scenes.usable_fraction is not None:
             choices = choices.keep_previews(scenes.usable_fraction)
         may_be_enlarged = not history or provenance.OWN_PIXELS in history
@@ -245,7 +247,7 @@ def prepare_matching(
         choices=choices,
         alignment=alignment,
         cells=cells,
-        left_out=list_left_out(config, scenes.items, cube, paired_ids, scenes.copies, overcast),
+        left_out=list_left_out(config, scenes.items, cube, paired_ids, scenes.copies, choices.screened),
         analyses=analyses,
     )
 

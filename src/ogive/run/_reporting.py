@@ -25,7 +25,6 @@ from ..errors import ParameterError, StoreError, command, join_names
 from ..store._ages import assert_same_age
 from ..store._run_place import write_place_name
 from ..store.migrations.runs import ensure_corrected
-from ..track._image_faults import FLAT_BORDER, REPEATED_IMAGE
 from . import summary
 from ._advice import RUN_FILE
 from ._analyses.steps import report_analyses
@@ -168,7 +167,7 @@ def _report_stores(
         notes[CALVING] = f"{calving[0].upper()}{calving[1:]}. {advice}"
     level = logging.INFO if is_answer_printed() else logging.WARNING
     for topic in DOUBTS:
-        if notes.get(topic) and topic not in (REPEATED_IMAGE, FLAT_BORDER):  # the matching has logged those
+        if notes.get(topic):
             log.log(level, "%s", notes[topic])
     check = check_errors(raw, velocity, stable, ice, max_offset=config.stable.max_offset)
     doubts = reasons.list_doubts(notes, velocity)

@@ -185,11 +185,11 @@ def resolve_config(
 
 
 def select_usable_items(config: RunConfig, items: pystac.ItemCollection) -> list[pystac.Item]:
-    """Align the scenes of a begun run, and drop those that are copies, are overcast or have no usable pixel."""
+    """Align the scenes of a begun run, and drop those that are copies, are screened out or have no usable pixel."""
     items = align_run(config, items).items
     cube = open_run_cube(config, items)
-    overcast = (load_choices(config.output) or Choices()).overcast
-    cube = drop_scenes(cube, {*list_copies(items, cube), *overcast})
+    screened = (load_choices(config.output) or Choices()).screened
+    cube = drop_scenes(cube, {*list_copies(items, cube), *screened})
     usable_fraction = usable_share(items, cube, config.cube.band, sign=config.cube.sign)
     return select_items(items, without_empty(cube, usable_fraction))
 

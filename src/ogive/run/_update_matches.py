@@ -28,12 +28,12 @@ from ..kernels import Kernel
 from ..store._identity.metadata import kernel_changes
 from ..store._identity.scene_files import SceneFiles, warn_of_replaced
 from ..store._resume import read_scene_record
-from ..track import describe_kernel, track
+from ..track import describe_kernel, matcher, track
 from ..track.ladder import candidate_pairs
 from ._analyses.base import Analysis
 from ._analyses.steps import prepare_analyses
 from ._borrow import RunScenes, borrow_scenes
-from ._defaults.choices import Choices, chooses_pairs, load_choices, save_choices
+from ._defaults.choices import Choices, UserKernel, chooses_pairs, load_choices, save_choices
 from ._defaults.left_out import list_left_out, save_left_out
 from ._display import format_cost
 from ._fallbacks import get_fallbacks, preview_run
@@ -79,7 +79,7 @@ class _CurrentScenes(NamedTuple):
     items: pystac.ItemCollection
     """The scenes, with user-supplied images aligned and unreadable products replaced."""
     cube: xr.Dataset
-    """The scenes on the grid of the run, without `copies`, overcast ones, and new ones without a usable pixel."""
+    """The scenes on the grid of the run, without `copies`, screened ones, and new ones without a usable pixel."""
     alignment: Alignment
     """The shifts of old and new user-supplied images."""
     copies: set[str]
@@ -88,13 +88,15 @@ class _CurrentScenes(NamedTuple):
     """The run's choices, with the previews of new scenes, and the scenes that it borrows now."""
 
 
-def update_matches(config: RunConfig, write_options: dict[str, Any]) -> UpdatedMatches:
+def update_matches(
+    config: RunConfig, write_options: dict[str, Any], kernel: UserKernel | None = None
+) -> UpdatedMatches:
     """Match the pairs that the store lacks. The inputs of the analyses are checked before anything is matched."""
     output = as_path(config.output)
     stored = StoredMatches(output / MATCHES)
     check_areas(config, stored.dataset)
     choices = load_choices(output) or Choices()
-    kernel = _restore_kernel(config, choices, stored.dataset)
+    kernel = _restore_kernel(config, choices, stored.dataset, kernel)
     with compute_here(config):
         stored_ids = {str(scene) for pair in stored.pairs for scene in pair}
         scenes = _find_current_scenes(config, choices, kernel, stored.dataset, stored_ids)
@@ -102,32 +104,32 @@ def update_matches(config: RunConfig, write_options: dict[str, Any]) -> UpdatedM
         analyses = prepare_analyses(config, stored.dataset, partial(select_items, scenes.items, cube))
         table = _tabulate_pairs(config, cube, scenes.choices, stored)
     row_of_pair = {pair: row for row, pair in enumerate(list_pair_ids(table))}
-    matcher = _make_matcher(config, kernel, cube, stored, table, row_of_pair, write_options)
+    pair_matcher = _make_matcher(config, kernel, cube, stored, table, row_of_pair, write_options)
     if not stored.is_complete:
         _assert_pairs_found(stored, row_of_pair)
         with suppress_log():  # the pairs are set up again below
-            assert_reproducible(output, matcher.track(cube, stored.pairs, 0, stored.batch))
-        stored.finish(matcher, restore_stored_cube(config, cube))
+            assert_reproducible(output, pair_matcher.track(cube, stored.pairs, 0, stored.batch))
+        stored.finish(pair_matcher, restore_stored_cube(config, cube))
 
     is_matched = stored.recognise_pairs(cube)
     new_pairs = [pair for pair in row_of_pair if not is_matched(pair)]
     log.info("%s: %s", MATCHES, format_count(len(new_pairs), "new pair"))
     if new_pairs:
         with suppress_log():  # the pairs are set up again below
-            new_matches = matcher.track(cube, new_pairs, len(stored.pairs), stored.batch)
+            new_matches = pair_matcher.track(cube, new_pairs, len(stored.pairs), stored.batch)
         cost = explain_run(config, new_matches, write_options["client"], n_stored=len(stored.pairs))
         log.info("%s", cost)
         n_all = len(stored.pairs) + len(new_pairs)
         details = f"{format_cost(cost)}; the later steps then repeat for all {n_all}"
         begin_step(f"reading and matching {format_count(len(new_pairs), 'new pair')}", details)
     paired_ids = {scene for pair in (*stored.pairs, *new_pairs) for scene in pair}
-    save_left_out(list_left_out(config, scenes.items, cube, paired_ids, scenes.copies, scenes.choices.overcast), output)
+    save_left_out(list_left_out(config, scenes.items, cube, paired_ids, scenes.copies, scenes.choices.screened), output)
     if new_pairs:
         save_alignment(scenes.alignment, output)
     elif stored.is_complete:  # otherwise `append` or `write` gives this warning
         recorded_files = read_scene_record(Ledger(storage_of(stored.path)))
         warn_of_replaced(str(stored.path), SceneFiles.of_cube(cube).find_replaced(recorded_files))
-    stored.extend(matcher, cube, lambda _: new_pairs, keep_begun=set(stored.begun) <= set(new_pairs))
+    stored.extend(pair_matcher, cube, lambda _: new_pairs, keep_begun=set(stored.begun) <= set(new_pairs))
     save_config(config, output)
     matches = store.open_velocity(stored.path)
     warn_of_other_dates(config, matches)
@@ -136,7 +138,7 @@ def update_matches(config: RunConfig, write_options: dict[str, Any]) -> UpdatedM
     return UpdatedMatches(matches, analyses)
 
 
-def restore_decisions(config: RunConfig) -> None:
+def restore_decisions(config: RunConfig, kernel: UserKernel | None = None) -> None:
     """If a run has lost its choices or its mask of the ice, make them again as a run with its last dates would."""
     output = as_path(config.output)
     if not (has_lost_choices(output) or has_lost_mask(output)):
@@ -146,7 +148,7 @@ def restore_decisions(config: RunConfig) -> None:
             search = config.search.model_copy(update={"datetime": saved.search.datetime})
             config = config.model_copy(update={"search": search})
     with compute_here(config), suppress_log():
-        prepared = prepare_matching(config)
+        prepared = prepare_matching(config, kernel=kernel)
     save_lost_decisions(prepared)
 
 
@@ -190,9 +192,9 @@ def _assert_pairs_found(stored: StoredMatches, current_pairs: Container[PairId])
         raise StoreError(str(stored.path), rule=rule, value=missing[0], fix="search as the run did")
 
 
-def _restore_kernel(config: RunConfig, choices: Choices, stored: xr.Dataset) -> Kernel:
-    """Build the kernel from the settings and the saved choices; raise a ParameterError if the store has another."""
-    kernel = choices.kernel(config, provenance.read(stored))
+def _restore_kernel(config: RunConfig, choices: Choices, stored: xr.Dataset, own: UserKernel | None) -> Kernel:
+    """Return the user's `own` kernel, or that of the settings and choices; refuse one that the store does not have."""
+    kernel = choices.kernel(config, provenance.read(stored)) if own is None else matcher(own)
     if changes := kernel_changes(describe_kernel(kernel), provenance.read(stored)["kernel"]):
         name, (new_value, stored_value) = min(changes.items())
         raise ParameterError(
@@ -261,7 +263,7 @@ def _find_current_scenes(
     cube = open_on_grid(config, items, image_grid)
     copies = list_copies(items, cube, keep=stored_ids)
     previewed = choices.usable
-    unwanted = {*copies, *choices.overcast}
+    unwanted = {*copies, *choices.screened}
     readable_items, usable_fraction = preview_run(config, items, fallbacks, cube, stored_ids | unwanted, previewed)
     if readable_items is not items:
         cube = open_on_grid(config, readable_items, image_grid)

@@ -12,9 +12,8 @@ from .. import store
 from .._advice import advise
 from ..core._storage.paths import AnyPath, read_file
 from ..errors import ParameterError
-from ..track._image_faults import FLAT_BORDER, REPEATED_IMAGE, REPEATED_PIXELS
 from ._display import embed_report, format_html, format_rows, shorten_path
-from ._guide import BIASED_KERNEL, CONTRADICTED
+from ._guide import CONTRADICTED
 from ._schema import elevation, structure
 from ._steps.exports import GLACIERS, is_export
 from ._steps.records import list_results, read_result_table
@@ -39,14 +38,13 @@ STANDING_RELIEF = "Standing relief"
 """Key of `RunResult.notes` for outlined ice that may read zero, because long pairs matched standing relief."""
 CALVING = "Calving front"
 """Key of `RunResult.notes` for a glacier that may end in water, and whose front the run does not know."""
+REPEATED_PIXELS = "Repeated pixels"
+"""Key of `RunResult.notes` for images that were enlarged by nearest neighbour."""
 DOUBTS = (
     REPEATED_PIXELS,
-    REPEATED_IMAGE,
-    FLAT_BORDER,
     MOVING_GROUND,
     CHANGED_OUTLINES,
     SQUARE_CHIPS,
-    BIASED_KERNEL,
     CONTRADICTED,
     STANDING_RELIEF,
     CALVING,

@@ -18,10 +18,12 @@ from ..core._runtime.progress import show_steps
 from ..core._storage import storage_of
 from ..core._storage.paths import as_path
 from ..errors import PairError, ParameterError, SearchError
+from ..kernels import KERNELS
 from ..scenes._remote.kept import keep_searches
 from ..track import stack_of
 from ._advice import RUN_FILE, UPDATE
 from ._chain import STEPS_AFTER_MATCHING, execute
+from ._defaults.choices import UserKernel
 from ._dispatch import run
 from ._reporting import report
 from ._rerun import prepare_update_without_images
@@ -58,7 +60,13 @@ _NOTHING_NEW = {"Update": "Nothing is new, so the results stay as they are."}
 @accepts_text
 @advise_in(UPDATE)
 @advise_in(RUN_FILE)
-def update(config: RunConfig | str | Path, *, client: "Client | None" = None, progress: bool = True) -> Any:
+def update(
+    config: RunConfig | str | Path,
+    *,
+    client: "Client | None" = None,
+    progress: bool = True,
+    kernel: UserKernel | None = None,
+) -> Any:
     """Extend a finished run with newly acquired scenes; after an interruption, call it again to resume.
 
     Parameters
@@ -68,6 +76,8 @@ def update(config: RunConfig | str | Path, *, client: "Client | None" = None, pr
         recognised by their ids. Changed pair rules can also add pairs of stored scenes; no pair is ever removed.
     client : distributed.Client, optional
     progress : bool
+    kernel : Kernel or callable, optional
+        Your own kernel or function, if the run was matched with one. A run cannot save it.
 
     Returns
     -------
@@ -98,26 +108,26 @@ def update(config: RunConfig | str | Path, *, client: "Client | None" = None, pr
         if not is_region(config.output):
             raise ParameterError(config.output, rule="holds no run of a region", fix="ogive run run.yaml")
         with keep_searches(config.output, renew=True):
-            return run(config, client=client, progress=progress)
+            return run(config, client=client, progress=progress, kernel=kernel)
     output = as_path(config.output)
     if has_outdated_matches(output):
-        _check_updatable(apply_stored_defaults(config))
+        _check_updatable(apply_stored_defaults(config), kernel)
         with keep_searches(config.output, renew=True):
             items = find(config) if has_remote_source(config) else None  # an archive that fails stays an error
-            return run(config, client=client, progress=progress, items=items)
+            return run(config, client=client, progress=progress, kernel=kernel, items=items)
     with ExitStack() as stack:
         stack.enter_context(collect_less())
         stack.enter_context(hold_output(output))
         config = apply_stored_defaults(config)
-        _check_updatable(config)
+        _check_updatable(config, kernel)
         stack.enter_context(show_steps("", progress))
         client = stack.enter_context(client_of(config, client))
         stack.enter_context(keep_searches(config.output, renew=True))
         write_options = {"client": client, "progress": progress, "workers": config.workers}
         try:
-            restore_decisions(config)
+            restore_decisions(config, kernel)
             config = restore_outlines(config)
-            matches, analyses = update_matches(config, write_options)
+            matches, analyses = update_matches(config, write_options, kernel)
         except (SearchError, PairError):
             rerun = prepare_update_without_images(config)
             if rerun is None:
@@ -150,8 +160,8 @@ def _read_config(config: RunConfig | str | Path) -> RunConfig:
     return load(path)
 
 
-def _check_updatable(config: RunConfig) -> None:
-    """Raise a ParameterError if the output has no matches, or if they or the settings use stacks."""
+def _check_updatable(config: RunConfig, kernel: UserKernel | None) -> None:
+    """Refuse an output without matches, matches of a user's kernel that is not given, and stacks."""
     output = as_path(config.output)
     matches = storage_of(output / MATCHES)
     if not matches.exists() and list_finished_results(output):
@@ -159,6 +169,11 @@ def _check_updatable(config: RunConfig) -> None:
         raise ParameterError(str(output), rule=f"cannot be updated without its {MATCHES}", fix=fix)
     if not matches.exists():
         raise ParameterError(str(output), rule="holds no run", fix="ogive run run.yaml")
-    if "stack" in read_history(output) or stack_of(config.make_kernel(), config.stack) is not None:
+    history = read_history(output)
+    if kernel is None and history and history["kernel"]["name"] not in KERNELS:
+        rule = "was matched with a kernel or function of your own, which a run cannot save"
+        fix = "in Python, pass it again: og.update(output, kernel=function)"
+        raise ParameterError(str(output), rule=rule, value=history["kernel"]["name"], fix=fix)
+    if "stack" in history or stack_of(kernel or config.make_kernel(), config.stack) is not None:
         fix = "make a new run in another folder; one with stack: none can be updated"
         raise ParameterError("stack", rule="stacks change with new pairs", fix=fix)

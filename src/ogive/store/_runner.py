@@ -14,7 +14,6 @@ from .. import options
 from ..cluster._affinity import Rows, Task
 from ..cluster._execute import execute
 from ..core._runtime.allocator import retain_freed_memory, return_freed_memory
-from ..core._runtime.block_warnings import warn_once
 from ..core._runtime.progress import count_blocks, is_notebook, on_compiling, show_steps, shows_steps
 from ..core._runtime.unreadable import log_unreadable
 from ..core._runtime.words import format_count
@@ -135,8 +134,6 @@ class Runner:
         self._check = next(filter(None, checks), None)
         earlier = done & keys.keys()
         self._suspects = {keys[row["block"]]: row.get("suspects", []) for row in rows if row["block"] in earlier}
-        for row in rows:
-            self._log_warnings(row)
         # 2. The blocks, in the order in which they end.
         failures = []
         threads = self._threads if self._is_local else None
@@ -153,17 +150,12 @@ class Runner:
                 advance()
                 for unreadable in row.get("unreadable", ()):
                     log_unreadable(unreadable)
-                self._log_warnings(row)
                 if row["status"] != "done":
                     failures.append(row)
                 self._suspects[keys[key]] = row.get("suspects", [])
                 if self.watch is not None:
                     self.watch(row)
         return failures
-
-    def _log_warnings(self, row: dict[str, Any]) -> None:
-        for topic, text in row.get("warnings", {}).items():
-            warn_once(self, topic, text)
 
     def check_result(self, ledger: Ledger) -> None:
         """Finish the job's result check after `compute`, and record its warning. Never raises."""

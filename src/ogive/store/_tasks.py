@@ -24,7 +24,6 @@ from .. import options
 from .._advice import advise
 from ..cluster._affinity import Task
 from ..cluster._dispatch import SHARED_FOLDER_FIX
-from ..core._runtime.block_warnings import collect_warnings
 from ..core._runtime.unreadable import collect_unreadable
 from ..core._storage import storage_of
 from ..core._storage._ledger import (
@@ -314,17 +313,11 @@ def run_block(
     # 1. The values.
     try:
         graph, keys = cloudpickle.loads(blob)
-        with (
-            options.using(**settings),
-            cache_policy.run_scope(run, pixels),
-            collect_unreadable() as notes,
-            collect_warnings() as warnings,
-        ):
+        with options.using(**settings), cache_policy.run_scope(run, pixels), collect_unreadable() as notes:
             # Unlike `dask.get`, this leaves Dask's global callbacks alone, which are not safe among threads.
             values = dict(zip(keys, dask.core.get(graph, list(keys.values())), strict=True))
         # Scenes that can never be read: their pairs are flagged, and the row records why.
         row |= {"unreadable": notes} if notes else {}
-        row |= {"warnings": warnings} if warnings else {}
         if inspector is not None and (suspects := inspector(values)):
             row["suspects"] = suspects
     except Exception as error:  # any failure becomes a row with its reason; the driver decides what to do about it
@@ -336,10 +329,7 @@ def run_block(
             # 2. The last block of a store that is extended has old layers, too: they are read back.
             has_old_layers = span[plan.dims[0]][0] < kept
             if has_old_layers:
-                old_row = ledger.row(key) or {}
-                row["kept"] = list_checksums(old_row)
-                if "warnings" in old_row:
-                    row["warnings"] = row.get("warnings", {}) | old_row["warnings"]
+                row["kept"] = list_checksums(ledger.row(key) or {})
             if values:
                 stored: dict[str, str] = {}
                 if has_old_layers:

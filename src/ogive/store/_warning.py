@@ -34,12 +34,6 @@ def search_warning(path: "str | Path | icechunk.Repository") -> str | None:
     return _read_warning(Ledger(storage_of(path)))
 
 
-def read_block_warnings(path: str | Path) -> dict[str, str]:
-    """Return the warnings in the ledger rows of a store, as one text for each topic."""
-    rows = sorted(Ledger(storage_of(path)).rows(), key=lambda row: row["block"], reverse=True)
-    return {topic: text for row in rows for topic, text in row.get("warnings", {}).items()}
-
-
 def record_warning(ledger: Ledger, text: str) -> None:
     """Log a warning about a store, and put it into the ledger."""
     log.warning("%s: %s", ledger.target.name, text)

@@ -17,7 +17,6 @@ from numpy.typing import NDArray
 
 from .. import flags
 from ..core._runtime.allocator import retain_freed_memory
-from ..core._runtime.block_warnings import warn_once
 from ..core._runtime.cores import share_pairs
 from ..cube import quality
 from ..cube._window_reader import Blocks, Span, Window, Windows, begin_reading, read_window
@@ -26,8 +25,9 @@ from ..kernels._contract import Displacements
 from ..kernels._multipass.deform import dilate
 from ..kernels._strips.bends import SEARCH_PX as BEND_SEARCH_PX
 from ..kernels._strips.texture import Outline, add_texture
+from ._flat_borders import REACH_PX, find_fill
 from ._ice import IceMask
-from ._image_faults import WindowSample, describe_faults, sample_window
+from ._image_faults import WindowCheck
 from ._matching import (
     Extent,
     Guide,
@@ -58,7 +58,7 @@ class _Tile(NamedTuple):
     x: int
     """Column of the tile in the layout."""
     pixels: Sequence[Mapping[int, NDArray[Any]]] = ()
-    """Images and masks by the position of their scene, with the halo, if they come through Dask; else empty."""
+    """Images and masks by the position of their scene, with the halo and `REACH_PX`, if they come through Dask."""
     wanted: NDArray[np.bool_] | None = None
     """The cells whose results are used; None for all."""
 
@@ -101,7 +101,9 @@ class BlockMatcher:
     kernel, blocks, prior, unreadable, ranges, wanted, ice, own_pixels
         As in `map_overlapping`.
     times : array of datetime64, optional
-        The times of the cube's scenes, by which warnings name them.
+        The times of the cube's scenes, by which a repeated image is known.
+    is_trial : bool
+        Refuse no image.
     """
 
     source: Windows | None
@@ -114,6 +116,7 @@ class BlockMatcher:
     ice: IceMask | None = None
     own_pixels: Mapping[int, OwnPixels] | None = None
     times: NDArray[np.datetime64] | None = None
+    is_trial: bool = False
 
     def __call__(self, *inputs: Any) -> Displacements:
         """Match a block, and return the kernel's outputs, each (layers, ny, nx).
@@ -189,7 +192,7 @@ class BlockMatcher:
         if tile.wanted is not None and self.wanted is not None:
             halo_cells = blocks.halo // blocks.step
             wanted_with_halo = extent.crop(self.wanted.cells(tile.y, tile.x, halo_cells), blocks.step)
-        samples: dict[int, WindowSample] = {}
+        check = WindowCheck(self.times, self.source)
 
         def match_some_layers(positions: Iterator[int]) -> None:
             """Fill these layers of `result`. Each thread that calls it has its own prepared scenes."""
@@ -200,7 +203,7 @@ class BlockMatcher:
                 # 1. Read and prepare the scenes that no earlier layer has used.
                 for scene in scenes:
                     if scene not in prepared:
-                        prepared[scene] = self._prepare(scene, tile, extent, outline, wanted_with_halo, samples)
+                        prepared[scene] = self._prepare(scene, tile, extent, outline, wanted_with_halo, check)
                 # 2. Match the pair, or the stack of pairs.
                 layer = {name: values[k] for name, values in result.items()}
                 guide = self._find_guide(int(layers[k]), tile)
@@ -212,8 +215,6 @@ class BlockMatcher:
                         del prepared[scene]
 
         share_pairs(match_some_layers, range(len(groups)))
-        for topic, text in describe_faults(samples, self.times).items():
-            warn_once(self, topic, text)
         return result
 
     def _read_outline(self, tile: _Tile, extent: Extent) -> Outline | None:
@@ -273,14 +274,15 @@ class BlockMatcher:
         extent: Extent,
         outline: Outline | None,
         wanted_with_halo: NDArray[np.bool_] | None,
-        samples: dict[int, WindowSample],
+        check: WindowCheck,
     ) -> Any:
-        """Read a scene's window, add it to `samples`, and return what the kernel prepares; None if it is unreadable."""
+        """Read and check a scene's window, and return what the kernel prepares; None if it is unreadable."""
         window = self._read_window(scene, tile, extent)
         if window is None:
             return None
         image, mask = window
-        samples[scene] = sample_window(image)
+        if not self.is_trial:
+            check(scene, image)
         valid = quality.usable(mask)
         (top, _), (left, _) = extent.spans
         if type(self.kernel) is Multipass:
@@ -293,12 +295,28 @@ class BlockMatcher:
         return restrict(self.kernel, prepared, wanted_with_halo)
 
     def _read_window(self, scene: int, tile: _Tile, extent: Extent) -> Window | None:
-        """Return image and mask of a scene within `extent`; None if the scene is unreadable."""
-        if self.source is not None:
+        """Return image and mask of a scene within `extent`; None if the scene is unreadable.
+
+        A flat border becomes a gap. An archive declares its gaps, so its scenes are spared the wider read.
+        """
+        if self.source is not None and self.source.is_archived(scene):
             return read_window(self.source, scene, tile.blocks, tile.y, tile.x, self.unreadable, extent.spans)
-        images, masks = tile.pixels
-        # Other blocks get the same windows, and a kernel may write into its image.
-        return extent.crop(images[scene]).copy(), extent.crop(masks[scene])
+        spans = [(start - REACH_PX, stop + REACH_PX) for start, stop in extent.spans]
+        if self.source is None:
+            images, masks = tile.pixels
+            window: Window | None = extent.crop(images[scene]), extent.crop(masks[scene])
+        else:
+            window = read_window(self.source, scene, tile.blocks, tile.y, tile.x, self.unreadable, spans)
+        if window is None:
+            return None
+        is_fill = find_fill(window[0][(0,) * (window[0].ndim - 2)], (spans[0][0], spans[1][0]))
+        inner = np.s_[..., REACH_PX:-REACH_PX, REACH_PX:-REACH_PX]
+        # Other blocks may get the same windows, and a kernel may write into its image.
+        image, mask = window[0][inner].copy(), window[1][inner].copy()
+        if is_fill is not None:
+            image[..., is_fill[inner]] = np.nan
+            mask[is_fill[inner]] = quality.NO_DATA
+        return image, mask
 
     def _allocate_outputs(self, n_layers: int, tile: _Tile) -> Displacements:
         """Return an uninitialised array (layers, ny, nx) for each output of the kernel."""
@@ -311,8 +329,8 @@ def _count_from(span: Span, origin: int) -> slice:
 
 
 def _find_pixels(cells: slice, blocks: Blocks) -> slice:
-    """Return the pixels that some cells of a tile need, halo included, as a slice of the tile's window."""
-    return slice(cells.start * blocks.step, cells.stop * blocks.step + 2 * blocks.halo)
+    """Return the pixels that some cells of a tile need, as a slice of the window that Dask has brought for it."""
+    return slice(cells.start * blocks.step, cells.stop * blocks.step + 2 * (blocks.halo + REACH_PX))
 
 
 def _get_kernel_method(kernel: Kernel, name: str) -> Callable[..., Any]:

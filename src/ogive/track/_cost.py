@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 import numpy as np
 import xarray as xr
@@ -14,6 +15,7 @@ from ..cube._window_reader import Blocks, read_bytes
 from ..kernels import Kernel
 from ..kernels._memory import Footprint
 from ._block_matcher import BlockMatcher
+from ._flat_borders import REACH_PX
 from ._matching import find_last_uses, outputs
 from ._search_range.limits import search_range
 
@@ -30,16 +32,18 @@ def estimate_cost(
     `chunk_bytes` is the size of the cube's largest Dask chunk, which is loaded whole even for a small window.
     """
     blocks = job.blocks
+    is_archived = job.source is not None and job.source.is_archived(int(groups[0].flat[0]))
+    widened = blocks if is_archived else replace(blocks, halo=blocks.halo + REACH_PX)
     batch_sizes = blocks.chunks[0]
     n_batches = len(batch_sizes)
     if job.wanted is None:
         n_tiles = blocks.count // n_batches
         n_wanted_blocks = None
-        pixels_per_scene = pixels_read(blocks, 1)
+        pixels_per_scene = pixels_read(widened, 1)
     else:
         n_tiles = len(job.wanted)
         n_wanted_blocks = n_tiles * n_batches
-        pixels_per_scene = sum(job.wanted.count_pixels(blocks).values())
+        pixels_per_scene = sum(job.wanted.count_pixels(widened).values())
     # Each batch reads its scenes again.
     scene_reads = sum(_count_scenes(groups[blocks.rows(batch)]) for batch in range(n_batches))
     # Idle threads take over parts of a batch.
@@ -54,7 +58,7 @@ def estimate_cost(
 
     if job.source is None:  # Dask brings the windows of all scenes of a block before it begins
         n_scenes = max(_count_scenes(groups[blocks.rows(batch)]) for batch in range(n_batches))
-        window_pixels = math.prod(stop - start for start, stop in (blocks.window(0, 0), blocks.window(1, 0)))
+        window_pixels = math.prod(stop - start for start, stop in (widened.window(0, 0), widened.window(1, 0)))
         memory_bytes += read_bytes(blocks.bands) * n_scenes * window_pixels + chunk_bytes
 
     return BlockCost(

@@ -21,6 +21,7 @@ from ..scenes.sensors._geometry import name_geometry
 from . import radar
 from ._metres import convert_to_velocity, wrap_pair_factors
 from ._provenance import format_provenance
+from ._scenes import measure_baseline_errors
 
 _DIMS = ("mid_date", "y", "x")
 
@@ -57,6 +58,11 @@ def build_dataset(
     days = layers["date_dt"].to_numpy()
 
     maps = convert_to_velocity(arrays, geobox, days, blocks, lengths)
+    if "time_error" in cube.coords and (fraction := measure_baseline_errors(layers, cube["time_error"].values)).any():
+        # The true baseline lies anywhere up to that limit.
+        sigma = wrap_pair_factors(fraction / np.sqrt(3), blocks)
+        for name in ("vx", "vy"):
+            maps[f"{name}_error_px"] = da.hypot(maps[f"{name}_error_px"], sigma * maps[name])
     for name in ("corr", "snr", "peak_ratio", "valid_fraction"):
         maps[name] = arrays[name]
     # A dense kernel may fill a cell from its neighbours.

@@ -1,80 +1,74 @@
-"""Faults of images that make ice read too slow with good correlations: repeated pixels or images, and flat borders."""
-
-import zlib
-from collections import defaultdict
-from collections.abc import Mapping
-from itertools import combinations, product
-from typing import NamedTuple
+"""Refuse images that give wrong speeds with good correlations: repeated pixels, repeated images, and composites."""
 
 import numpy as np
+import pandas as pd
+import xarray as xr
 from numpy.typing import NDArray
 
-from ..cube._repeats import measure_enlargement
-from ..scenes._acquisitions import OVERPASS
-from ._flat_borders import FlatArea, describe_border, find_flat_areas
+from .._advice import advise
+from ..cube._repeats import are_two_dates, hash_pattern, measure_enlargement
+from ..cube._window_reader import Windows, stack_behind
+from ..errors import PairError, ParameterError
 
-REPEATED_PIXELS = "Repeated pixels"
-REPEATED_IMAGE = "Repeated image"
-FLAT_BORDER = "Flat border"
-"""The topics of the warnings, in ledger rows and in the notes of a run."""
-REPEATED_PIXELS_FIX = "export or load the images on their native grid, or with cubic resampling"
-_STRIDE_PX = 8
-"""The spacing of the pixels by which images are compared."""
-_MIN_CHANGES = 32
-"""A sample needs this many changes of brightness. Blank and saturated windows are equal on any two dates."""
-_MAX_FLAT_SCENES = 8
-"""The most scenes of a block whose flat areas are compared with each other."""
+IS_TRIAL = "is_trial"
+"""Key in the `encoding` of a cube: its windows are not checked, because its matches only guide the choices of a run."""
+_MIN_COMPOSITE_DAYS = 300
+"""The scenes of a monthly composite may lie anywhere in their month, which puts an error of 12 days on a baseline."""
 
 
-class WindowSample(NamedTuple):
-    """The enlargement of a scene's window, the checksum of some of its pixels (None if blank), and its flat areas."""
+class WindowCheck:
+    """The check of the windows that one block reads. `times` are those of the cube's scenes, if it has any."""
 
-    enlargement: float
-    checksum: int | None
-    flat_areas: list[FlatArea]
+    def __init__(self, times: NDArray[np.datetime64] | None, source: Windows | None) -> None:
+        self._times = times
+        self._source = source
+        self._scene_of_pattern: dict[int, int] = {}
 
-
-def sample_window(image: NDArray[np.float32]) -> WindowSample:
-    """Examine the window of one scene."""
-    sparse = image[..., ::_STRIDE_PX, ::_STRIDE_PX]
-    values = sparse[np.isfinite(sparse)]
-    has_pattern = np.count_nonzero(values[1:] != values[:-1]) >= max(_MIN_CHANGES, values.size / 4)
-    checksum = zlib.crc32(values.data) if has_pattern else None
-    return WindowSample(measure_enlargement(image), checksum, find_flat_areas(image))
-
-
-def describe_faults(samples: Mapping[int, WindowSample], times: NDArray[np.datetime64] | None) -> dict[str, str]:
-    """Return the warnings for the scenes of one block, by topic. Scenes are named by their `times`, or by position."""
-
-    def name(scene: int) -> str:
-        return f"position {scene}" if times is None else str(times[scene].astype("datetime64[D]"))
-
-    def are_two_dates(first: int, second: int) -> bool:
-        # Overlapping tiles of one overpass rightly have the same pixels.
-        return first != second and (times is None or abs(times[second] - times[first]) > np.timedelta64(OVERPASS))
-
-    warnings = {}
-    enlarged = [scene for scene in sorted(samples) if samples[scene].enlargement > 1]
-    if enlarged:
-        warnings[REPEATED_PIXELS] = (
-            f"Images repeat their pixels: that of {name(enlarged[0])} was enlarged "
-            f"{samples[enlarged[0]].enlargement:.1f} times by nearest neighbour. Slow ice can lose half its speed, "
-            f"and the errors do not allow for it. Fix: {REPEATED_PIXELS_FIX}."
-        )
-    copies = defaultdict(list)
-    for scene in sorted(samples):
-        if samples[scene].checksum is not None:
-            copies[samples[scene].checksum].append(scene)
-    for scenes in copies.values():
-        first, last = scenes[0], scenes[-1]
-        if are_two_dates(first, last):
-            warnings[REPEATED_IMAGE] = (
-                f"The images of {name(first)} and {name(last)} have the same pixels. One of them has a wrong date, so "
-                "its pairs have wrong speeds. Fix: leave it out."
+    def __call__(self, scene: int, image: NDArray[np.float32]) -> None:
+        """Raise a ParameterError if a window was enlarged by nearest neighbour, or is that of another date."""
+        if (factor := measure_enlargement(image)) > 1:
+            raise ParameterError(
+                f"image of {self._name(scene)}",
+                rule="must not be enlarged by nearest neighbour, because slow ice would lose up to half its speed",
+                value=f"{factor:.1f} times as many rows and columns as it had",
+                fix="export or load the images at their native pixel size, or with cubic resampling",
             )
-    with_flat_areas = [scene for scene in sorted(samples) if samples[scene].flat_areas]
-    for first, second in combinations(with_flat_areas[:_MAX_FLAT_SCENES], 2):
-        for area, other in product(samples[first].flat_areas, samples[second].flat_areas):
-            if are_two_dates(first, second) and area.shares_edge(other):
-                warnings.setdefault(FLAT_BORDER, describe_border(area.value))
-    return warnings
+        is_archived = self._source is not None and self._source.is_archived(scene)
+        if is_archived or self._times is None or (pattern := hash_pattern(image)) is None:
+            return
+        other = self._scene_of_pattern.setdefault(pattern, scene)
+        if are_two_dates(self._times[[other, scene]]) and not self._differ_elsewhere(other, scene):
+            raise ParameterError(
+                f"images of {' and '.join(sorted(map(self._name, (other, scene))))}",
+                rule="must differ, or one of the dates is wrong",
+                value="the same pixels",
+                fix="leave out the image whose date is wrong, or both",
+            )
+
+    def _differ_elsewhere(self, *scenes: int) -> bool:
+        """Test whether whole images differ, as synthetic ones do whose rock is the same on all dates."""
+        if self._source is None:
+            return False
+        return len({hash_pattern(self._source.image[scene].values) for scene in scenes}) > 1
+
+    def _name(self, scene: int) -> str:
+        return f"position {scene}" if self._times is None else str(self._times[scene].astype("datetime64[D]"))
+
+
+def check_composites(cube: xr.Dataset, baselines: pd.Series) -> None:
+    """Refuse short pairs of images that are all dated at the first, or all at the last midnight of a month.
+
+    That is how xarray's `resample` dates its composites. Two files may have such dates by chance.
+    """
+    dates = pd.DatetimeIndex(cube["time"].values)
+    if len(dates) < 3 and stack_behind(cube["image"].variable) is not None:
+        return
+    are_composites = dates.is_normalized and (dates.is_month_start.all() or dates.is_month_end.all())
+    if are_composites and baselines.min() < _MIN_COMPOSITE_DAYS:
+        day = "first" if dates[0].day == 1 else "last"
+        raise PairError(
+            "pairs",
+            rule=f"of monthly composites must span {_MIN_COMPOSITE_DAYS} days, because their scenes' dates are lost",
+            value=f"{baselines.min():.0f} days, and all images on the {day} day of a month",
+            fix=advise("use single scenes with their times of day", "set {days=(300, 430)}"),
+        )

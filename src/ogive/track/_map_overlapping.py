@@ -21,6 +21,7 @@ from ..errors import GridError, PairError, ParameterError
 from ..kernels import Kernel
 from . import blocks as block_layer
 from ._dataset import build_dataset
+from ._image_faults import check_composites
 from ._provenance import describe_kernel
 from ._scenes import locate_pairs
 from ._track import check_grid, matcher
@@ -132,6 +133,7 @@ def _convert_to_velocity(
     pairs = tabulate_pairs(pairing_table(cube), positions[:, 0], positions[:, 1])
     if unusual_axes(cube) or (pairs["date_dt"] <= 0).any():
         return None
+    check_composites(cube, pairs["date_dt"])
     layers = pairs.assign(pixel=abs(geobox.resolution.x))
     return build_dataset(arrays, cube, layers=layers, kernel=kernel, blocks=blocks, settings={}, lengths=ground.GROUND)
 

@@ -6,7 +6,6 @@
 the corner of the cube, and not of a block, so the result does not depend on the tiling.
 """
 
-import logging
 import math
 from collections.abc import Iterable
 from contextlib import suppress
@@ -29,8 +28,6 @@ from ..kernels import KERNELS, Kernel
 from ..kernels._contract import Displacements
 from ._ice import IceMask, Mask
 from ._wanted import Crop
-
-log = logging.getLogger("ogive")
 
 _LENGTHS = ("dy", "dx", "dy_error", "dx_error")
 """The outputs of a kernel that are lengths in pixels and are interpolated. `chip` is a length too, but is not."""
@@ -120,25 +117,26 @@ class OwnPixels:
         return self.grid.height // self.kernel.step, self.grid.width // self.kernel.step
 
 
-def list_pixel_sizes(cube: xr.Dataset, *, has_prior: bool) -> NDArray[np.float64]:
-    """Return the size of the pixels on which each scene is matched [units of the map].
+def list_pixel_sizes(cube: xr.Dataset, scenes: NDArray[np.int64], *, has_prior: bool) -> NDArray[np.float64]:
+    """Return the size of the pixels on which each scene of a cube is matched [units of the map].
 
-    A coarse scene gets its own size only without a prior, and if the cube can read it again from its files. Otherwise
-    it is matched on the cube's pixels, with a warning.
+    Raises
+    ------
+    ParameterError
+        One of the `scenes` is coarser than the cube, but there is a prior, or the cube cannot read its files again.
     """
     pixel = np.full(cube.sizes["time"], abs(grids.geobox_of(cube).resolution.x))
-    if OWN_PIXEL not in cube.coords or not (cube[OWN_PIXEL].values > pixel).any():
+    if OWN_PIXEL not in cube.coords or not (cube[OWN_PIXEL].values > pixel)[scenes].any():
         return pixel
     if not has_prior and cube["image"].chunks is None and _open_windows(cube).scenes() is not None:
         return np.asarray(cube[OWN_PIXEL].values)
-    log.warning(
-        "track: %s, so scenes of up to %g m are matched on pixels of %g m, and may read too slow. Fix: %s",
-        "there is a prior" if has_prior else "the cube is changed, loaded or in chunks",
-        cube[OWN_PIXEL].values.max(),
-        pixel[0],
-        advise("open a cube for each sensor, and join the velocities with {ogive.fuse}"),
+    size = cube[OWN_PIXEL].values[scenes].max()
+    raise ParameterError(
+        f"scenes of {size:g} m",
+        rule=f"must be matched on their own pixels, because slow ice reads too slow on the cube's {pixel[0]:g} m",
+        value="a prior" if has_prior else "a cube that is changed, loaded or in chunks",
+        fix=advise("open a cube for each sensor, and join the velocities with {ogive.fuse}"),
     )
-    return pixel
 
 
 def list_coarse_scenes(

@@ -170,23 +170,31 @@ def warn_of_pairs(pairs: pd.DataFrame, scenes: pd.DataFrame) -> None:
         log.warning("%s", text, extra={"in_notes": True})
 
 
+def measure_baseline_errors(pairs: pd.DataFrame, errors_h: NDArray[np.float64]) -> NDArray[np.float64]:
+    """Return the fraction by which each baseline may be off, from the errors of the scenes' times; 0 if under 1 %."""
+    i = pairs["i1"].to_numpy()
+    j = pairs["i2"].to_numpy()
+    # Two times that were estimated in the same way have the same error, unless midnight may lie between them.
+    near_midnight = (errors_h > DATE_ONLY_ERROR_H / 2) & (errors_h < DATE_ONLY_ERROR_H)
+    across_midnight = (near_midnight[i] | near_midnight[j]) & np.logical_not(pairs.get("same_orbit", False))
+    baseline_error_h = np.where(across_midnight, DATE_ONLY_ERROR_H, np.abs(errors_h[i] - errors_h[j]))
+    fraction = baseline_error_h / 24 / pairs["date_dt"].to_numpy()
+    return np.where(fraction > MAX_BASELINE_ERROR_FRACTION, fraction, 0.0)
+
+
 def _warn_of_uncertain_baselines(pairs: pd.DataFrame, scenes: pd.DataFrame) -> None:
     """Warn of pairs whose baseline may be off by more than 1 %, because the time of day of an image is estimated."""
     i = pairs["i1"].to_numpy()
     j = pairs["i2"].to_numpy()
     errors_h = scenes["time_error"].to_numpy()
-    # Two times that were estimated in the same way have the same error, unless midnight may lie between them.
-    near_midnight = (errors_h > DATE_ONLY_ERROR_H / 2) & (errors_h < DATE_ONLY_ERROR_H)
-    across_midnight = (near_midnight[i] | near_midnight[j]) & ~pairs["same_orbit"].to_numpy()
-    baseline_error_h = np.where(across_midnight, DATE_ONLY_ERROR_H, np.abs(errors_h[i] - errors_h[j]))
-    relative_error = baseline_error_h / 24 / pairs["date_dt"].to_numpy()
-    is_uncertain = relative_error > MAX_BASELINE_ERROR_FRACTION
+    relative_error = measure_baseline_errors(pairs, errors_h)
+    is_uncertain = relative_error > 0
     if not is_uncertain.any():
         return
     worse_scenes = np.where(errors_h[i] > errors_h[j], i, j)[is_uncertain]
     log.warning(
-        "the time of day of %s is not known, so the speeds of %d of %s may be off by up to %.0f %%. "
-        "Fix: give the times (dates=, the MTL file of Landsat, or the item's datetime), or take longer pairs",
+        "the time of day of %s is not known, so the speeds of %d of %s may be off by up to %.0f %%, which widens "
+        "their errors. Fix: give the times (dates=, the MTL file of Landsat, or the item's datetime)",
         join_names(dict.fromkeys(scenes["id"].to_numpy()[worse_scenes])),
         is_uncertain.sum(),
         format_count(len(pairs), "pair"),

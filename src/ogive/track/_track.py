@@ -21,7 +21,8 @@ from ..kernels._contract import Guided
 from . import blocks as block_layer
 from . import radar
 from ._dataset import build_dataset
-from ._ice import IceMask, read_ice
+from ._ice import AUTO, IceMask, read_ice
+from ._image_faults import check_composites
 from ._own_pixels import list_coarse_scenes, list_pixel_sizes, plan_coarse_layers
 from ._prior import convert_prior
 from ._provenance import describe_settings
@@ -90,6 +91,7 @@ def track(
     ice : outlines, mask or "auto", optional
         With `Multipass`: match narrow glaciers and margins in strips along the flow, ice on ice pixels and rock on rock
         pixels, as runs do. A mask is bool (y, x) on the grid of the cube. "auto" finds margins from the motion alone.
+        It is the default if no kernel is named.
         With `stack`, a strip matches all pairs of its stack at once.
 
     Returns
@@ -104,10 +106,11 @@ def track(
     Raises
     ------
     PairError
-        No pairs, or pairs of scenes that the cube lacks or dates otherwise.
+        No pairs, pairs of scenes that the cube lacks or dates otherwise, or short pairs of monthly composites.
     ParameterError
         The chip does not fit into the image, the kernel does not support the prior, stack, ice or several bands,
-        `unreadable` or `lengths` has another value, or the offset is not within a batch.
+        `unreadable` or `lengths` has another value, or the offset is not within a batch. The matching itself refuses an
+        image that was enlarged by nearest neighbour, or that repeats the image of another date.
     GridError
         Pixels are not square, the grid is in degrees, `lengths` is "map" where the map is more than 5 % off, or the
         prior is in another coordinate system.
@@ -151,20 +154,24 @@ def track(
     assert isinstance(cube, xr.Dataset)
     # 1. Refuse what does not fit together.
     needs_guided = prior is not None or (stack not in (None, "none") and ice is None)
+    is_default = kernel is None
     kernel = matcher(kernel, pairs, needs_guided=needs_guided)
+    if is_default and ice is None and isinstance(kernel, Multipass):
+        ice = AUTO
     if stack is not None or prior is None:  # a prior turns off the default stack of `Speckle`
         stack = stack_of(kernel, stack)
     if len(pairs) == 0:
         raise PairError("pairs", rule="at least one pair is needed", value=0, fix="relax the rules of the pairs")
     pairs = locate_pairs(cube, pairs)
+    check_composites(cube, pairs["date_dt"])
     geobox = grids.geobox_of(cube)
     check_grid(geobox)
     _check_kernel(kernel, has_prior=prior is not None, has_stack=stack is not None, has_ice=ice is not None)
     _check_choices(unreadable, lengths, geobox)
 
     # 2. The layers of the result, each a pair or a stack, and the prior, which widens the halo of the blocks.
-    scene_pixels = list_pixel_sizes(cube, has_prior=prior is not None)
     pair_scenes = pairs[["i1", "i2"]].to_numpy(np.int64)
+    scene_pixels = list_pixel_sizes(cube, pair_scenes, has_prior=prior is not None)
     pairs = pairs.assign(pixel=scene_pixels[pair_scenes].max(1))
     layer_rows = [[row] for row in range(len(pairs))] if stack is None else stack_rows(pairs, stack)
     layers = tabulate_layers(pairs, layer_rows)

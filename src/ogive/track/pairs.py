@@ -8,7 +8,7 @@ into a table, and explains what was left out.
 import logging
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict, replace
-from typing import Any
+from typing import Any, TypeGuard
 
 import numpy as np
 import pandas as pd
@@ -17,6 +17,8 @@ import xarray as xr
 from .._advice import advise
 from ..core._inputs.arguments import accepts_text
 from ..core._runtime.words import format_count
+from ..cube._repeats import find_repeated_images
+from ..cube._window_reader import is_in_memory
 from ..errors import PairError, ParameterError, enough_memory, join_names
 from . import radar
 from ._geometries import drop_needless, name_geometries
@@ -47,8 +49,9 @@ The pairs across orbits hold a parallax on ice; `correct.parallax` needs short p
 def make_pairs(scenes: Scenes, rules: PairRules | None = None, **changes: Any) -> pd.DataFrame:
     """Make all pairs of scenes that follow the rules.
 
-    The scenes of a pair overlap and come from different overpasses. Two kinds of pairs are left out:
+    The scenes of a pair overlap and come from different overpasses. These pairs are left out:
 
+    * in a cube in memory, the pairs of an image that appears under two dates;
     * a pair whose whole area is covered by another pair of the same two overpasses;
     * a pair of two geometries (elevation models of Sentinel-2, collections of Landsat), unless it bridges a gap in time
       between the other pairs or has the `reference` scene.
@@ -141,6 +144,9 @@ def select_pairs(
     if len(table) < 2:
         raise PairError("scenes", rule="at least two are needed for a pair", value=len(table), fix="widen the search")
     eligible = _select_scenes(table, rules)
+    if warn and _holds_pixels(scenes):
+        is_repeated = table["id"].isin(find_repeated_images(scenes))
+        eligible = eligible[~is_repeated.to_numpy()[eligible]]
     # 2. Their pairs that pass every rule.
     eligible_scenes = table.iloc[eligible]
     coverage = None if pairs_every_tile(scenes) else SceneCoverage(eligible_scenes)
@@ -182,6 +188,12 @@ def pairing_table(scenes: Scenes) -> pd.DataFrame:
 def pairs_every_tile(scenes: Scenes) -> bool:
     """Return True if the scenes are a cube that is marked to be paired regardless of footprint and overpass."""
     return isinstance(scenes, xr.Dataset) and bool(scenes.encoding.get(EVERY_TILE))
+
+
+def _holds_pixels(scenes: SceneCollection) -> TypeGuard[xr.Dataset]:
+    """Test whether the scenes are a cube in memory."""
+    is_cube = isinstance(scenes, xr.Dataset) and {"image", "mask"} <= set(scenes)
+    return is_cube and is_in_memory(scenes["image"].variable)
 
 
 def _select_scenes(table: pd.DataFrame, rules: PairRules) -> Positions:

@@ -98,7 +98,7 @@ def classify(
     motion = abs(known.flow) * travel
     of_images = 2 * sizes.image_variance + (pairs.patterns**2).sum(0)
     of_match = np.maximum(stated_variance - of_images, model.MIN_PAIR_SHARE * stated_variance)
-    noise = of_match + of_images + sizes.sun_variance * pairs.sun**2
+    noise = of_match + of_images + sizes.sun_variance * pairs.sun**2 + (pairs.shared**2).sum(0)
     of_ice = (
         (sizes.unsteady_fraction * motion) ** 2
         + sizes.season_variance * (pairs.season_cosine**2 + pairs.season_sine**2)

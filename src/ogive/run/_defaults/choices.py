@@ -72,6 +72,10 @@ UserKernel = Kernel | Callable[..., Any]
 """A kernel or a plain function that the user passes in place of the kernel of the run file."""
 
 
+_OVERCAST = "overcast: the ground that earlier and later scenes show is not visible"
+_REPEATED = "the same image appears under another date, and either date may be wrong"
+
+
 @dataclass(frozen=True)
 class AreaChoice:
     """A run's decision on whether the polygon of its area is the outline of its ice, or only a study area."""
@@ -105,6 +109,8 @@ class Choices:
     overcast : tuple of str
         The ids of the scenes without a cloud mask that were overcast. Only a new run looks for them, so that no later
         scene changes its pairs.
+    repeated : tuple of str
+        The ids of the images that appeared under two dates.
     keeps_shortest : bool
         Whether the ice is so fast that thinning keeps the shortest pair of each image.
     native_pixels : dict of str to float
@@ -124,10 +130,16 @@ class Choices:
     polygon: AreaChoice | None = None
     usable: dict[str, float] = field(default_factory=dict)
     overcast: tuple[str, ...] = ()
+    repeated: tuple[str, ...] = ()
     keeps_shortest: bool = False
     native_pixels: dict[str, float] = field(default_factory=dict)
     search: int | None = None
     borrowed: tuple[str, ...] = ()
+
+    @property
+    def screened(self) -> dict[str, str]:
+        """The reason why a scene is left out although it has usable pixels, by its id."""
+        return dict.fromkeys(self.overcast, _OVERCAST) | dict.fromkeys(self.repeated, _REPEATED)
 
     def keep_previews(self, shares: pd.Series) -> "Choices":
         """Return a copy that also records these scenes' shares of usable pixels; a tiny share is not rounded to 0."""

@@ -1,6 +1,6 @@
 """The scenes that a run found but did not match, each with the reason. No store lists them, so they get a file."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 import pystac
@@ -16,7 +16,6 @@ from ..config import RunConfig, pair_rules
 LEFT_OUT = "left_out.json"
 IN_OTHER_ZONE = "a tile in the UTM zone of the run shows the same"
 _EMPTY = "no usable pixel of the band in the area"
-_OVERCAST = "overcast: the ground that earlier and later scenes show is not visible"
 _REASONS = TypeAdapter(dict[str, str])
 
 
@@ -26,18 +25,18 @@ def list_left_out(
     cube: xr.Dataset,
     paired: Iterable[str],
     copies: Iterable[str],
-    overcast: Collection[str],
+    screened: Mapping[str, str],
 ) -> dict[str, str]:
     """Return the reason why each scene that is not among the `paired` ids was left out, by its id.
 
-    `copies` are the ids of duplicate scenes from other UTM zones, from `list_copies`, and `overcast` is that of
+    `copies` are the ids of duplicate scenes from other UTM zones, from `list_copies`, and `screened` is that of
     the run's `Choices`.
     """
     used = set(paired)
     usable = used | set(cube["scene_id"].values)
     reasons = {scene: "named in search.leave_out" for scene in config.search.leave_out if scene not in usable}
     dropped = [item.id for item in items if item.id not in usable]
-    reasons |= {scene: _OVERCAST if scene in overcast else _EMPTY for scene in dropped}
+    reasons |= {scene: screened.get(scene, _EMPTY) for scene in dropped}
     reasons |= dict.fromkeys(copies, IN_OTHER_ZONE)
     return reasons | explain_unpaired(cube, used, pair_rules(config.pairs))
 

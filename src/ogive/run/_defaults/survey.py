@@ -28,6 +28,7 @@ from ...cube._window_reader import Blocks, Windows
 from ...kernels import Multipass
 from ...track import track
 from ...track._common_ground import Bounds, CommonGround
+from ...track._image_faults import IS_TRIAL
 from ...track.ladder import ANNUAL
 from ..config import CubeSection
 
@@ -275,6 +276,7 @@ def _match_sample(
     max_shift = max(32, min(MAX_SHIFT_PX // factor, max(rows, columns) // 2))
     kernel = Multipass(chip=_CHIP_PX, step=_STEP_PX, max_shift=max_shift)
     cells = None if where is None else _reduce_mask(where, (rows // _STEP_PX, columns // _STEP_PX))
+    reduced.encoding[IS_TRIAL] = True
     velocity = track(reduced, pairs, kernel, where=cells)
     # In this thread: the reduced cube is one block, or this is a task, which must not submit others.
     downloads = _keep_downloads(cube, scene_ids) if where is None else nullcontext()

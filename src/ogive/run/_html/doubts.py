@@ -11,7 +11,6 @@ from ...core import provenance
 from ...core._runtime.words import format_percent
 from ...core._velocity.map_variables import COARSE_STUCK, Remark
 from ...core._velocity.rock_check import read_check
-from ...track._image_faults import FLAT_BORDER, REPEATED_IMAGE, REPEATED_PIXELS
 from .. import _guide as guide
 from .._answer import mask_place, name_contradiction, name_usual_months
 from .._guide import Doubt
@@ -25,6 +24,7 @@ from ..result import (
     FAILED_CHECK,
     MOVING_GROUND,
     NARROW,
+    REPEATED_PIXELS,
     SQUARE_CHIPS,
     STANDING_RELIEF,
 )
@@ -33,15 +33,12 @@ from .text import describe_uncorrected
 _SECTIONS = {
     "Warning": guide.SEARCH,
     REPEATED_PIXELS: guide.REPEATS,
-    REPEATED_IMAGE: guide.REPEATS,
-    FLAT_BORDER: guide.MARGIN,
     MOVING_GROUND: guide.OFFSETS,
     CHANGED_OUTLINES: guide.MARGIN,
     SQUARE_CHIPS: guide.MARGIN,
     STANDING_RELIEF: guide.ICEFALL,
     guide.CONTRADICTED: guide.OUTLET,
     CALVING: guide.MELANGE,
-    guide.BIASED_KERNEL: guide.ERRORS,
     FAILED_CHECK: guide.ERRORS,
     CHECK: guide.ERRORS,
     NARROW: guide.MARGIN,

@@ -19,15 +19,12 @@ from ...cube._masks import as_shapes, describe_narrow_glaciers, image_pixel
 from ...cube._narrow import find_narrow
 from ...invert._end_windows import describe_end_windows
 from ...kernels import Multipass
-from ...store._warning import read_block_warnings
 from ...track import radar
 from ...track._ice import AUTO
-from ...track._image_faults import FLAT_BORDER, REPEATED_IMAGE, REPEATED_PIXELS, REPEATED_PIXELS_FIX
 from ...track.ladder import ANNUAL, describe_baselines
 from ...track.pairs import describe_unpaired
 from .._defaults.choices import Choices, chooses_pairs, load_choices
 from .._defaults.left_out import IN_OTHER_ZONE, load_left_out
-from .._guide import BIASED_KERNEL
 from .._paper.phrases import format_range
 from .._steps.cells import find_matched_cells
 from .._steps.ice import Ice, find_outlines, has_lost_mask, hash_ice, load_mask, rasterize_ice
@@ -39,7 +36,7 @@ from .._steps.stable import load_ground
 from .._steps.sunlight import describe_sunlight
 from ..config import MATCHES, RunConfig
 from ..report import format_value
-from ..result import CHANGED_OUTLINES, ICE, MOVING_GROUND, NARROW, SQUARE_CHIPS
+from ..result import CHANGED_OUTLINES, ICE, MOVING_GROUND, NARROW, REPEATED_PIXELS, SQUARE_CHIPS
 
 _SOURCES = {
     RegistrationSource.STABLE_GROUND: "measured on stable ground",
@@ -47,7 +44,6 @@ _SOURCES = {
     RegistrationSource.OTHER_PAIRS: "taken from the offsets of the other pairs",
     RegistrationSource.SENSOR: "assumed from the sensor's usual accuracy",
 }
-_RAFT_BIAS = "the kernel raft underestimates the speed of slow ice, and its errors do not allow for that"
 
 
 def list_reasons(
@@ -62,10 +58,8 @@ def list_reasons(
     notes = {
         "Warning": warning,
         REPEATED_PIXELS: _describe_enlarged_files(raw, choices),
-        **read_block_warnings(f"{config.output}/{MATCHES}"),
         MOVING_GROUND: describe_moving_ground(config, velocity),
         CHANGED_OUTLINES: narrow_ice.get(CHANGED_OUTLINES),
-        BIASED_KERNEL: _describe_kernel_bias(raw),
         ICE: ice,
         "Grid": _describe_grid(config, raw),
         "Matching": _describe_matching(config, raw, choices),
@@ -91,15 +85,8 @@ def _describe_enlarged_files(raw: xr.Dataset, choices: Choices) -> str:
         return ""
     return (
         f"{format_count(len(enlarged), 'image was', 'images were')} enlarged by nearest neighbour. The run matched "
-        f"at the native pixel size, but slow ice can still read a tenth too slow. Fix: {REPEATED_PIXELS_FIX}."
+        f"at the native pixel size, but slow ice can still read a tenth too slow. Fix: export them again."
     )
-
-
-def _describe_kernel_bias(raw: xr.Dataset) -> str:
-    """Warn of the bias that `raft` shows against stakes (docs/flow.md); "" for other kernels."""
-    if provenance.read(raw)["kernel"].get("name") != "raft":
-        return ""
-    return f"{_RAFT_BIAS.capitalize()}. For speeds that you will quote, use the default kernel."
 
 
 def _describe_matching(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str:
@@ -238,13 +225,10 @@ def describe_moving_ground(config: RunConfig, velocity: xr.Dataset) -> str:
 
 
 def list_doubts(notes: dict[str, str], velocity: xr.Dataset) -> list[str]:
-    """List short warnings about a run's images, stable ground, outlines or kernel, for its summary."""
+    """List short warnings about a run's images, stable ground or outlines, for its summary."""
     doubts = {
         "images were enlarged by nearest neighbour, so slow ice can read too slow": REPEATED_PIXELS in notes,
-        "two dates have the same image": REPEATED_IMAGE in notes,
-        "the images have a flat border, beside which ice reads too slow": FLAT_BORDER in notes,
-        "ice narrower than the square chips reads too slow": SQUARE_CHIPS in notes,
-        _RAFT_BIAS: BIASED_KERNEL in notes,
+        "ice narrower than the square chips is not measured": SQUARE_CHIPS in notes,
         "ground off the outlines moves": MOVING_GROUND in notes,
         "the stable ground drifts, so it may be snowy rock or slow ice": bool(measure_removed_drift(velocity).velocity),
         "the outlines have changed since the images were matched": CHANGED_OUTLINES in notes,
@@ -377,7 +361,7 @@ def _describe_square_chips(config: RunConfig, raw: xr.Dataset, narrower: str) ->
         warning = describe_narrow_glaciers(outlines, raw, crs=config.stable.crs)
         if warning:
             notes[SQUARE_CHIPS] = warning + advice
-    notes[NARROW] = f"Only square chips were matched, so ice {narrower} may read too slow.{advice}"
+    notes[NARROW] = f"Only square chips were matched, so ice {narrower} cannot be measured.{advice}"
     return notes
 
 
