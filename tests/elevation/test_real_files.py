@@ -105,11 +105,11 @@ def test_customary_voids_are_found_whatever_is_declared(data, tmp_path, void, ta
 
 
 @pytest.mark.parametrize("void", [0, -1, -999])
-def test_other_voids_are_named_even_in_a_small_survey(data, tmp_path, caplog, void):
+def test_other_voids_are_found_even_in_a_small_survey(data, tmp_path, void):
     heights, grid = load(data / CHILLAN / "CerroBlanco_2024.tif")
     path = save(tmp_path / "dem_2024.tif", np.nan_to_num(heights, nan=void), grid)
-    elevation.open_dems([data / CHILLAN / "IGM_1954.tif", path])
-    assert caplog.text.count(f"nodata={void}") == 1
+    assert elevation.open_dems([data / CHILLAN / "IGM_1954.tif", path])["elevation"][1].min() > 1000
+    np.testing.assert_array_equal(elevation.open_dems(path)["elevation"][0], heights)
     np.testing.assert_array_equal(elevation.open_dems(path, nodata=void)["elevation"][0], heights)
 
 

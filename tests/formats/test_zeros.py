@@ -1,4 +1,4 @@
-"""Zeros that stand for gaps in the velocities of others get a warning."""
+"""Zeros that stand for gaps in the velocities of others become gaps."""
 
 import numpy as np
 import pytest
@@ -8,8 +8,6 @@ from affine import Affine
 import ogive as og
 
 pytestmark = pytest.mark.slow
-
-WARNING = "patches of exact zeros"
 
 
 def write_map(path, values, nodata=None):
@@ -27,25 +25,24 @@ def patchy():
     return values
 
 
-def test_a_patch_gets_a_warning_whose_fix_works(patchy, tmp_path, caplog):
+def test_a_file_with_a_patch_has_gaps_wherever_it_has_zeros(patchy, tmp_path):
+    patchy[:, 30, 30] = 0
     velocity = write_map(tmp_path / "map.tif", patchy)
-    assert caplog.text.count(WARNING) == 1
-    assert "37.5 %" in caplog.text
-    assert float(velocity["v"].mean()) == pytest.approx(97, abs=1)
-    assert "mask the vectors whose speed is 0" in caplog.text
-    assert float(og.mosaic(velocity.where(velocity["v"] != 0))["v"].mean()) == pytest.approx(155.6, abs=1)
+    assert velocity["vx"].chunks
+    assert float(velocity["v"].mean()) == pytest.approx(155.6, abs=1)
+    np.testing.assert_array_equal(velocity["vy"][0].isnull(), patchy[0] == 0)
+    np.testing.assert_array_equal(velocity["flag"][0], np.where(patchy[0] == 0, og.flags.NO_DATA, 0))
 
 
-def test_a_cube_gets_it_too(patchy, tmp_path, caplog):
-    cube = write_map(tmp_path / "map.tif", patchy)
-    cube.to_netcdf(tmp_path / "cube.nc")
-    caplog.clear()
-    og.open_velocity(tmp_path / "cube.nc")
-    assert WARNING in caplog.text
+def test_so_has_a_cube(patchy, tmp_path):
+    write_map(tmp_path / "map.tif", patchy).fillna(0).drop_vars("flag").to_netcdf(tmp_path / "cube.nc")
+    assert float(og.open_velocity(tmp_path / "cube.nc")["v"].mean()) == pytest.approx(155.6, abs=1)
 
 
-def test_declared_gaps_rounded_noise_and_flow_along_one_axis_get_none(patchy, tmp_path, caplog):
-    write_map(tmp_path / "declared.tif", patchy, nodata=0)
-    write_map(tmp_path / "rounded.tif", np.random.default_rng(0).normal(0, 1, (2, 40, 40)).round().astype(np.int16))
-    write_map(tmp_path / "east.tif", np.stack([patchy[0] + 1, 0 * patchy[1]]))
-    assert WARNING not in caplog.text
+def test_rounded_noise_and_flow_along_one_axis_keep_their_zeros(patchy, tmp_path):
+    rounded = np.random.default_rng(0).normal(0, 1, (2, 40, 40)).round().astype(np.int16)
+    assert write_map(tmp_path / "rounded.tif", rounded)["v"].notnull().all()
+    rounded[:, :10] = 0
+    assert write_map(tmp_path / "filled.tif", rounded)["v"][0, 13:].notnull().all()
+    assert write_map(tmp_path / "filled.tif", rounded)["v"][0, :10].isnull().all()
+    assert write_map(tmp_path / "east.tif", np.stack([patchy[0] + 1, 0 * patchy[1]]))["v"].notnull().all()

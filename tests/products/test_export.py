@@ -418,6 +418,7 @@ def test_itslive_never_wraps_around(velocity: xr.Dataset, tmp_path: Path) -> Non
     velocity["vx"][0, 0, 0], velocity["vy"][0, 0, 0] = 70_000.0, 1.0
     velocity["vx"][0, 0, 1], velocity["vy"][0, 0, 1] = 0.0, 0.0
     velocity["flag"][0, 0, :2] = 0
+    velocity["v"] = np.hypot(velocity["vx"], velocity["vy"])
     back = xr.open_zarr(export.to_itslive(velocity, tmp_path / "cube.zarr"), decode_timedelta=False)
     assert np.isnan(back["vx"].values[0, 0, 0])
     assert np.isnan(back["v"].values[0, 0, 0])

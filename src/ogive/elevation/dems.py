@@ -25,7 +25,7 @@ from ..core._datasets import standard_input
 from ..core._tables.units import metres_per
 from ..cube._dem_stack import DemStack, Layer, SmoothField
 from ..cube._io.rasters import adapt_to_grid, window_offset
-from ..cube._open_stack import check_arguments, check_grid_arguments, choose_stack_grid, make_scene
+from ..cube._open_stack import add_void, check_arguments, check_grid_arguments, choose_stack_grid, make_scene
 from ..cube._scene_labels import to_datetime64
 from ..cube._stack import Scene
 from ..errors import ItemError, ParameterError, enough_memory, join_names
@@ -134,7 +134,7 @@ def open_dems(
     * Feet are converted if the file or `units=` declares them. Otherwise 64 places are sampled, and a DEM is refused if
       it is 3.28 times as high as the others, or above 9,000 m. This misses a stack that is all in feet and below 9,000
       ft, and a DEM that hardly overlaps the others. One value that recurs 500 m below the rest of the sample, such as
-      0, gets a warning: pass it as `nodata=`.
+      0, counts as a void.
 
     Only heights are converted: an offset between reference frames, such as NAD83 and WGS84, is left to `coregister`.
     """
@@ -156,7 +156,8 @@ def open_dems(
     is_blanket = isinstance(units, str) and metres_per(units) == 1
     is_stated = [bool(dem.raster.file.unit or (dem.is_item and dem.product)) for dem in dems]
     lacks_unit = [not unit or (is_blanket and not stated) for unit, stated in zip(dem_units, is_stated, strict=True)]
-    check_heights(scenes, lacks_unit, geobox)
+    voids = check_heights(scenes, lacks_unit, geobox)
+    scenes = [add_void(scene, voids.get(scene)) for scene in scenes]
     # 3. Wrap the layers in a lazy array.
     layers = [Layer(tuple(scenes[k] for k in group), shifts.get(datums[group[0]])) for group in groups]
     attrs = {"long_name": "surface elevation", "units": "m", ATTRIBUTE: target, "grid_mapping": "mapping"}

@@ -25,7 +25,7 @@ from ._own_rasters import is_own_maps, open_own_maps
 from ._point_tables import open_point
 from ._readings import NOTHING, UNDERSTOOD, Given, open_geotiff, open_raw, read_lengths
 from ._velocity_maps import has_maps, is_geotiff, is_map, open_maps
-from ._zeros import warn_of_zeros
+from ._zeros import mask_zeros
 
 
 def open_foreign(path: Any, given: Given = NOTHING, *, partial: bool = False, store: Any = None) -> xr.Dataset:
@@ -54,8 +54,7 @@ def open_foreign(path: Any, given: Given = NOTHING, *, partial: bool = False, st
         paths = [expand_home(str(p)) for p in (path if isinstance(path, list | tuple) else [path])]
         if not paths:
             raise StoreError("paths", rule="needs at least one file", value=0)
-        opened = _open(paths, given, partial, store)
-        warn_of_zeros(opened, strip_secrets(paths[0]))
+        opened = mask_zeros(_open(paths, given, partial, store), strip_secrets(paths[0]))
         if "projection" in opened.attrs or "mapping" not in opened.variables:
             return opened
         # The components of a file lie along its own axes; a reprojection from here on must not go unnoticed.

@@ -16,7 +16,7 @@ from ..core._attrs import PAIR_ATTRIBUTES, UTC, flag_attributes
 from ..core._datasets import projection_attribute, restore_variables
 from ..core._datasets.axes import name_mapping
 from ..core._datasets.values import SPEED, SPEED_NAMES, apply_reading, decode_values
-from ..core._datasets.variables import CELL_VARIABLE_PATTERN, DATES, restore_labels
+from ..core._datasets.variables import CELL_VARIABLE_PATTERN, DATES, restore_labels, share_gaps
 from ..core._datasets.variables import LABELS as LABELS
 from ..core._storage._ledger import STATUS, WRITING
 from ..core._storage.objects import CONNECTIONS
@@ -116,7 +116,7 @@ def open_saved(raw: xr.Dataset, name: str, given: Given, *, partial: bool = Fals
     out = _in_metres_a_year(out, name, given, unit)
     # 3. Flags, and what the dataset says of itself.
     mean_sizes = {n: out[n].variable for n in INTEGERS.keys() & set(out.data_vars) if out[n].dtype == np.float64}
-    out = restore_variables(out).assign(mean_sizes)
+    out = restore_variables(share_gaps(out)).assign(mean_sizes)
     if "flag" in out:
         out["flag"].attrs = flag_attributes(out["flag"])
     out.attrs = {"kind": "series" if series else "velocity", **read_lengths(raw), **_own_attributes(out)}

@@ -1,4 +1,4 @@
-"""A warning of patches of exact zeros in another program's velocities. They usually stand for gaps."""
+"""Exact zeros that stand for gaps in another program's velocities."""
 
 import logging
 from math import prod
@@ -12,42 +12,43 @@ from numpy.typing import NDArray
 from scipy import ndimage
 
 from ..core import provenance
+from ..core._datasets.variables import keep_cells
 
 log = logging.getLogger("ogive")
 
 _PATCH_CELLS = 3
 """The side of the smallest patch. Velocities that were rounded to integers have single zeros by chance."""
+_ROUNDED_SHARE = 0.1
+"""A file counts as rounded if its vectors with one component of 0 exceed this share of those in patches."""
 _MAX_SAMPLE_VECTORS = 2**23
 """Larger files are sampled, so that opening stays fast."""
 
 
-def warn_of_zeros(velocity: xr.Dataset, name: str) -> None:
-    """Warn if a sample of a file has patches in which both components are exactly 0.
+def mask_zeros(velocity: xr.Dataset, name: str) -> xr.Dataset:
+    """Turn patches of vectors of exactly 0 into gaps, lazily, if a sample of the file has any.
 
+    Single zeros go too, unless the file is so coarsely rounded that ground at rest may read 0.
     ITS_LIVE and ogive mark their gaps, so their files are not read.
     """
     if not all(component in velocity and velocity[component].dims[-2:] == ("y", "x") for component in ("vx", "vy")):
-        return
+        return velocity
     is_itslive = "source" in velocity.coords and bool((velocity["source"] == "ITS_LIVE").all())
     if is_itslive or provenance.pixel_size(velocity) is not None or not velocity["vx"].size:
-        return
+        return velocity
     try:
         sample = _read_sample(velocity)
     except (OSError, RuntimeError):  # a file with a damaged map still opens, and the error comes with that map
-        return
-    n_zeros = 0
-    n_vectors = 0
-    for vx, vy in sample:
-        n_zeros += _count_in_patches((vx == 0) & (vy == 0))
-        n_vectors += int(np.isfinite(vx + vy).sum())
-    if n_zeros:
-        log.warning(
-            "%s: %.3g %% of the vectors that were checked lie in patches of exact zeros. These count as ice at rest, "
-            "and lower every mean. Fix: if they stand for gaps, mask the vectors whose speed is 0, or set the "
-            "file's no-data value to 0",
-            name,
-            100 * n_zeros / n_vectors,
-        )
+        return velocity
+    n_in_patches = sum(_find_patches((vx == 0) & (vy == 0)).sum() for vx, vy in sample)
+    if not n_in_patches:
+        return velocity
+    log.info("%s: patches of exact zeros count as gaps", name)
+    is_gap = (velocity["vx"] == 0) & (velocity["vy"] == 0)
+    # Rounding makes one component 0 more often than both.
+    if sum(((vx == 0) != (vy == 0)).sum() for vx, vy in sample) > _ROUNDED_SHARE * n_in_patches:
+        depth = dict.fromkeys((is_gap.ndim - 2, is_gap.ndim - 1), _PATCH_CELLS - 1)
+        is_gap = is_gap.copy(data=da.asarray(is_gap.data).map_overlap(_find_patches, depth, "none", dtype=bool))
+    return keep_cells(velocity, ~is_gap)
 
 
 def _read_sample(velocity: xr.Dataset) -> list[tuple[NDArray[Any], NDArray[Any]]]:
@@ -60,13 +61,13 @@ def _read_sample(velocity: xr.Dataset) -> list[tuple[NDArray[Any], NDArray[Any]]
     return list(dask.compute(*((vx.blocks[index], vy.blocks[index]) for index in indices)))  # type: ignore[attr-defined,no-untyped-call]
 
 
-def _count_in_patches(is_zero: NDArray[np.bool_]) -> int:
-    """Count the cells of maps (..., y, x) that lie in a square of zeros.
+def _find_patches(is_zero: NDArray[np.bool_]) -> NDArray[np.bool_]:
+    """Mark the cells of maps (..., y, x) that lie in a square of zeros.
 
     Examples
     --------
-    >>> _count_in_patches(np.eye(5, dtype=bool)), _count_in_patches(np.ones((2, 3, 4), bool))
+    >>> int(_find_patches(np.eye(5, dtype=bool)).sum()), int(_find_patches(np.ones((2, 3, 4), bool)).sum())
     (0, 24)
     """
     square = np.ones((1,) * (is_zero.ndim - 2) + (_PATCH_CELLS, _PATCH_CELLS), np.bool_)
-    return int(np.count_nonzero(ndimage.binary_opening(is_zero, square)))
+    return np.asarray(ndimage.binary_opening(is_zero, square))

@@ -64,6 +64,7 @@ def restore_variables(dataset: xr.Dataset) -> xr.Dataset:
         return _restore_mask(out)
     if "vx" not in out and ("flag" not in out or _is_users_kind(out)):
         return out
+    out = share_gaps(out) if _may_be_masked(out) else out
     out = _restore_cells(_restore_pairs(out) if "mid_date" in out.dims else out)
     if LABELS in out.attrs:
         out = _restore_store_coords(out)
@@ -72,6 +73,42 @@ def restore_variables(dataset: xr.Dataset) -> xr.Dataset:
     dtypes = {name: dtype for name, dtype in _INTEGER_MAP_DTYPES.items() if name in out and out[name].dtype.kind == "f"}
     integers = {name: with_attrs(out[name].fillna(0).round().astype(t), out[name].attrs) for name, t in dtypes.items()}
     return out.assign(integers) if integers else out
+
+
+def keep_cells(velocity: xr.Dataset, keep: xr.DataArray) -> xr.Dataset:
+    """Empty the vectors that are not to `keep`: their numbers become NaN, and their flag says so."""
+    masked = {}
+    for name, values in velocity.items():
+        if values.dtype.kind == "f" and set(values.dims) >= set(velocity["vx"].dims):
+            masked[name] = with_attrs(values.where(keep), values.attrs)
+    if "flag" in velocity and velocity["flag"].dtype.kind == "u":
+        reason = np.uint16(flags.GAP if "time" in velocity.coords else flags.NO_DATA)
+        masked["flag"] = with_attrs(velocity["flag"].where(keep, reason), velocity["flag"].attrs)
+    return velocity.assign(masked)
+
+
+def share_gaps(velocity: xr.Dataset) -> xr.Dataset:
+    """Empty the cells whose speed a user has masked. Otherwise it would be derived from `vx` and `vy` again."""
+    if not {"v", "vx", "vy"} <= set(velocity) or set(velocity["v"].dims) != set(velocity["vx"].dims):
+        return velocity
+    is_masked = velocity["v"].isnull() & velocity["vx"].notnull()
+    if "flag" in velocity and velocity["flag"].dtype.kind == "u":
+        is_masked &= ~flags.invalid(velocity["flag"])  # not a gap whose components the user has filled
+    return keep_cells(velocity, ~is_masked) if is_masked.chunks or is_masked.any() else velocity
+
+
+def _may_be_masked(velocity: xr.Dataset) -> bool:
+    """Test, without reading any, whether speeds may have a mask that a component lacks."""
+    if not {"v", "vx"} <= set(velocity):
+        return False
+    speed, vx = velocity.variables["v"], velocity.variables["vx"]
+    if not speed.chunks:
+        return isinstance(speed._data, np.ndarray) and isinstance(vx._data, np.ndarray)
+    step = speed.data.name
+    known = set(vx.data.dask.layers) if vx.chunks else set()
+    # A condition that has masked `vx` too leaves only the former speeds as a new input.
+    has_own_condition = len(speed.data.dask.dependencies.get(step, set()) - known) > 1
+    return step not in known and (step.startswith("setitem-") or (step.startswith("where-") and has_own_condition))
 
 
 def _restore_text(dataset: xr.Dataset) -> xr.Dataset:

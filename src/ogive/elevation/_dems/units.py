@@ -71,8 +71,8 @@ def settle_units(dems: Sequence[Dem], units: Any) -> list[str]:
     return settled
 
 
-def check_heights(scenes: Sequence[Scene], lacks_unit: Sequence[bool], grid: GeoBox) -> None:
-    """Refuse DEMs of an uncertain unit whose heights look like feet, and warn of a value that looks like a void.
+def check_heights(scenes: Sequence[Scene], lacks_unit: Sequence[bool], grid: GeoBox) -> dict[Scene, float]:
+    """Refuse DEMs of an uncertain unit whose heights look like feet; return the values that stand for their voids.
 
     They are sampled at 64 places of the grid. A small DEM, which most of these miss, gets 64 places for itself.
 
@@ -82,13 +82,14 @@ def check_heights(scenes: Sequence[Scene], lacks_unit: Sequence[bool], grid: Geo
     """
     suspects = [scene for scene, is_suspect in zip(scenes, lacks_unit, strict=True) if is_suspect]
     if not suspects:
-        return
+        return {}
     witnesses = [scene for scene, is_suspect in zip(scenes, lacks_unit, strict=True) if not is_suspect][:_MAX_WITNESSES]
     sampled = [*suspects, *witnesses]
     heights = np.array([_sample(scene, grid) for scene in sampled])
     _assert_metres(suspects, heights)
     counts = np.isfinite(heights).sum(1)
     widest = np.argsort(-counts, kind="stable")[:_MAX_WITNESSES].tolist()
+    voids = {}
     for k, scene in enumerate(sampled):
         own = heights[k]
         asset = scene.bands[0].asset
@@ -97,22 +98,20 @@ def check_heights(scenes: Sequence[Scene], lacks_unit: Sequence[bool], grid: Geo
             nearby = np.array([_sample(sampled[other], asset.geobox) for other in group])
             _assert_metres([sampled[other] for other in group if other < len(suspects)], nearby)
             own = nearby[group.index(k)]
-        _report_void(scene, own)
+        if (void := _find_void(scene, own)) is not None:
+            voids[scene] = void
+    return voids
 
 
-def _report_void(scene: Scene, heights: NDArray[np.float64]) -> None:
+def _find_void(scene: Scene, heights: NDArray[np.float64]) -> float | None:
+    """Return the stored value that recurs far below all other heights, if there is one."""
     levels, counts = np.unique(heights[np.isfinite(heights)], return_counts=True)
-    if len(levels) > _MIN_SAMPLES and counts[0] > 1 and (depth := levels[1] - levels[0]) > _MIN_VOID_DEPTH_M:
-        (band,) = scene.bands
-        stored = (levels[0] - band.offset) / band.scale
-        text = "DEM %s: the value %g recurs %.0f m below all other sampled heights. Fix: %s"
-        log.warning(
-            text,
-            band.asset.scene,
-            stored,
-            depth,
-            advise("if it is a void, pass {nodata=$stored}", stored=f"{stored:g}"),
-        )
+    if not (len(levels) > _MIN_SAMPLES and counts[0] > 1 and levels[1] - levels[0] > _MIN_VOID_DEPTH_M):
+        return None
+    (band,) = scene.bands
+    stored = float(f"{(levels[0] - band.offset) / band.scale:.6g}")
+    log.info("DEM %s: the value %g recurs far below all other heights, and counts as a void", band.asset.scene, stored)
+    return stored
 
 
 def _assert_metres(suspects: Sequence[Scene], heights: NDArray[np.float64]) -> None:

@@ -32,6 +32,8 @@ CHANCE = 4.5
 """Unrelated speckle reaches a correlation of this over the side of the chip [px]: 0.07 for 64 px."""
 PIXEL = 5.0
 """Nominal size of a pixel of the radar along track [m]; the product gives chips only in pixels."""
+_UNKNOWN_SLOPE = 0.1
+"""1 sigma of the slope along the flow, without elevations. Ice that sinks seems to move away from the radar."""
 _REACH = 2
 """Cells to each side over which the slope is taken: 320 m in all, the size of a small chip."""
 _TILE = 256
@@ -47,11 +49,8 @@ def open_goff(paths: list[str], dem: Any) -> xr.Dataset:
     products = [product_of(path) for path in paths]
     box, corners = union([Sheet({}, {}, product.box, product.path) for product in products])
     if dem is None:
-        log.warning(
-            "%s: without dem= the ground is taken as flat; each degree of slope towards or away from the radar makes "
-            "the motion across its track wrong by about 2 %%",
-            paths[0],
-        )
+        text = "%s: without dem= the ground is taken as flat, and the errors allow for a slope of %.0f°"
+        log.warning(text, paths[0], np.degrees(_UNKNOWN_SLOPE))
     surface = None if dem is None else _surface(dem, box)
     chunks = da.core.normalize_chunks((1, _TILE, _TILE), (len(products), *map(int, box.shape)))
     cells = da.map_blocks(_Tiles(products, corners, surface), chunks=chunks, meta=np.empty((0, 0, 0), _CELL))
@@ -134,8 +133,12 @@ def _velocities(product: Product, window: tuple[slice, slice], surface: xr.DataA
 
     offsets, weights = merge_layers(Offsets(layers[:2], layers[2:5]))
     moved = on_map(offsets, sight, flight, rise)
+    variances = moved.covariance[:2]
+    if surface is None:
+        downhill = -_UNKNOWN_SLOPE * moved.shift / np.fmax(np.hypot(*moved.shift), 1e-9)
+        variances = variances + (on_map(offsets, sight, flight, downhill).shift - moved.shift) ** 2
     years = (product.dates[1] - product.dates[0]) / np.timedelta64(1, "D") / grid.YEAR_DAYS
-    rates = [*moved.shift / years, *offsets.shift / years, *np.sqrt(moved.covariance[:2]) / abs(years)]
+    rates = [*moved.shift / years, *offsets.shift / years, *np.sqrt(variances) / abs(years)]
     reason = np.where(measured.any(0) & ~matched.any(0), flags.LOW_CORRELATION, flags.NO_DATA)
     return {
         **dict(zip(_RATES, rates, strict=True)),
