@@ -18,7 +18,7 @@ from ._advice import advise
 from .clean._correlation import Correlation
 from .clean._error_parts import add_error_parts
 from .clean._ground.calibration import scale as scale
-from .clean._ground.drift import warn_of_drift
+from .clean._ground.drift import is_ground_moving, warn_of_drift
 from .clean._ground.find import find_stable_ground as find_stable_ground
 from .clean._ground.register import COLUMNS, MIN_COUNT, GroundCells, register_in_blocks
 from .clean._ground.rigid import largest_offsets
@@ -141,7 +141,7 @@ def stable_ground(
     of the cells per vector, and c the area of a chip (`chip_size_width`). If two halves of the ground disagree by more
     than that error, their disagreement counts instead. Scale and floor are calibrated on each half of the ground,
     corrected by the other half. Offsets on the ice that exceed the scatter of the ground raise the registration error.
-    So the errors of a pair can depend on the other pairs; its velocities never do.
+    So the errors of a pair can depend on the other pairs; its shift never does.
 
     The calibration aims at 68 % of the residuals within 1 sigma, and 95 % within 1.96 sigma. Only pairs without stable
     ground are calibrated on the ice, by their motion across the flow. Ground that was found without outlines never
@@ -149,16 +149,16 @@ def stable_ground(
 
     Sea ice or a glacier in the mask shows as a second population of vectors. The rigid population nearest to zero is
     taken for the ground if the others lie beyond `max_offset`, or are smaller and twice as far from zero. Otherwise the
-    pair stays uncorrected. If all of the mask drifts by less than `max_offset`, only several dates can show it, and a
-    warning says so.
+    pair stays uncorrected. If all of the mask drifts by less than `max_offset`, only several dates can show it. Over a
+    pixel in the period, or in a year, all pairs stay uncorrected, unless the mask is of named rock. A drift that is
+    subtracted enters the errors of the mean map.
 
     Examples
     --------
-    >>> from ogive.testing.velocity_cubes import velocity_cube
-    >>> velocity, _ = velocity_cube("100")
-    >>> mask = xr.ones_like(velocity["vx"].isel(mid_date=0), bool)
-    >>> corrected = stable_ground(velocity, mask)
-    >>> bool(abs(corrected["vx"].median(("y", "x"))).max() < abs(velocity["vx"].median(("y", "x"))).max())
+    >>> from ogive.testing.image_errors import make_valley
+    >>> valley = make_valley(4)
+    >>> corrected = stable_ground(valley.velocity, valley.rock)
+    >>> bool(abs(corrected["vx"].where(valley.rock).median(("y", "x"))).max() < 1)
     True
     """
     _check_arguments(velocity, max_offset)
@@ -195,6 +195,9 @@ def stable_ground(
     statistics = {name: xr.Variable("mid_date", column) for name, column in zip(COLUMNS, table.T, strict=True)}
     has_enough = statistics["count"].values >= min_count
     stationary = statistics["stationary"] > 0
+    shifts = np.where(stationary, statistics["vx_shift"].values + 1j * statistics["vy_shift"].values, np.nan)
+    if IS_ROCK not in mask.attrs and is_ground_moving(velocity, shifts):
+        stationary = xr.zeros_like(stationary)
     states = statistics["ground"].values.astype(int)
     warn_of_ground(states[has_vectors], has_enough[has_vectors], limits_px[has_vectors] * pixel, min_count)
 

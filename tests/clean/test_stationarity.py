@@ -102,7 +102,7 @@ def test_pairs_without_any_vector_are_not_counted(caplog):
 
 @pytest.mark.slow
 def test_a_mask_that_drifts_slowly_as_a_whole_shows_over_the_dates(caplog):
-    corrected(VALLEY + 0.06, scatter(12, 0.1))
+    assert not corrected(VALLEY + 0.06, scatter(12, 0.1))["stable_shift_flag"].any()
     (warning,) = caplog.messages
     assert "moves steadily at 2" in warning  # 219 m/yr
 

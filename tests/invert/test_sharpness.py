@@ -24,7 +24,7 @@ def test_only_faster_short_pairs_suggest_stuck_ice():
     """In the last cell, the map points backwards, so it lacks more than the difference of the speeds."""
     flow = np.array([22, 22, -8], complex)
     short_flow = np.array([6, 38, 10], complex)
-    hidden = weigh_hidden_flow(flow, np.full(3, 0.5), short_flow, np.full(3, 9.0), pixel=30.0)
+    hidden = weigh_hidden_flow(flow, np.ones(3), np.full(3, 0.5), short_flow, np.full(3, 9.0), pixel=30.0)
     assert hidden.variance[0] == 0
     assert (hidden.variance[1:] > 5**2).all()
 

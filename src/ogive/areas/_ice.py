@@ -90,7 +90,7 @@ def find_open_water(flag: NDArray[Any], flow: NDArray[Any], geobox: GeoBox) -> M
     """Find the patches of random matches into which the ice flows, from the flags and the vx + i vy of a map."""
     is_random = flag == flags.RANDOM_MATCHES
     # On water, the filters leave some cells with too few pairs to be recognised as random matches.
-    patches, _ = ndimage.label(is_random | (flag == flags.TOO_FEW_PAIRS))
+    patches, _ = ndimage.label(is_random | (flag == flags.TOO_FEW_PAIRS) | (flag == flags.SCREENED))
     flow = np.where(flag == 0, flow, 0)
     is_water = np.zeros(flag.shape, np.bool_)
     for number, (rows, columns) in enumerate(ndimage.find_objects(patches), 1):

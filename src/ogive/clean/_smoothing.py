@@ -102,13 +102,18 @@ def add_smoothing_error(velocity: xr.Dataset) -> xr.Dataset:
     return add_part(velocity, SMOOTHING, parts).assign(estimates)
 
 
+def is_optical_flow(velocity: xr.Dataset) -> bool:
+    """Test whether pairs were matched by one of `DENSE_KERNELS`."""
+    return _kernel_name(velocity) in DENSE_KERNELS
+
+
 def measure_window(velocity: xr.Dataset, cell: float) -> float:
     """Return the width over which the kernel of some pairs averages the flow, in cells of `cell` metres.
 
-    It is 0 for an unknown kernel, and for `Multipass`, which deforms and narrows its chips where the flow is curved.
+    It is 0 for an unknown kernel, and for `Multipass` with strips, which narrows its chips where the flow is curved.
     """
     name = _kernel_name(velocity)
-    if name in (None, "multipass"):
+    if name is None or "ice" in provenance.read(velocity):
         return 0.0
     scales = scales_of(velocity)
     width = DENSE_WINDOW_PX * scales.pixel if name in DENSE_KERNELS else scales.min_chip * scales.cell

@@ -10,6 +10,7 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
+from .. import flags
 from .._advice import advise
 from ..clean._error_parts import add_error_parts
 from ..clean._scales import scales_of
@@ -35,6 +36,7 @@ from ..core._velocity.map_variables import COARSE_STUCK, GAIN_ERROR, GLACIER, MA
 from ..core._velocity.path import measure_gradient
 from ..core._velocity.period import drop_borrowed, read_period
 from ..core._velocity.rock_check import MAP_CHECK, STILL_GROUND, read_check
+from ..cube._narrow import measure_square_chips
 from ..errors import GridError, ParameterError
 from ._carried_map import COPIED_ATTRIBUTES, copy_layers
 from ._coarse_pairs import find_coarse_long
@@ -200,13 +202,15 @@ def _find_corrections(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
     # Vectors are judged only in the cells where the map has found stuck pairs.
     flow = np.where(maps["stuck_count"] > 0, maps["vx"] + 1j * maps["vy"], 0).astype(np.complex64)
     is_coarse_stuck = maps.get(COARSE_STUCK, np.zeros(flow.shape)) == 1
+    # Square chips on narrow ice are stuck on the rock beside it.
+    is_narrow = (maps.get("flag", np.zeros(flow.shape)) == flags.TOO_NARROW) & bool(measure_square_chips(velocity))
     # A map needs only the variables that `_read_maps` asks for.
     short_days = maps.get("short_days", np.full(flow.shape, _MAX_SHORT_DAYS))
 
     pace_attrs = {PACES: mean.attrs[PACES]} if paces else {}
-    findings = summarize_findings(velocity, offsets, paces, has_stuck=bool(flow.any() or is_coarse_stuck.any()))
+    findings = summarize_findings(velocity, offsets, paces, has_stuck=bool(np.any([flow, is_coarse_stuck, is_narrow])))
     arrays = [*layers.values(), *(np.sort(offset.values) for offset in offsets.values())]  # pairs have any order
-    arrays += [cells for cells in (flow, is_coarse_stuck) if cells.any()]
+    arrays += [cells for cells in (flow, is_coarse_stuck, is_narrow) if cells.any()]
     if (short_days[flow != 0] < _MAX_SHORT_DAYS).any():
         arrays.append(short_days)
     check = read_check(mean.attrs)
@@ -224,6 +228,8 @@ def _find_corrections(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
     if is_coarse_stuck.any():
         is_coarse_vector = velocity.variables["vx"].notnull() & find_coarse_long(velocity)
         is_stuck |= is_coarse_vector & xr.Variable(("y", "x"), is_coarse_stuck)
+    if is_narrow.any():
+        is_stuck |= velocity.variables["vx"].notnull() & xr.Variable(("y", "x"), is_narrow)
     layers |= {name: MAP_VARIABLES[name].cast(maps[name]) for name in (GLACIER, STILL_GROUND) if name in maps}
     variables = {name: xr.Variable(("y", "x"), values) for name, values in layers.items()}
     variables[IS_STUCK] = is_stuck.astype(np.uint8).transpose(*velocity["vx"].dims)

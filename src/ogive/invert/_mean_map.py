@@ -16,7 +16,7 @@ from ..clean._error_parts import add_error_parts
 from ..clean._geometry import list_jumps, read_geometries
 from ..clean._pixel_sizes import split_by_pixel
 from ..clean._scales import scales_of
-from ..clean._smoothing import measure_window
+from ..clean._smoothing import is_optical_flow, measure_window
 from ..clean._sunlight import is_sunlit
 from ..core import provenance
 from ..core._columns import is_in_columns, read_in_columns
@@ -32,6 +32,7 @@ from ..core._velocity.map_variables import COARSE_STUCK, GLACIER, MAP_VARIABLES,
 from ..core._velocity.period import read_period
 from ..core._velocity.rock_check import MAP_CHECK, STABLE_GROUND
 from ..core._velocity.vector_errors import total_error
+from ..cube._narrow import find_narrow, measure_square_chips
 from ..errors import ParameterError, enough_memory
 from ._carried_map import inherit_doubts, read_carried_ice, read_carried_map
 from ._coarse_pairs import find_coarse_long, find_stuck_cells
@@ -299,13 +300,15 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
         period_errors=period_errors,
         has_paths=_can_correct_paths(velocity),
         window=measure_window(velocity, scales.cell),
+        is_optical_flow=is_optical_flow(velocity),
     )
     if in_columns:
         layers = _collect_layers(add_error_parts(columns, warn=False))
     fit = partial(fit_blocks, order=order, fitter=fitter, in_columns=in_columns)
     maps = _estimate_in_strips(layers, survey.n_vectors > 0, fit, ground)
     maps |= fill_gaps({OUTLINE: outline}, np.isfinite(maps["v"]))
-    _mark_gaps(maps, survey)
+    chip_cells = measure_square_chips(velocity) if is_ice.any() else 0
+    _mark_gaps(maps, survey, find_narrow(is_ice, chip_cells) if chip_cells else np.zeros_like(is_ice))
 
     # 3. The stable ground shows whether the errors are large enough.
     check = check_and_widen_map(maps, velocity, is_ice)
@@ -321,15 +324,20 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
     return build_map(maps, velocity, findings)
 
 
-def _mark_gaps(maps: Variables, survey: _Survey) -> None:
-    """Clear the cells that must have no value, and flag gaps with the reason that `survey` gives. Changes `maps`."""
+def _mark_gaps(maps: Variables, survey: _Survey, is_narrow: Mask) -> None:
+    """Clear the cells that must have no value, and flag gaps with the reason that `survey` gives. Changes `maps`.
+
+    `is_narrow` marks ice that is narrower than the square chips that matched it, and so reads the speed of the rock.
+    """
     # Cells that were not asked for, and water beyond a front, borrow nothing from their neighbours.
     is_water = (survey.gap_flag == flags.BEYOND_FRONT) & (survey.n_vectors == 0)
     is_excluded = (survey.gap_flag == flags.NOT_ASKED) | is_water
+    reason = np.where(is_narrow & ~is_excluded, np.uint16(flags.TOO_NARROW), survey.gap_flag)
+    is_excluded |= is_narrow
     for name, values in maps.items():
         values[is_excluded] = MAP_VARIABLES[name].fill_value
     has_better_reason = (maps["flag"] == flags.TOO_FEW_PAIRS) & (survey.gap_flag != 0)
-    maps["flag"] = np.where(is_excluded | has_better_reason, survey.gap_flag, maps["flag"])
+    maps["flag"] = np.where(is_excluded | has_better_reason, reason, maps["flag"])
 
 
 def _collect_layers(velocity: xr.Dataset) -> xr.Dataset:

@@ -6,6 +6,7 @@ start ──► nearest dark line ──► followed to both ends ──► ends
 """
 
 import logging
+import math
 from os import PathLike
 from typing import Any
 
@@ -33,6 +34,7 @@ from ..scenes._places.files import POINTS_OR_LINES
 from ._fractures.images import read_scenes
 from ._rifts import ridges
 from ._rifts.curves import Places, as_geometry, heading_at, place_at
+from ._rifts.detection import measure_doubtful_ends
 from ._rifts.motion import Flow
 from ._rifts.pixels import RiftScene, ground_length, to_map, to_pixels
 from ._rifts.series import HIDDEN_START, Record, Tracker, has_tip
@@ -87,7 +89,7 @@ def track_rift(
     """Follow one rift through scenes as it moves with the ice, and measure its length, tip and opening.
 
     Only tiles around the rift are read. The rift runs from its root, which is its mouth or its wider end, to its tip.
-    Experimental: the errors hold for synthetic rifts. Among real fractures the line may run on, so look at it.
+    Experimental: among real fractures the line may run on, so look at it. The errors include what lies beyond a break.
 
     Parameters
     ----------
@@ -214,11 +216,13 @@ def _describe(record: Record, geobox: GeoBox) -> dict[str, Any]:
         notes.append("the rift has no tip: it runs into water or shadow")
     if has_tip(detection):
         point = to_map(line[-1], geobox)
-        row |= {"tip_x": point.real, "tip_y": point.imag, "tip_error": tip.error * along}
+        at_root, at_tip = measure_doubtful_ends(detection)
+        tip_error = np.hypot(tip.error, at_tip)
+        row |= {"tip_x": point.real, "tip_y": point.imag, "tip_error": tip_error * along}
         if tip.kind == "closed" and tip.error > _FADING_PX:
             notes.append("the tip fades: it is thinner than the sensor sees")
         if root.is_seen:
-            error = np.hypot(np.hypot(tip.error, root.error) * along, _LINE_ERROR * length)
+            error = math.hypot(tip_error * along, root.error * along, at_root * along, _LINE_ERROR * length)
             row |= {"length": length, "length_error": error}
     if record.advance is not None:
         row |= {"advance": record.advance[0] * along, "advance_error": record.advance[1] * along}

@@ -54,8 +54,9 @@ def strain_rates(
         The rates are as smooth as a difference between two points this far apart [m]; the sigma of the weights is
         0.29 of it. Default: two chips and at least four cells; eight cells if the chip is not recorded.
     ice : optional
-        Outlines in any form, or a boolean mask. Only cells inside enter the fit and get rates. Without it, the step
-        from ice to rock or to a frozen fjord reads as strain, up to 0.9 widths to either side.
+        Outlines in any form, or a boolean mask. Only cells inside enter the fit and get rates. The default is the
+        outlines with which the mean map was made. Without any, the step from ice to rock or to a frozen fjord reads as
+        strain, up to 0.9 widths to either side.
     error : float, optional
         1 sigma of each component in each cell [m/yr], in place of the errors that the velocity states.
     debias : bool

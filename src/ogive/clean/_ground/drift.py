@@ -100,13 +100,8 @@ def measure_removed_drift(corrected: xr.Dataset) -> Drift:
     """
     if not {STABLE_GROUND, "vx_stable_shift", "vy_stable_shift", "stable_shift_flag"} <= set(corrected.variables):
         return Drift()
-    days = grid.pair_days(corrected).values
     shifts = corrected["vx_stable_shift"].values + 1j * corrected["vy_stable_shift"].values
-    offsets = shifts * days / grid.YEAR_DAYS / image_pixel(corrected)
-    offsets = np.where(corrected["stable_shift_flag"].values == 1, offsets, np.nan)
-    first = corrected["acquisition_date_img1"].values
-    second = corrected["acquisition_date_img2"].values
-    drift = measure_drift(offsets, first, second, days)
+    drift = _measure_drift_of_pairs(corrected, np.where(corrected["stable_shift_flag"].values == 1, shifts, np.nan))
     if corrected[STABLE_GROUND].attrs.get(IS_ROCK) and not drift.is_motion:
         return Drift()
     return drift
@@ -119,7 +114,7 @@ def describe_drift(drift: Drift, pixel: float) -> str:
         return ""
     effect = "which the correction takes from all velocities"
     if drift.is_motion:
-        return f"the stable ground moves steadily at {speed:.3g} m/yr, {effect}"
+        return f"the rock that you named moves steadily at {speed:.3g} m/yr, {effect}"
     return (
         f"the stable ground drifts by {speed:.3g} m/yr, {effect}. Changing light and snow do that on rock, but it may "
         "be slow ice"
@@ -131,3 +126,20 @@ def warn_of_drift(corrected: xr.Dataset) -> None:
     text = describe_drift(measure_removed_drift(corrected), image_pixel(corrected))
     if text:
         log.warning("%s: %s", text, _ADVICE)
+
+
+def is_ground_moving(velocity: xr.Dataset, shifts: Complex) -> bool:
+    """Test and log whether the shifts of pairs [meter/year; NaN without one] are those of ground that moves."""
+    drift = _measure_drift_of_pairs(velocity, shifts)
+    if drift.is_motion:
+        speed = abs(drift.to_velocity(image_pixel(velocity)))
+        log.warning("all pairs stay uncorrected, because the ground moves steadily at %.3g m/yr: %s", speed, _ADVICE)
+    return drift.is_motion
+
+
+def _measure_drift_of_pairs(velocity: xr.Dataset, shifts: Complex) -> Drift:
+    days = grid.pair_days(velocity).values
+    offsets = shifts * days / grid.YEAR_DAYS / image_pixel(velocity)
+    first = velocity["acquisition_date_img1"].values
+    second = velocity["acquisition_date_img2"].values
+    return measure_drift(offsets, first, second, days)

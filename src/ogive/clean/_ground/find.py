@@ -10,10 +10,11 @@ import xarray as xr
 
 from ...core import grid
 from ...core._datasets import standard_input
+from ...core._velocity.vector_errors import has_matcher_errors
 from ...errors import ParameterError
 from .parts import MIN_FRACTION, Mask, Sample, choose_still, find_fast_cells, find_parts, trim_margin
 from .register import MIN_COUNT
-from .rigid import MAX_OFFSET_PX, NEGLIGIBLE_PX
+from .rigid import MAX_OFFSET_PX, NEGLIGIBLE_PX, largest_offsets
 
 USUAL_OFFSET_PX, LARGE_OFFSET_PX = 0.5, 2.0
 """Largest offsets accepted without a test in time [px]: for ground on one side of flowing ice, and on both sides."""
@@ -47,8 +48,9 @@ def find_stable_ground(velocity: xr.Dataset) -> xr.DataArray:
     rigid, and must not drift by over a pixel in the period, or in a year. If both qualify alike, there is no ground.
 
     The ground is accepted if the dates bound its drift to half a pixel in a typical pair. Otherwise ice must flow past
-    it, and its offset must be at most 0.5 px, or 2 px if it lies on both sides of the ice. It keeps half a chip from
-    what moves, or less if that would leave fewer than 100 cells.
+    it, and its offset must be at most 0.5 px, or 2 px if it lies on both sides of the ice. On both sides, any offset
+    is accepted of images that may be misplaced: all but Sentinel-2 and Landsat 8 and 9. The ground keeps half a chip
+    from what moves, or less if that would leave fewer than 100 cells.
 
     Ice that moves less than the noise of the matches counts as ground; so can, in a single pair, a uniform ice field
     within those offsets beside a faster stream. Outlines of rock avoid both.
@@ -70,13 +72,18 @@ def find_stable_ground(velocity: xr.Dataset) -> xr.DataArray:
         fix = "pass what track or open_velocity gives"
         raise ParameterError("velocity", rule=rule, value=dict(velocity.sizes), fix=fix)
     sample = Sample.read(velocity)
-    stable, reason = find_in_sample(sample)
+    is_misplaced = has_matcher_errors(velocity) and np.isinf(largest_offsets(velocity, 1.0, None)).all()
+    stable, reason = find_in_sample(sample, may_be_misplaced=bool(is_misplaced))
     attrs = {"long_name": "stable ground", "grid_mapping": "mapping", "reason": reason}
     return xr.DataArray(sample.expand(stable), grid.georeference(grid.geobox_of(velocity)), ("y", "x"), "stable", attrs)
 
 
-def find_in_sample(sample: Sample) -> tuple[Mask, str]:
-    """Find stable ground in a sample; return the mask and the reason."""
+def find_in_sample(sample: Sample, *, may_be_misplaced: bool = False) -> tuple[Mask, str]:
+    """Find stable ground in a sample; return the mask and the reason.
+
+    Images `may_be_misplaced` by any distance, unless their provider is known to place them well.
+    """
+    max_offset_px, large_offset_px = (np.inf, np.inf) if may_be_misplaced else (MAX_OFFSET_PX, LARGE_OFFSET_PX)
     is_valid = np.isfinite(sample.displacements)
     matched = np.asarray(is_valid.any(0))
 
@@ -85,7 +92,7 @@ def find_in_sample(sample: Sample) -> tuple[Mask, str]:
 
     if is_valid.sum((1, 2)).max() < MIN_COUNT:
         return refuse(f"no pair has {MIN_COUNT} vectors")
-    parts = find_parts(sample, matched, find_fast_cells(sample, matched, MAX_OFFSET_PX))
+    parts = find_parts(sample, matched, find_fast_cells(sample, matched, max_offset_px))
     parts = [part for part in parts if part.cells.sum() >= MIN_FRACTION * matched.sum()]
     # Rock that merges into slow ice does not look rigid, but many dates can still prove that it rests.
     parts = [part for part in parts if part.is_rigid or part.drift.max_px < 2 * NEGLIGIBLE_PX]
@@ -102,7 +109,7 @@ def find_in_sample(sample: Sample) -> tuple[Mask, str]:
         evidence = "hardly further in longer pairs"
     elif rock.flowing.sum() < MIN_COUNT:
         return refuse("the whole area moves as one, which ice can do as well as misplaced scenes")
-    elif rock.offset <= (LARGE_OFFSET_PX if _cells_between(stable)[rock.flowing].mean() >= 0.5 else USUAL_OFFSET_PX):
+    elif rock.offset <= (large_offset_px if _cells_between(stable)[rock.flowing].mean() >= 0.5 else USUAL_OFFSET_PX):
         evidence = "ice flows past it"
     else:
         return refuse(f"the stillest part of the area moves by {rock.offset:.1f} px, which may be ice or an offset")

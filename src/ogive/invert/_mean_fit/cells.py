@@ -294,7 +294,9 @@ def _fill_fit(
     fit["local_error_y"] = errors.local_y
     fit["common_error_x"] = errors.common_x
     fit["common_error_y"] = errors.common_y
-    fit["contradiction_error"] = measure_contradiction(cell, n, flow, counts.stuck_prior, pixel)
+    fit["path_years"] = measure_path_years(cell, n)
+    baseline = 2 * fit["path_years"]
+    fit["contradiction_error"] = measure_contradiction(cell, n, flow, counts.stuck_prior, baseline, pixel)
     fit["n_good"] = counts.n_good
     fit["n_stuck"] = counts.n_stuck
     fit["stuck_prior"] = counts.stuck_prior
@@ -303,6 +305,5 @@ def _fill_fit(
     fit["gain"] = solution.gain.mean
     fit["gain_variance"] = solution.gain.variance
     fit["pace_excess"] = coverage.pace_excess
-    fit["path_years"] = measure_path_years(cell, n)
     fit["unseen_share"] = coverage.unseen_share
     fit["gap_share"] = coverage.gap_share

@@ -198,6 +198,9 @@ def _predict_variances(
     of_images = 2 * model.image_variance + pairs.pattern_variance[p]
     of_match = max(stated - of_images, MIN_PAIR_SHARE * stated)
     noise = of_match + of_images + model.sun_variance * pairs.sun[p] ** 2
+    # An offset that the pair shares with others shifts a stuck match too, and makes still ground seem to move.
+    for error in range(len(pairs.shared)):
+        noise += pairs.shared[error, p] ** 2
     of_flow = flow_variance * cell.travel[k] ** 2
     # The ice itself departs from its mean flow in three ways.
     of_changes = (model.unsteady_fraction * motion) ** 2

@@ -64,6 +64,8 @@ _MIN_LOCAL_ERROR = 1e-6
 """No cell's own estimate is more precise than this, so that its weight is finite [meter/year]."""
 _AMBIGUOUS_PROBABILITY = 0.5
 """A cell is marked `MAYBE_STUCK` if the probability that its ice moves while its long pairs read zero exceeds this."""
+_SHADING_FRACTION = 0.6
+"""1 sigma of what optical flow misses of slow ice in long pairs, as a fraction of the speed that it reads."""
 _TASK_VECTORS = 2**15
 """The vectors of a sample that one task fits, in about a tenth of a second."""
 _PULL_VARIANCES = 4.0
@@ -107,6 +109,8 @@ class Ground(NamedTuple):
     """True if each vector stands at the start of its path, and still lacks the correction for that."""
     window: float = 0.0
     """The width over which the kernel averages the flow [cells]; 0 if that is unknown, or adapts to the flow."""
+    is_optical_flow: bool = False
+    """True if the kernel follows every pixel, and so also the shading that stands still."""
 
     @property
     def reach(self) -> int:
@@ -193,7 +197,8 @@ def estimate_map(fit_map: FitMap, ground: Ground) -> Variables:
     # 3. The short pairs show where the map may be wrong.
     pull_error = np.where(_is_seasonal(fits), _measure_pull(short_estimates, pooled), 0)
     pooled = pooled._replace(smoothing_error=np.hypot(pooled.smoothing_error, pull_error))
-    hidden = weigh_hidden_flow(pooled.flow, fits["stuck_prior"], short_map.flow, short_variance, ground.pixel)
+    baseline = 2 * pooled.errors["path_years"]
+    hidden = weigh_hidden_flow(pooled.flow, baseline, fits["stuck_prior"], short_map.flow, short_variance, ground.pixel)
     conflict = measure_conflict(pooled.flow, short_fits, short_map.flow)
     hidden = allow_for_conflict(hidden, pooled.flow, conflict)
 
@@ -204,6 +209,8 @@ def estimate_map(fit_map: FitMap, ground: Ground) -> Variables:
         pooled = _correct_paths(pooled, has_value, ground)
     if ground.window:
         pooled = _allow_for_blur(pooled, has_value, ground)
+    if ground.is_optical_flow:
+        pooled = _allow_for_shading(pooled, fits["stuck_prior"], ground.pixel / np.fmax(baseline, 1.0))
     variables = _collect_velocities(pooled, hidden, has_value, ground) | _collect_counts(fits, has_value)
     variables["flag"] = _collect_flags(fits, has_value)
     variables["quality"] = _collect_remarks(fits, hidden, conflict, has_value, outline, ground)
@@ -249,6 +256,17 @@ def _allow_for_blur(pooled: Pooled, has_value: Mask, ground: Ground) -> Pooled:
     errors = pooled.errors.copy()
     for name, error in zip(("smoothing_error_x", "smoothing_error_y"), blur, strict=True):
         errors[name] = np.maximum(errors[name], error)
+    return pooled._replace(errors=errors)
+
+
+def _allow_for_shading(pooled: Pooled, stuck_prior: Float, pixel_speed: Float) -> Pooled:
+    """Raise the error along the flow of long pairs by optical flow; `pixel_speed` moves the ice a pixel in them.
+
+    Such pairs blend the motion with the shading. On Rhone Glacier they read up to 1.2 px too slow, on average.
+    """
+    errors = pooled.errors.copy()
+    shortfall = stuck_prior * np.minimum(_SHADING_FRACTION * np.abs(pooled.flow), pixel_speed)
+    errors["contradiction_error"] = np.fmax(errors["contradiction_error"], shortfall)
     return pooled._replace(errors=errors)
 
 
@@ -348,8 +366,8 @@ def _collect_counts(fits: Fits, has_value: Mask) -> Variables:
 def _collect_flags(fits: Fits, has_value: Mask) -> NDArray[np.uint16]:
     """Return the variable `flag`. Each rule overrides those before it."""
     flag = np.full(fits.shape, flags.TOO_FEW_PAIRS, np.uint16)
-    has_vector = np.isfinite(fits["is_random"])
-    flag[has_vector] = flags.RANDOM_MATCHES
+    flag[fits["is_random"] == 0] = flags.SCREENED
+    flag[fits["is_random"] == 1] = flags.RANDOM_MATCHES
     flag[has_value] = flags.INTERPOLATED
     flag[has_value & (fits["n_good"] > 0)] = 0
     return flag

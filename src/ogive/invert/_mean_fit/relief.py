@@ -40,12 +40,12 @@ class Hidden(NamedTuple):
 
 
 @njit(**JIT)
-def measure_contradiction(cell: Cell, n: int, flow: complex, stuck_prior: float, pixel: float) -> float:
+def measure_contradiction(cell: Cell, n: int, flow: complex, stuck_prior: float, years: float, pixel: float) -> float:
     """Return the error along the flow from good long pairs that disagree on the speed [meter/year].
 
     Noise scatters long pairs alike in all directions, but sticking scatters them along the flow alone. If half of them
     are stuck, the others lie two sigmas of that scatter above the stuck ones. `stuck_prior` is the prior probability
-    that the cell's flow is a mean of stuck pairs.
+    that the cell's flow is a mean of stuck pairs, and `years` the mean baseline of its pairs.
     """
     speed = math.sqrt(square(flow))
     total_weight = 0.0
@@ -67,12 +67,12 @@ def measure_contradiction(cell: Cell, n: int, flow: complex, stuck_prior: float,
     scatter = math.sqrt(max(excess_along / total_weight - (UNSTEADY_FRACTION * speed) ** 2, 0.0))
     # Stuck pairs do not move backwards.
     shortfall = 2 * min(scatter, speed)
-    probability = stuck_prior * math.exp(-((speed / (BLEND_PX_PER_YEAR * pixel)) ** 2) / 2)
+    probability = stuck_prior * math.exp(-((speed * max(years, 1.0) / (BLEND_PX_PER_YEAR * pixel)) ** 2) / 2)
     return math.sqrt(probability) * shortfall
 
 
 def weigh_hidden_flow(
-    flow: Complex, stuck_prior: Float, short_flow: Complex, short_variance: Float, pixel: float
+    flow: Complex, years: Float, stuck_prior: Float, short_flow: Complex, short_variance: Float, pixel: float
 ) -> Hidden:
     """Estimate from the short pairs how likely a cell that reads about zero is moving, and the variance that adds.
 
@@ -80,6 +80,8 @@ def weigh_hidden_flow(
     ----------
     flow : complex array
         The velocity from all pairs [meter/year].
+    years : float array
+        The mean baseline of these pairs. Ice that is slow may still have moved far in a pair of many years.
     stuck_prior : float array
         The prior probability that `flow` is a mean of stuck pairs.
     short_flow, short_variance : complex array and float array
@@ -96,7 +98,8 @@ def weigh_hidden_flow(
     resolved_share = hidden_variance / (hidden_variance + noise_variance)
     log_likelihood_gain = squared_difference * resolved_share / (2 * noise_variance)
     log_bayes_factor = log_likelihood_gain - np.log1p(hidden_variance / noise_variance)
-    prior_odds = _HIDDEN_ODDS * stuck_prior * np.exp(-((np.abs(flow) / pixel) ** 2) / 2)
+    moved_px = np.abs(flow) * np.fmax(years, 1.0) / pixel
+    prior_odds = _HIDDEN_ODDS * stuck_prior * np.exp(-(moved_px**2) / 2)
     odds = prior_odds * np.exp(np.minimum(log_bayes_factor, _MAX_LOG_EVIDENCE))
     probability = odds / (1 + odds)
 

@@ -74,8 +74,9 @@ def estimate_means(pairs: pd.DataFrame, read: Pieces, ground: Ground, years: tup
     months = read_months(fitter.fits)
     examined = fitter.examined
     values["months"] = np.where(has_value, months >> _OWN_MONTHS_SHIFT, 0)
-    is_random = (values["flag"] == flags.RANDOM_MATCHES) & (examined.gap_flag == flags.TOO_FEW_PAIRS)
-    values["flag"] = np.where(has_value | is_random, values["flag"], examined.gap_flag)
+    has_failed = np.isin(values["flag"], (flags.RANDOM_MATCHES, flags.SCREENED))
+    has_failed &= examined.gap_flag == flags.TOO_FEW_PAIRS
+    values["flag"] = np.where(has_value | has_failed, values["flag"], examined.gap_flag)
     quality = values["quality"] & np.uint8(Quality.MAYBE_STUCK | Quality.CONTRADICTED)  # gaps have neither
     is_paced = has_paced_seasons(outline, fitter.paces).reshape(has_value.shape)
     quality[has_value & ~_covers_year(months) & ~is_paced] |= np.uint8(Quality.SEASONAL)

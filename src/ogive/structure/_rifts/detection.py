@@ -18,6 +18,8 @@ _PROMINENT = 10.0
 """Strength, in standard deviations of the ice around, that a rift reaches."""
 _FAINT = 0.25
 """Share of the usual strength below which a rift is about to close."""
+_BREAK = 0.65
+"""A line is broken where its size falls below this share of what it reaches on both sides."""
 _NEAR_PX = 2.5
 """The edge of a rift lies within this distance of its guide."""
 _BENDING = 0.02
@@ -159,6 +161,20 @@ def stands_out(scene: RiftScene, detection: Detection) -> bool:
     nodes = sorted(detection.nodes, key=lambda node: node.strength)
     strong = [nodes[int(share * len(nodes))] for share in (0.9, 0.8, 0.7, 0.6, 0.5)]
     return any(node.strength > _PROMINENT * ridges.estimate_noise(scene, node) for node in strong)
+
+
+def measure_doubtful_ends(detection: Detection) -> tuple[float, float]:
+    """Return the lengths at the root and at the tip that may belong to other fractures [px].
+
+    A rift tapers towards its ends. Where the line fades and grows strong again, it may have crossed to a neighbour.
+    """
+    sizes = ndimage.median_filter([node.strength * half_width(node.scale) for node in detection.nodes], 3)
+    beside = np.minimum(np.maximum.accumulate(sizes), np.maximum.accumulate(sizes[::-1])[::-1])
+    length = measure(detection.line)[-1]
+    along = project(detection.line, detection.places)[0].clip(0, length)
+    breaks = np.r_[0.0, np.sort(along[sizes < _BREAK * beside]), length]
+    longest = np.diff(breaks).argmax()
+    return float(breaks[longest]), float(length - breaks[longest + 1])
 
 
 def share_found(scene: RiftScene, detection: Detection, guide: Places) -> float:

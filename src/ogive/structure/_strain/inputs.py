@@ -15,6 +15,7 @@ from ...core._datasets.lengths import lengths_of
 from ...core._inputs.numbers import check_number
 from ...core._tables.units import unit_of
 from ...core._velocity.error_parts import list_outer_parts
+from ...core._velocity.map_variables import GLACIER
 from ...core._velocity.median_map import time_dimension
 from ...core.kinds import COMPONENTS
 from ...cube._masks import as_mask
@@ -79,6 +80,8 @@ def read_source(velocity: xr.Dataset, *, width: Any, ice: Any, error: Any, debia
     layers |= errors
     _check_dimensions(layers, time)
     factors = {name: 1.0 for name in layers if name != "flag"}  # part of the identity of stored jobs
+    if ice is None and GLACIER in velocity and velocity[GLACIER].dims == ("y", "x"):
+        ice = velocity[GLACIER] > 0
     if ice is not None:
         mask = as_mask(ice, velocity, "ice")
         grid.assert_mask(mask, velocity, "ice", true_on="ice", made_by=advise("{ogive.masks.ice}"))
