@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from statistics import median_high
+from typing import Any
 
 import numpy as np
 import xarray as xr
@@ -139,17 +140,19 @@ def mark_native_pixels(cube: xr.Dataset, sizes: Mapping[str, float]) -> xr.Datas
     return cube.assign_coords({OWN_PIXEL: ("time", np.maximum(present, native))})
 
 
-def hash_pattern(image: NDArray[np.floating]) -> int | None:
-    """Return a checksum of some pixels of an image (..., y, x); None if they show no pattern."""
-    sparse = image[..., ::_STRIDE_PX, ::_STRIDE_PX]
-    values = sparse[np.isfinite(sparse)]
-    has_pattern = np.count_nonzero(values[1:] != values[:-1]) >= max(_MIN_CHANGES, values.size / 4)
-    return zlib.crc32(values.data) if has_pattern else None
+def sample_pixels(image: NDArray[Any]) -> NDArray[np.float32]:
+    """Return the few pixels of an image (..., y, x) by which it is compared with others."""
+    return np.array(image[..., ::_STRIDE_PX, ::_STRIDE_PX], np.float32)
 
 
-def are_two_dates(times: NDArray[np.datetime64]) -> bool:
-    """Test whether some times are of more than one overpass, whose overlapping tiles rightly have the same pixels."""
-    return bool(np.ptp(times) > np.timedelta64(OVERPASS))
+def group_repeats(samples: Mapping[int, NDArray[np.float32]], times: NDArray[np.datetime64]) -> list[list[int]]:
+    """Return the groups of scenes that show one pattern on several dates. Tiles of one overpass rightly agree."""
+    by_pattern = defaultdict(list)
+    for scene, sample in samples.items():
+        values = sample[np.isfinite(sample)]
+        if np.count_nonzero(values[1:] != values[:-1]) >= max(_MIN_CHANGES, values.size / 4):
+            by_pattern[zlib.crc32(values.data)].append(scene)
+    return [group for group in by_pattern.values() if np.ptp(times[group]) > np.timedelta64(OVERPASS)]
 
 
 def find_repeated_images(cube: xr.Dataset, keep: Collection[str] = ()) -> tuple[str, ...]:
@@ -167,12 +170,11 @@ def find_repeated_images(cube: xr.Dataset, keep: Collection[str] = ()) -> tuple[
     centre = [slice(max(0, (size - _SAMPLE_PX) // 2), (size + _SAMPLE_PX) // 2) for size in image.shape[-2:]]
 
     def group_equal(scenes: Collection[int], *part: slice) -> list[list[int]]:
-        by_pattern = defaultdict(list)
+        samples = {}
         for scene in scenes:
             with suppress(ReadError):  # the matching reports it
-                by_pattern[hash_pattern(image[(scene, ..., *part)].values)].append(scene)
-        by_pattern.pop(None, None)
-        return [group for group in by_pattern.values() if are_two_dates(cube["time"].values[group])]
+                samples[scene] = sample_pixels(image[(scene, ..., *part)].values)
+        return group_repeats(samples, cube["time"].values)
 
     own = [scene for scene in range(cube.sizes["time"]) if not windows.is_archived(scene)]
     repeated = []

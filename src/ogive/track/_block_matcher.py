@@ -215,6 +215,7 @@ class BlockMatcher:
                         del prepared[scene]
 
         share_pairs(match_some_layers, range(len(groups)))
+        check.check_dates()
         return result
 
     def _read_outline(self, tile: _Tile, extent: Extent) -> Outline | None:
@@ -282,7 +283,7 @@ class BlockMatcher:
             return None
         image, mask = window
         if not self.is_trial:
-            check(scene, image)
+            check.add(scene, image)
         valid = quality.usable(mask)
         (top, _), (left, _) = extent.spans
         if type(self.kernel) is Multipass:

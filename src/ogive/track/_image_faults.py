@@ -6,7 +6,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from .._advice import advise
-from ..cube._repeats import are_two_dates, hash_pattern, measure_enlargement
+from ..cube._repeats import group_repeats, measure_enlargement, sample_pixels
 from ..cube._window_reader import Windows, stack_behind
 from ..errors import PairError, ParameterError
 
@@ -22,10 +22,10 @@ class WindowCheck:
     def __init__(self, times: NDArray[np.datetime64] | None, source: Windows | None) -> None:
         self._times = times
         self._source = source
-        self._scene_of_pattern: dict[int, int] = {}
+        self._samples: dict[int, NDArray[np.float32]] = {}
 
-    def __call__(self, scene: int, image: NDArray[np.float32]) -> None:
-        """Raise a ParameterError if a window was enlarged by nearest neighbour, or is that of another date."""
+    def add(self, scene: int, image: NDArray[np.float32]) -> None:
+        """Keep a sample of a window, and raise a ParameterError if it was enlarged by nearest neighbour."""
         if (factor := measure_enlargement(image)) > 1:
             raise ParameterError(
                 f"image of {self._name(scene)}",
@@ -33,23 +33,29 @@ class WindowCheck:
                 value=f"{factor:.1f} times as many rows and columns as it had",
                 fix="export or load the images at their native pixel size, or with cubic resampling",
             )
-        is_archived = self._source is not None and self._source.is_archived(scene)
-        if is_archived or self._times is None or (pattern := hash_pattern(image)) is None:
+        if self._source is None or not self._source.is_archived(scene):
+            self._samples[scene] = sample_pixels(image)
+
+    def check_dates(self) -> None:
+        """Raise a ParameterError if a window is that of another date, and the dates matter because others differ."""
+        if self._times is None:
             return
-        other = self._scene_of_pattern.setdefault(pattern, scene)
-        if are_two_dates(self._times[[other, scene]]) and not self._differ_elsewhere(other, scene):
-            raise ParameterError(
-                f"images of {' and '.join(sorted(map(self._name, (other, scene))))}",
-                rule="must differ, or one of the dates is wrong",
-                value="the same pixels",
-                fix="leave out the image whose date is wrong, or both",
-            )
+        for scenes in group_repeats(self._samples, self._times):
+            repeated = self._samples[scenes[0]]
+            others_differ = any((abs(sample - repeated) > 0).any() for sample in self._samples.values())
+            if others_differ and not self._differ_elsewhere(*scenes):
+                raise ParameterError(
+                    f"images of {' and '.join(sorted(map(self._name, scenes)))}",
+                    rule="must differ, or one of the dates is wrong",
+                    value="the same pixels",
+                    fix="leave out the image whose date is wrong, or both",
+                )
 
     def _differ_elsewhere(self, *scenes: int) -> bool:
         """Test whether whole images differ, as synthetic ones do whose rock is the same on all dates."""
-        if self._source is None:
+        if self._source is None or self._times is None:
             return False
-        return len({hash_pattern(self._source.image[scene].values) for scene in scenes}) > 1
+        return not group_repeats({k: sample_pixels(self._source.image[k].values) for k in scenes}, self._times)
 
     def _name(self, scene: int) -> str:
         return f"position {scene}" if self._times is None else str(self._times[scene].astype("datetime64[D]"))
