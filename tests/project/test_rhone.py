@@ -78,7 +78,7 @@ def test_single_years_read_too_slow_and_show_no_change() -> None:
     covered = study.years[study.years["covered"] > 0.9]
     assert (covered["difference"] < 0).mean() > 0.7
     assert len(covered) == 19
-    assert (~covered["inside_95"]).sum() == 6
+    assert (~covered["inside_95"]).sum() == 4
 
 
 def test_the_files_for_the_paper_and_for_qgis() -> None:

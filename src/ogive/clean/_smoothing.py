@@ -102,9 +102,15 @@ def add_smoothing_error(velocity: xr.Dataset) -> xr.Dataset:
     return add_part(velocity, SMOOTHING, parts).assign(estimates)
 
 
-def is_optical_flow(velocity: xr.Dataset) -> bool:
-    """Test whether pairs were matched by one of `DENSE_KERNELS`."""
-    return _kernel_name(velocity) in DENSE_KERNELS
+def measure_blend(velocity: xr.Dataset) -> float:
+    """Return by how much long pairs may read too slow, as they blend motion with relief [px]; 0 for an unknown kernel.
+
+    On the tongue of Rhone Glacier, correlation misses about 0.3 px of the stakes' motion, and optical flow up to 1.2.
+    """
+    name = _kernel_name(velocity)
+    if name is None:
+        return 0.0
+    return 1.0 if name in DENSE_KERNELS else 0.25
 
 
 def measure_window(velocity: xr.Dataset, cell: float) -> float:

@@ -16,7 +16,7 @@ from ..clean._error_parts import add_error_parts
 from ..clean._geometry import list_jumps, read_geometries
 from ..clean._pixel_sizes import split_by_pixel
 from ..clean._scales import scales_of
-from ..clean._smoothing import is_optical_flow, measure_window
+from ..clean._smoothing import measure_blend, measure_window
 from ..clean._sunlight import is_sunlit
 from ..core import provenance
 from ..core._columns import is_in_columns, read_in_columns
@@ -300,7 +300,7 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
         period_errors=period_errors,
         has_paths=_can_correct_paths(velocity),
         window=measure_window(velocity, scales.cell),
-        is_optical_flow=is_optical_flow(velocity),
+        blend_px=measure_blend(velocity),
     )
     if in_columns:
         layers = _collect_layers(add_error_parts(columns, warn=False))

@@ -36,7 +36,7 @@ from .model import (
 )
 from .neighbours import RADIUS_CELLS, SPEED_FRACTION, STRAIN_PER_YEAR, Estimates, Pooled, Ties, pool_neighbours
 from .pairs import Pairs, count_months
-from .relief import Hidden, weigh_hidden_flow
+from .relief import Hidden, estimate_blend, weigh_hidden_flow
 
 Variables = dict[str, NDArray[Any]]
 """The variables (y, x) of a mean map, by their names in its dataset."""
@@ -64,8 +64,6 @@ _MIN_LOCAL_ERROR = 1e-6
 """No cell's own estimate is more precise than this, so that its weight is finite [meter/year]."""
 _AMBIGUOUS_PROBABILITY = 0.5
 """A cell is marked `MAYBE_STUCK` if the probability that its ice moves while its long pairs read zero exceeds this."""
-_SHADING_FRACTION = 0.6
-"""1 sigma of what optical flow misses of slow ice in long pairs, as a fraction of the speed that it reads."""
 _TASK_VECTORS = 2**15
 """The vectors of a sample that one task fits, in about a tenth of a second."""
 _PULL_VARIANCES = 4.0
@@ -109,8 +107,8 @@ class Ground(NamedTuple):
     """True if each vector stands at the start of its path, and still lacks the correction for that."""
     window: float = 0.0
     """The width over which the kernel averages the flow [cells]; 0 if that is unknown, or adapts to the flow."""
-    is_optical_flow: bool = False
-    """True if the kernel follows every pixel, and so also the shading that stands still."""
+    blend_px: float = 0.0
+    """1 sigma of the displacement that long pairs miss, because their match blends the motion with the relief."""
 
     @property
     def reach(self) -> int:
@@ -209,8 +207,11 @@ def estimate_map(fit_map: FitMap, ground: Ground) -> Variables:
         pooled = _correct_paths(pooled, has_value, ground)
     if ground.window:
         pooled = _allow_for_blur(pooled, has_value, ground)
-    if ground.is_optical_flow:
-        pooled = _allow_for_shading(pooled, fits["stuck_prior"], ground.pixel / np.fmax(baseline, 1.0))
+    if ground.blend_px:
+        errors = pooled.errors.copy()
+        blend = ground.blend_px * estimate_blend(pooled.flow, baseline, fits["stuck_prior"], ground.pixel)
+        errors["contradiction_error"] = np.fmax(errors["contradiction_error"], blend)
+        pooled = pooled._replace(errors=errors)
     variables = _collect_velocities(pooled, hidden, has_value, ground) | _collect_counts(fits, has_value)
     variables["flag"] = _collect_flags(fits, has_value)
     variables["quality"] = _collect_remarks(fits, hidden, conflict, has_value, outline, ground)
@@ -256,17 +257,6 @@ def _allow_for_blur(pooled: Pooled, has_value: Mask, ground: Ground) -> Pooled:
     errors = pooled.errors.copy()
     for name, error in zip(("smoothing_error_x", "smoothing_error_y"), blur, strict=True):
         errors[name] = np.maximum(errors[name], error)
-    return pooled._replace(errors=errors)
-
-
-def _allow_for_shading(pooled: Pooled, stuck_prior: Float, pixel_speed: Float) -> Pooled:
-    """Raise the error along the flow of long pairs by optical flow; `pixel_speed` moves the ice a pixel in them.
-
-    Such pairs blend the motion with the shading. On Rhone Glacier they read up to 1.2 px too slow, on average.
-    """
-    errors = pooled.errors.copy()
-    shortfall = stuck_prior * np.minimum(_SHADING_FRACTION * np.abs(pooled.flow), pixel_speed)
-    errors["contradiction_error"] = np.fmax(errors["contradiction_error"], shortfall)
     return pooled._replace(errors=errors)
 
 

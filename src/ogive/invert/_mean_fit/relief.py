@@ -26,6 +26,8 @@ _UNKNOWN_VARIANCE = 1e20
 """The variance of the short pairs' flow where there are no short pairs."""
 _CHANCE_RATIO = 2.0
 """Noise alone often gives a few pairs this many times more variance along the flow than across it."""
+_FULL_BLEND_PX = 1.7
+"""Below this displacement, what a blend with the relief takes from a match is in proportion to it."""
 BLEND_PX_PER_YEAR = 2.0
 """On ice of about this speed or less, the correlation peak of the surface merges with that of the relief."""
 
@@ -111,3 +113,12 @@ def weigh_hidden_flow(
     slow_variance = (_SLOW_PX_PER_YEAR * pixel) ** 2
     if_slowed = stuck_prior * (slow_variance / (slow_variance + noise_variance)) ** 2
     return Hidden(probability, np.maximum(if_hidden, if_slowed) * squared_difference)
+
+
+def estimate_blend(flow: Complex, years: Float, stuck_prior: Float, pixel: float) -> Float:
+    """Return the error along the flow of cells whose long pairs miss a pixel of the motion [meter/year].
+
+    All long pairs are pulled towards the relief alike, so none contradicts another. The arguments are those of
+    `weigh_hidden_flow`.
+    """
+    return np.asarray(stuck_prior * np.minimum(np.abs(flow) / _FULL_BLEND_PX, pixel / np.fmax(years, 1.0)))

@@ -19,7 +19,7 @@ from scipy import ndimage
 from ... import flags
 from ...clean._correlation import assume_correlation
 from ...clean._scales import scales_of
-from ...clean._smoothing import is_optical_flow, measure_window
+from ...clean._smoothing import measure_blend, measure_window
 from ...core import grid as grids
 from ...core import ground
 from ...core._affine import apply_affine
@@ -336,8 +336,8 @@ def _describe_ground(output: str, units: Sequence[UnitState], grid: GeoBox, is_i
     sharing = 1 - correlation.share
     cell = _measure_cell(grid)
     window = max(measure_window(of_unit, cell) for of_unit in pairs)
-    is_flow = any(map(is_optical_flow, pairs))
-    return Ground(is_ice, cell, pixel, correlation, sharing, has_paths=True, window=window, is_optical_flow=is_flow)
+    blend_px = max(map(measure_blend, pairs))
+    return Ground(is_ice, cell, pixel, correlation, sharing, has_paths=True, window=window, blend_px=blend_px)
 
 
 def _measure_cell(grid: GeoBox) -> float:
