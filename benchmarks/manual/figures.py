@@ -24,6 +24,7 @@ from benchmarks.manual import figures_parts as parts
 from benchmarks.manual.figures_outlines import measure_outlines
 from benchmarks.manual.figures_pages import PAGES, FiguresError, list_blocks, make_stamp, write_blocks
 from benchmarks.manual.figures_readme import measure_kinds
+from benchmarks.maps import coarse
 from benchmarks.maps.winter import SETS
 from benchmarks.matching.real_pairs_methods import AutoRift
 from benchmarks.series.real_noise import CUBE as TIBET
@@ -55,6 +56,7 @@ PARTS = {
     "stakes": Part(parts.measure_stakes, ("stakes",), _STAKES, needs_autorift=True),
     "kernels": Part(parts.measure_kernels, ("kernels-rhone", "kernels-yahtse"), (*_STAKES, _YAHTSE)),
     "alps": Part(parts.measure_alps, ("alps",), _ALPS, needs_autorift=True),
+    "coarse": Part(parts.measure_coarse, ("coarse",), tuple(coarse.GLACIERS.values())),
     "years": Part(parts.measure_years, ("years",), (*_STAKES, *_ALPS)),
     "outlets": Part(parts.measure_outlets, ("outlets",), _OUTLETS, needs_autorift=True),
     "winter": Part(parts.measure_winter, ("winter",), tuple(SETS.values())),

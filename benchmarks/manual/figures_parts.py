@@ -13,7 +13,7 @@ import pandas as pd
 
 from benchmarks.intervals import errors
 from benchmarks.manual.figures_pages import format_table, make_stamp
-from benchmarks.maps import kernels, mean_maps, outlets, stakes, winter, years
+from benchmarks.maps import coarse, kernels, mean_maps, outlets, stakes, winter, years
 from benchmarks.matching import narrow, real_pairs, rivals
 from benchmarks.matching.real_pairs_methods import AutoRift, default_chain
 from benchmarks.matching.real_pairs_scenes import write_sites
@@ -121,6 +121,20 @@ def measure_stakes(folder: Path) -> Texts:
     }
     table = format_table(rows[is_rhone | rows["map"].isin([stakes.OGIVE, stakes.ALL_PAIRS])], columns, n_labels=2)
     return {"stakes": table}
+
+
+def measure_coarse(folder: Path) -> Texts:
+    """Score the maps of pixels of 30 m."""
+    columns = {
+        "Glacier": "{glacier}",
+        "Speed read": "{ratio:.2f}",
+        "Miss": "{miss:.1f}",
+        "Stated 1σ": "{median 1σ:.1f}",
+        "Inside [%]": "{inside:.0f}",
+        "Valid [%]": "{valid:.0f}",
+        "At rest, called moving [%]": "{moving:.0f}",
+    }
+    return {"coarse": format_table(coarse.tabulate(folder), columns)}
 
 
 def measure_kernels(folder: Path) -> Texts:

@@ -1,6 +1,7 @@
 """The code of the GPU backend on the CPU: the same CUDA kernels and the same launches, on a machine without a GPU."""
 
 from dataclasses import asdict, dataclass
+from typing import Any
 
 import numpy as np
 
@@ -42,8 +43,8 @@ class Uniform(KernelBase):
     def halo(self) -> int:
         return 32
 
-    def prepare(self, image, valid):
+    def prepare(self, image: Any, valid: Any) -> Any:
         return valid
 
-    def match(self, first, second):
+    def match(self, first: Any, second: Any) -> Any:
         return self.answers(np.full(self.cells(first), self.dy), np.full(self.cells(first), self.dx))

@@ -7,7 +7,7 @@ import xarray as xr
 from scipy import ndimage
 
 import ogive as og
-from ogive.track import _block_matcher
+from ogive.track import _flat_borders
 from ogive.track._flat_borders import REACH_PX, find_fill
 from support.own_scenes import save, texture
 from support.runs import answer_only
@@ -105,7 +105,7 @@ def test_real_images_that_are_clipped_keep_their_vectors(name, limits, data, mon
     images[images == 0] = np.nan
     images = np.stack([image.clip(*np.nanpercentile(image, limits)) for image in images])
     kept = np.isfinite(match(images, og.Multipass(max_shift=32))).sum()
-    monkeypatch.setattr(_block_matcher, "find_fill", lambda *_: None)
+    monkeypatch.setattr(_flat_borders, "find_fill", lambda *_: None)
     assert kept >= 0.98 * np.isfinite(match(images, og.Multipass(max_shift=32))).sum() > 30
 
 

@@ -18,6 +18,9 @@ from ._inputs.arguments import accepts_text
 
 UNCORRECTED_PAIRS = "uncorrected_pairs"
 """Global attribute of series, mosaics and exports, such as "3 of 20": pairs that keep the offset of their scenes."""
+RELIEF = "relief"
+"""The share of the standing relief that `Multipass` has removed, as it does from pixels of `COARSE_PIXEL_M` on."""
+COARSE_PIXEL_M = 18.0
 OWN_PIXELS = "own_pixels"
 """Entry of the provenance: id and pixel size of each scene that was matched on coarser pixels than the cube's."""
 LATER_VERSION = "ogive_later_steps"

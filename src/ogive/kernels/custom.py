@@ -103,7 +103,7 @@ class Custom(KernelBase):
         if takes_masks(self.function):
             image = np.where(valid, image, np.float32(np.nan))
         else:
-            image = (texture.reshape(image.shape) / _MAX_TEXTURE + 1) * 127.5
+            image = np.asarray((texture.reshape(image.shape) / _MAX_TEXTURE + 1) * 127.5, np.float32)
         extra = self.halo() - self.margin
         return Prepared(image[..., extra:-extra, extra:-extra], valid[extra:-extra, extra:-extra], texture)
 
@@ -120,7 +120,7 @@ class Custom(KernelBase):
     def call(self, first: Prepared, second: Prepared) -> list[NDArray[np.float32]]:
         """Return the function's `dy`, `dx` and perhaps `corr` for each cell; NaN in gaps."""
         gaps = ~(first.valid & second.valid)
-        arguments = [first.image, second.image]
+        arguments: list[NDArray[Any]] = [first.image, second.image]
         if takes_masks(self.function):
             arguments += [first.valid, second.valid]
             is_covered = average_cells(gaps, self.step, self.margin) > 0.5

@@ -28,6 +28,7 @@ from ..cube._overcast import find_overcast
 from ..cube._repeats import find_native_pixels, find_repeated_images, mark_native_pixels
 from ..errors import PairError, ParameterError, StoreError, join_names
 from ..track import radar, stack_of, track
+from ..track._coarse import decide_relief
 from ..track.ladder import candidate_pairs
 from ._advice import RUN_FILE
 from ._analyses.base import Analysis
@@ -222,7 +223,8 @@ def prepare_matching(
     _, cube, choices, alignment = borrow_scenes(config, found, own, is_update=False)
 
     # 3. The lazy matches. The cells are chosen on the grid of the matches, so these may be built twice.
-    cube_to_match = restore_stored_cube(config, cube)
+    is_slow = provenance.RELIEF in history if history else not choices.survey.is_fast
+    cube_to_match = decide_relief(restore_stored_cube(config, cube), is_removed=is_slow)
     pairs = pairs_of(config, cube_to_match, choices, check=check)
     kernel = choices.kernel(config, history) if kernel is None else kernel
     if stack_of(kernel, config.stack) is None:

@@ -29,6 +29,7 @@ from ..store._identity.metadata import kernel_changes
 from ..store._identity.scene_files import SceneFiles, warn_of_replaced
 from ..store._resume import read_scene_record
 from ..track import describe_kernel, matcher, track
+from ..track._coarse import add_small_chip, decide_relief
 from ..track.ladder import candidate_pairs
 from ._analyses.base import Analysis
 from ._analyses.steps import prepare_analyses
@@ -176,6 +177,7 @@ def _make_matcher(
         pairs = table.iloc[rows].reset_index(drop=True)
         pairs["pair_id"] = np.arange(first_id, first_id + len(pairs))
         pairs.attrs = table.attrs
+        cube = decide_relief(cube, is_removed=provenance.RELIEF in provenance.read(stored.dataset))
         matches = track(
             cube, pairs, kernel, unreadable=config.unreadable, batch=batch, offset=first_id % batch, **as_stored
         )
@@ -195,7 +197,10 @@ def _assert_pairs_found(stored: StoredMatches, current_pairs: Container[PairId])
 def _restore_kernel(config: RunConfig, choices: Choices, stored: xr.Dataset, own: UserKernel | None) -> Kernel:
     """Return the user's `own` kernel, or that of the settings and choices; refuse one that the store does not have."""
     kernel = choices.kernel(config, provenance.read(stored)) if own is None else matcher(own)
-    if changes := kernel_changes(describe_kernel(kernel), provenance.read(stored)["kernel"]):
+    history = provenance.read(stored)
+    if provenance.RELIEF in history:
+        kernel = add_small_chip(kernel)
+    if changes := kernel_changes(describe_kernel(kernel), history["kernel"]):
         name, (new_value, stored_value) = min(changes.items())
         raise ParameterError(
             "kernel",

@@ -6,7 +6,7 @@ matched layer by layer.
 """
 
 import math
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
@@ -18,14 +18,13 @@ from numpy.typing import NDArray
 from .. import flags
 from ..core._runtime.allocator import retain_freed_memory
 from ..core._runtime.cores import share_pairs
-from ..cube import quality
 from ..cube._window_reader import Blocks, Span, Window, Windows, begin_reading, read_window
 from ..kernels import Kernel, KernelBase, Multipass
 from ..kernels._contract import Displacements
 from ..kernels._multipass.deform import dilate
 from ..kernels._strips.bends import SEARCH_PX as BEND_SEARCH_PX
 from ..kernels._strips.texture import Outline, add_texture
-from ._flat_borders import REACH_PX, find_fill
+from ._coarse import Relief
 from ._ice import IceMask
 from ._image_faults import WindowCheck
 from ._matching import (
@@ -42,6 +41,7 @@ from ._matching import (
     restrict,
 )
 from ._own_pixels import OwnPixels
+from ._tile_reader import TileReader, measure_margin
 from ._wanted import WantedCells
 
 _MEMORY_HOLD_S = 1.0
@@ -58,7 +58,7 @@ class _Tile(NamedTuple):
     x: int
     """Column of the tile in the layout."""
     pixels: Sequence[Mapping[int, NDArray[Any]]] = ()
-    """Images and masks by the position of their scene, with the halo and `REACH_PX`, if they come through Dask."""
+    """Images and masks by the position of their scene, with the halo and a margin, if they come through Dask."""
     wanted: NDArray[np.bool_] | None = None
     """The cells whose results are used; None for all."""
 
@@ -98,7 +98,7 @@ class BlockMatcher:
     ----------
     source : Windows or None
         The reader of the cube; None if the cube is in Dask chunks.
-    kernel, blocks, prior, unreadable, ranges, wanted, ice, own_pixels
+    kernel, blocks, prior, unreadable, ranges, wanted, ice, own_pixels, relief
         As in `map_overlapping`.
     times : array of datetime64, optional
         The times of the cube's scenes, by which a repeated image is known.
@@ -117,6 +117,7 @@ class BlockMatcher:
     own_pixels: Mapping[int, OwnPixels] | None = None
     times: NDArray[np.datetime64] | None = None
     is_trial: bool = False
+    relief: Relief | None = None
 
     def __call__(self, *inputs: Any) -> Displacements:
         """Match a block, and return the kernel's outputs, each (layers, ny, nx).
@@ -133,6 +134,12 @@ class BlockMatcher:
                 return self._match_by_pixel_size(groups, layers, tile)
             return self._match_wanted_cells(groups, layers, tile, self.wanted)
 
+    def list_scenes(self, groups: Iterable[NDArray[np.int64]]) -> list[int]:
+        """Return the positions of the scenes that some layers need, in the order in which they are read."""
+        scenes = list(find_last_uses(groups))
+        others = [] if self.relief is None else [other for scene in scenes for other in self.relief.list_others(scene)]
+        return list(dict.fromkeys([*sorted(others), *scenes]))
+
     def _match_wanted_cells(
         self, groups: NDArray[np.object_], layers: NDArray[np.int64], tile: _Tile, wanted: WantedCells
     ) -> Displacements:
@@ -145,8 +152,9 @@ class BlockMatcher:
         crop = wanted.crop(blocks, tile.y, tile.x)
         rows = _count_from(crop.spans[0], tile.y * blocks.tile)
         columns = _count_from(crop.spans[1], tile.x * blocks.tile)
-        part = (..., _find_pixels(rows, blocks), _find_pixels(columns, blocks))
-        pixels = [{scene: windows[scene][part] for scene in find_last_uses(groups)} for windows in tile.pixels]
+        margin = measure_margin(self.relief)
+        part = (..., _find_pixels(rows, blocks, margin), _find_pixels(columns, blocks, margin))
+        pixels = [{scene: windows[scene][part] for scene in self.list_scenes(groups)} for windows in tile.pixels]
         is_wanted = wanted.cells(tile.y, tile.x)
         matched = self._match_by_pixel_size(groups, layers, _Tile(crop, tile.y, tile.x, pixels, is_wanted))
         for name, values in result.items():
@@ -168,7 +176,8 @@ class BlockMatcher:
             else:
                 positions = coarse.locate(tile.spans, tile.blocks.step)
                 coarse_tile = _Tile(coarse.crop(positions, tile.blocks.bands), y=0, x=0)
-                matcher = replace(self, source=self.source.regrid(coarse.grid), kernel=coarse.kernel, ice=coarse.ice)
+                source = self.source.regrid(coarse.grid)
+                matcher = replace(self, source=source, kernel=coarse.kernel, ice=coarse.ice)
                 matched = matcher._match_layers(groups[rows], layers[rows], coarse_tile)
                 matched = coarse.sample(matched, positions)
             for name, values in result.items():
@@ -185,7 +194,7 @@ class BlockMatcher:
         result = self._allocate_outputs(len(groups), tile)
         edge_distance = _get_kernel_method(self.kernel, "edge_distance")
         near_edge = tile.find_edge_cells(edge_distance())
-        begin_reading(self.source, last_use, blocks, tile.y, tile.x)
+        begin_reading(self.source, self.list_scenes(groups), blocks, tile.y, tile.x)
         extent = find_extent(self.kernel, blocks, tile.y, tile.x)
         outline = self._read_outline(tile, extent)
         wanted_with_halo = None
@@ -193,6 +202,15 @@ class BlockMatcher:
             halo_cells = blocks.halo // blocks.step
             wanted_with_halo = extent.crop(self.wanted.cells(tile.y, tile.x, halo_cells), blocks.step)
         check = WindowCheck(self.times, self.source)
+
+        def read(scene: int, spans: Sequence[Span]) -> Window | None:
+            assert self.source is not None
+            return read_window(self.source, scene, blocks, tile.y, tile.x, self.unreadable, spans)
+
+        reader = TileReader(
+            self.source, read, tile.pixels, extent, self.relief, self.ice, None if self.is_trial else check
+        )
+        reader.read_relief(last_use)
 
         def match_some_layers(positions: Iterator[int]) -> None:
             """Fill these layers of `result`. Each thread that calls it has its own prepared scenes."""
@@ -203,7 +221,7 @@ class BlockMatcher:
                 # 1. Read and prepare the scenes that no earlier layer has used.
                 for scene in scenes:
                     if scene not in prepared:
-                        prepared[scene] = self._prepare(scene, tile, extent, outline, wanted_with_halo, check)
+                        prepared[scene] = self._prepare(reader(scene), extent, outline, wanted_with_halo)
                 # 2. Match the pair, or the stack of pairs.
                 layer = {name: values[k] for name, values in result.items()}
                 guide = self._find_guide(int(layers[k]), tile)
@@ -270,21 +288,15 @@ class BlockMatcher:
 
     def _prepare(
         self,
-        scene: int,
-        tile: _Tile,
+        window: tuple[NDArray[np.float32], NDArray[np.bool_]] | None,
         extent: Extent,
         outline: Outline | None,
         wanted_with_halo: NDArray[np.bool_] | None,
-        check: WindowCheck,
     ) -> Any:
-        """Read and check a scene's window, and return what the kernel prepares; None if it is unreadable."""
-        window = self._read_window(scene, tile, extent)
+        """Return what the kernel prepares of a scene's image and its usable pixels; None if it is unreadable."""
         if window is None:
             return None
-        image, mask = window
-        if not self.is_trial:
-            check.add(scene, image)
-        valid = quality.usable(mask)
+        image, valid = window
         (top, _), (left, _) = extent.spans
         if type(self.kernel) is Multipass:
             prepared = self.kernel.prepare(image, valid, (top, left), trim=extent.trim)
@@ -294,30 +306,6 @@ class BlockMatcher:
         if outline is not None:
             prepared = add_texture(prepared, image, valid, outline)
         return restrict(self.kernel, prepared, wanted_with_halo)
-
-    def _read_window(self, scene: int, tile: _Tile, extent: Extent) -> Window | None:
-        """Return image and mask of a scene within `extent`; None if the scene is unreadable.
-
-        A flat border becomes a gap. An archive declares its gaps, so its scenes are spared the wider read.
-        """
-        if self.source is not None and self.source.is_archived(scene):
-            return read_window(self.source, scene, tile.blocks, tile.y, tile.x, self.unreadable, extent.spans)
-        spans = [(start - REACH_PX, stop + REACH_PX) for start, stop in extent.spans]
-        if self.source is None:
-            images, masks = tile.pixels
-            window: Window | None = extent.crop(images[scene]), extent.crop(masks[scene])
-        else:
-            window = read_window(self.source, scene, tile.blocks, tile.y, tile.x, self.unreadable, spans)
-        if window is None:
-            return None
-        is_fill = find_fill(window[0][(0,) * (window[0].ndim - 2)], (spans[0][0], spans[1][0]))
-        inner = np.s_[..., REACH_PX:-REACH_PX, REACH_PX:-REACH_PX]
-        # Other blocks may get the same windows, and a kernel may write into its image.
-        image, mask = window[0][inner].copy(), window[1][inner].copy()
-        if is_fill is not None:
-            image[..., is_fill[inner]] = np.nan
-            mask[is_fill[inner]] = quality.NO_DATA
-        return image, mask
 
     def _allocate_outputs(self, n_layers: int, tile: _Tile) -> Displacements:
         """Return an uninitialised array (layers, ny, nx) for each output of the kernel."""
@@ -329,9 +317,9 @@ def _count_from(span: Span, origin: int) -> slice:
     return slice(span[0] - origin, span[1] - origin)
 
 
-def _find_pixels(cells: slice, blocks: Blocks) -> slice:
+def _find_pixels(cells: slice, blocks: Blocks, margin: int) -> slice:
     """Return the pixels that some cells of a tile need, as a slice of the window that Dask has brought for it."""
-    return slice(cells.start * blocks.step, cells.stop * blocks.step + 2 * (blocks.halo + REACH_PX))
+    return slice(cells.start * blocks.step, cells.stop * blocks.step + 2 * (blocks.halo + margin))
 
 
 def _get_kernel_method(kernel: Kernel, name: str) -> Callable[..., Any]:

@@ -15,10 +15,12 @@ from ..cube._window_reader import Blocks, read_bytes
 from ..kernels import Kernel
 from ..kernels._memory import Footprint
 from ._block_matcher import BlockMatcher
-from ._flat_borders import REACH_PX
 from ._matching import find_last_uses, outputs
 from ._search_range.limits import search_range
+from ._tile_reader import measure_margin
 
+_RELIEF_BYTES_PER_PIXEL = 20
+"""Memory while the relief of one scene is estimated, beside a byte for each scene that shows it."""
 _COPIES_WHILE_WRITING = 3.0
 """Memory while a block is written, in multiples of its outputs: the outputs themselves, the variables that `track`
 makes of them, and one compressed variable."""
@@ -33,7 +35,7 @@ def estimate_cost(
     """
     blocks = job.blocks
     is_archived = job.source is not None and job.source.is_archived(int(groups[0].flat[0]))
-    widened = blocks if is_archived else replace(blocks, halo=blocks.halo + REACH_PX)
+    widened = replace(blocks, halo=blocks.halo + measure_margin(job.relief, is_archived=is_archived))
     batch_sizes = blocks.chunks[0]
     n_batches = len(batch_sizes)
     if job.wanted is None:
@@ -45,7 +47,7 @@ def estimate_cost(
         n_wanted_blocks = n_tiles * n_batches
         pixels_per_scene = sum(job.wanted.count_pixels(widened).values())
     # Each batch reads its scenes again.
-    scene_reads = sum(_count_scenes(groups[blocks.rows(batch)]) for batch in range(n_batches))
+    batch_scenes = [len(job.list_scenes(groups[blocks.rows(batch)])) for batch in range(n_batches)]
     # Idle threads take over parts of a batch.
     parts_per_tile = sum(max(1, (size - 1) // MIN_PAIRS) for size in batch_sizes)
 
@@ -56,15 +58,16 @@ def estimate_cost(
             coarse_bytes = memory(coarse.scale_blocks(blocks), groups, coarse.kernel, strips=strips)
             memory_bytes = max(memory_bytes, coarse_bytes)
 
+    window_pixels = math.prod(stop - start for start, stop in (widened.window(0, 0), widened.window(1, 0)))
+    if job.relief is not None:
+        memory_bytes += (len(job.relief.scenes) + _RELIEF_BYTES_PER_PIXEL) * window_pixels
     if job.source is None:  # Dask brings the windows of all scenes of a block before it begins
-        n_scenes = max(_count_scenes(groups[blocks.rows(batch)]) for batch in range(n_batches))
-        window_pixels = math.prod(stop - start for start, stop in (widened.window(0, 0), widened.window(1, 0)))
-        memory_bytes += read_bytes(blocks.bands) * n_scenes * window_pixels + chunk_bytes
+        memory_bytes += read_bytes(blocks.bands) * max(batch_scenes) * window_pixels + chunk_bytes
 
     return BlockCost(
         blocks=n_wanted_blocks,
         memory_bytes=memory_bytes,
-        read_bytes=read_bytes(blocks.bands) * scene_reads * pixels_per_scene,
+        read_bytes=read_bytes(blocks.bands) * sum(batch_scenes) * pixels_per_scene,
         pairs=sum(len(group) for group in groups),
         scenes=_count_scenes(groups),
         amplification=pixels_per_scene / (blocks.cells[0] * blocks.cells[1] * blocks.step**2),

@@ -112,7 +112,7 @@ def _find_cliffs(profiles: Band, cells: NDArray[np.intp], shape: tuple[int, int]
     weights = np.ones(2 * _REACH_CELLS + 1)
 
     def sum_nearby(values: NDArray[np.float64] | Mask) -> NDArray[np.float64]:
-        sums = np.bincount(cells, values, shape[0] * shape[1]).reshape(shape)
+        sums = np.bincount(cells, values, shape[0] * shape[1]).reshape(shape).astype(np.float64)
         for axis in (0, 1):
             sums = ndimage.correlate1d(sums, weights, axis, mode="constant")
         return sums

@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 
 from .._advice import advise
 from ..core import grid as grids
+from ..core.provenance import COARSE_PIXEL_M
 from ..cube._masks import as_mask
 from ..cube._narrow import find_narrow
 from ..cube._window_reader import Span
@@ -23,6 +24,8 @@ AUTO = "auto"
 """The value of `track(ice=)` that finds the margins of glaciers from the motion alone, without a mask."""
 _MIN_CELLS_ACROSS = 4
 """Fewest cells across a glacier. A sum over four cells gives the flux of a parabolic profile within 3 %."""
+COARSE_WIDTH_RATIO = 4
+"""On coarse pixels, ice of this many times that width still gets the smaller cells: 3.8 km at 30 m."""
 _TILE_PX = 512
 """Masks are compressed in bands of this many rows, so that a window unpacks only a part."""
 
@@ -72,8 +75,10 @@ def read_ice(ice: Any, cube: xr.Dataset, kernel: Kernel) -> Mask | None:
     return np.asarray(mask.values)
 
 
-def choose_step(ice: Mask) -> int:
+def choose_step(ice: Mask, pixel_m: float = 10.0) -> int:
     """Return the side of a cell [px]: half the usual one if most of the ice would have fewer than four cells across.
+
+    Coarse pixels have a smaller chip, so any valley glacier gets the smaller cells on them.
 
     Examples
     --------
@@ -82,7 +87,8 @@ def choose_step(ice: Mask) -> int:
     """
     step = Multipass.step
     reduced = ice[::2, ::2]
-    is_narrow = find_narrow(reduced, _MIN_CELLS_ACROSS * step / 2)
+    cells_across = _MIN_CELLS_ACROSS * (COARSE_WIDTH_RATIO if pixel_m >= COARSE_PIXEL_M else 1)
+    is_narrow = find_narrow(reduced, cells_across * step / 2)
     if is_narrow.sum() > reduced.sum() / 2:
         return step // 2
     return step

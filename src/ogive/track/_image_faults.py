@@ -37,13 +37,14 @@ class WindowCheck:
             self._samples[scene] = sample_pixels(image)
 
     def check_dates(self) -> None:
-        """Raise a ParameterError if a window is that of another date, and the dates matter because others differ."""
+        """Raise a ParameterError if a window is that of another date, unless all images agree: nothing then moves."""
         if self._times is None:
             return
         for scenes in group_repeats(self._samples, self._times):
             repeated = self._samples[scenes[0]]
             others_differ = any((abs(sample - repeated) > 0).any() for sample in self._samples.values())
-            if others_differ and not self._differ_elsewhere(*scenes):
+            may_differ = others_differ or len(self._samples) < len(self._times)
+            if may_differ and not self._differ_elsewhere(*scenes):
                 raise ParameterError(
                     f"images of {' and '.join(sorted(map(self._name, scenes)))}",
                     rule="must differ, or one of the dates is wrong",

@@ -14,12 +14,13 @@ from .._advice import advise
 from ..core import grid as grids
 from ..core import ground
 from ..core._datasets import Images, standard_input
-from ..core.provenance import OWN_PIXELS
+from ..core.provenance import OWN_PIXELS, RELIEF
 from ..errors import GridError, PairError, ParameterError
 from ..kernels import NCC, Custom, Kernel, Multipass, Speckle
 from ..kernels._contract import Guided
 from . import blocks as block_layer
 from . import radar
+from ._coarse import add_small_chip, plan_relief
 from ._dataset import build_dataset
 from ._ice import AUTO, IceMask, read_ice
 from ._image_faults import check_composites
@@ -119,6 +120,9 @@ def track(
 
     Notes
     -----
+    On optical pixels of 18 m or more, in a cube that spans 250 days, `Multipass` matches the finest texture, less a
+    part of the relief that up to 16 scenes of other years show. Its default chips then include one of 16 px.
+
     Each process works through a group of neighbouring blocks in time order and caches the pixels that later pairs need.
     The cache takes at most 1.5 GB and less than half of the spare memory. For up to 100 scenes it shrinks to keep a
     single-threaded process within 2 GB, but not below 0.75 GB.
@@ -168,6 +172,9 @@ def track(
     check_grid(geobox)
     _check_kernel(kernel, has_prior=prior is not None, has_stack=stack is not None, has_ice=ice is not None)
     _check_choices(unreadable, lengths, geobox)
+    relief = plan_relief(cube, kernel, ground.pixel_size(geobox))
+    if relief is not None:
+        kernel = add_small_chip(kernel)
 
     # 2. The layers of the result, each a pair or a stack, and the prior, which widens the halo of the blocks.
     pair_scenes = pairs[["i1", "i2"]].to_numpy(np.int64)
@@ -199,13 +206,15 @@ def track(
         ice_mask = IceMask(ice_pixels)
     own_pixels = plan_coarse_layers(cube, layers["pixel"], kernel, ice_pixels, strips=ice is not None)
     arrays = block_layer.map_overlapping(
-        cube, groups, kernel, blocks, prior_shifts, unreadable, ranges, wanted, ice_mask, own_pixels
+        cube, groups, kernel, blocks, prior_shifts, unreadable, ranges, wanted, ice_mask, own_pixels, relief
     )
 
     # 4. Units, coordinates and provenance.
     settings = describe_settings(cube, unreadable, wanted=wanted, ice=ice_mask, prior=prior_shifts)
     if stack is not None:
         settings["stack"] = stack if isinstance(stack, str) else layer_rows
+    if relief is not None:
+        settings[RELIEF] = relief.share
     if own_pixels is not None:
         settings[OWN_PIXELS] = list_coarse_scenes(cube, np.unique(pair_scenes), scene_pixels)
     return build_dataset(arrays, cube, layers=layers, kernel=kernel, blocks=blocks, settings=settings, lengths=lengths)

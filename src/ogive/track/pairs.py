@@ -192,8 +192,9 @@ def pairs_every_tile(scenes: Scenes) -> bool:
 
 def _holds_pixels(scenes: SceneCollection) -> TypeGuard[xr.Dataset]:
     """Test whether the scenes are a cube in memory."""
-    is_cube = isinstance(scenes, xr.Dataset) and {"image", "mask"} <= set(scenes)
-    return is_cube and is_in_memory(scenes["image"].variable)
+    if not isinstance(scenes, xr.Dataset):
+        return False
+    return {"image", "mask"} <= set(scenes) and is_in_memory(scenes["image"].variable)
 
 
 def _select_scenes(table: pd.DataFrame, rules: PairRules) -> Positions:

@@ -278,6 +278,8 @@ def _describe_matching(history: History) -> str:
     search_prefilter = _describe_prefilter(kernel.get("search_enhance"))
     if search_prefilter:
         sentences.append(f"The search for whole pixels used {search_prefilter} instead.")
+    if "relief" in history:
+        sentences.append(phrases.RELIEF.format(percent=100 * history["relief"]))
     if "ice" in history:
         sentences.append(phrases.STRIPS_FROM_MOTION if history["ice"] == AUTO else phrases.STRIPS_FROM_OUTLINES)
     if "prior_crc" in history:

@@ -34,6 +34,10 @@ KERNELS = {
     "raft": "the neural network “{weights}”, a small RAFT [@teed2020], "
     f"{_DENSE}. Any search beyond 8 px was initialised by orientation correlation [@fitch2002]",
 }
+RELIEF = (
+    "Only the finest texture was matched, less {percent:.0f} % of the standing relief that any images of other years "
+    "showed."
+)
 STRIPS_FROM_MOTION = "Glacier margins were located from the motion, and matched in strips along the flow."
 STRIPS_FROM_OUTLINES = (
     "Margins and narrow ice were matched in strips along the flow, with outlines separating ice from rock pixels; ice "

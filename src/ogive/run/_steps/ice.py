@@ -13,6 +13,7 @@ import xarray as xr
 from ..._advice import advise
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._storage.paths import AnyPath, as_path, delete_file, put_file, read_file
+from ...cube._masks import image_pixel
 from ...errors import ParameterError, StoreError
 from ...scenes.aoi import find_inventory
 from ...track._ice import AUTO, IceMask, Mask, choose_step
@@ -54,7 +55,7 @@ def choose_ice(config: RunConfig, cube: xr.Dataset, kernel: UserKernel | None = 
         return None, None
     ice = rasterize_ice(config, cube)
     if kernel is None and chooses_step(config):
-        return ice, choose_step(np.asarray(ice))
+        return ice, choose_step(np.asarray(ice), image_pixel(cube))
     return ice, None
 
 

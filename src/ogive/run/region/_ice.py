@@ -9,10 +9,12 @@ from numpy.typing import NDArray
 from rasterio import features
 from scipy import ndimage
 
+from ...core.provenance import COARSE_PIXEL_M
 from ...cube._masks import rasterize, select_glaciers
 from ...invert._outlines import number_by_size
 from ...products.regional._glaciers import WATER
 from ...products.regional.outlines import Outlines
+from ...track._ice import COARSE_WIDTH_RATIO
 from .._steps.extent import make_water_error, mask_named_water, rasterize_shapes, trace_named_water
 from ..config import RunConfig
 from ._units import Unit, pack_mask
@@ -38,7 +40,7 @@ def fit_cells(unit: Unit, shapes: NDArray[np.object_], config: RunConfig) -> Uni
     affine = (pixel_size, 0.0, west - extra_columns * pixel_size, 0.0, -pixel_size, north + extra_rows * pixel_size)
     unit = replace(unit, strips=True, affine=affine, shape=(height + extra_rows, width + extra_columns))
     ice = rasterize_shapes(shapes, unit.cells)
-    wide_ice = ndimage.binary_opening(ice, _DISC)
+    wide_ice = ndimage.binary_opening(ice, _DISC, COARSE_WIDTH_RATIO if pixel_size >= COARSE_PIXEL_M else 1)
     if 2 * wide_ice.sum() <= ice.sum() and "step" not in config.kernel:
         return replace(unit, step=unit.step // 2)
     return unit

@@ -35,6 +35,7 @@ from ...store._restore import recover
 from ...store._write import remove_if_different
 from ...store.migrations import find_obstacle
 from ...track import track
+from ...track._coarse import decide_relief
 from ...track.blocks import BATCH
 from .._fallbacks import warn_of_fallbacks
 from .._steps.extension import IsMatched, Matcher, StoredMatches
@@ -283,7 +284,7 @@ def _track_pairs(
 ) -> xr.Dataset:
     """Return the lazy matches of some pairs of a unit. With three arguments bound, it is a `Matcher.track`."""
     return track(
-        cube,
+        decide_relief(cube, is_removed=True),  # also with one year of scenes, so that more can follow
         tabulate_pairs(cube, ids, first_id, config),
         kernel,
         stack="none",

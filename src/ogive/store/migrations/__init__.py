@@ -116,9 +116,18 @@ def find_obstacle(attrs: Attributes) -> str:
     history = provenance.without_versions(attrs).get("provenance", {})
     is_raw = attrs.get("kind") == "velocity" and "kernel" in history and not history.get("steps")
     release = provenance.read_release(attrs)
-    if release and release < (_SAME_MATCHES_SINCE if is_raw else _SAME_RESULTS_SINCE):
+    same_since = _SAME_MATCHES_SINCE if is_raw and not _lacks_relief(attrs, history) else _SAME_RESULTS_SINCE
+    if release and release < same_since:
         return f"ogive {'.'.join(map(str, release))} computed it, and this version gives other values"
     return ""
+
+
+def _lacks_relief(attrs: Attributes, history: Mapping[str, Any]) -> bool:
+    """Test whether raw matches are of coarse optical images from which `Multipass` has removed no relief."""
+    is_coarse = history.get("cube", {}).get("pixel_size", 0) >= provenance.COARSE_PIXEL_M
+    is_optical = "optical" in str(attrs.get("source"))
+    is_multipass = history["kernel"].get("name") == "multipass"
+    return is_coarse and is_optical and is_multipass and provenance.RELIEF not in history
 
 
 def correct_pairs(velocity: xr.Dataset, path: object, open_store: Callable[[str], xr.Dataset]) -> xr.Dataset:
