@@ -44,14 +44,16 @@ def test_every_marker_has_a_part_and_every_part_its_markers():
 
 
 def test_the_figures_are_of_the_last_release(monkeypatch):
-    """They are measured for each release, and a version under development has none of its own."""
+    """They are measured for each release, and in between only for a new method."""
+    not_of_today = figures.list_stale_parts(figures.PAGES)
     monkeypatch.setattr(og, "__version__", RELEASE)
-    stale = figures.list_stale_parts(figures.PAGES)
+    stale = [part for part in figures.list_stale_parts(figures.PAGES) if part in not_of_today]
     assert not stale, f"run: make figures PARTS='{' '.join(stale)}'"
 
 
 def test_one_part_rewrites_its_blocks_alone(pages, monkeypatch):
     before = read(*pages)
+    monkeypatch.setattr(og, "__version__", "99.0.0")
     fake_speed(monkeypatch, "A new sentence.")
     figures.measure_parts(["speed"], pages, None)
     assert figures.list_stale_parts(pages) == [name for name in figures.PARTS if name != "speed"]
