@@ -61,7 +61,8 @@ def test_a_path_within_its_cell_only_widens_the_error():
     mean = og.mean_map(pairs)
     assert og.apply_mean_map(pairs, mean)["vx"].equals(pairs["vx"])
     assert (abs(mean["v"] - abs(flow)) < 1.96 * mean["v_error"]).mean() > 0.9
-    assert (mean["v_error"] / mean["v"]).median() < 0.03
+    of_relief = np.hypot(mean["vx_stuck_error"], mean["vy_stuck_error"])
+    assert (np.sqrt((mean["v_error"] ** 2 - of_relief**2).clip(0)) / mean["v"]).median() < 0.03
 
 
 @pytest.mark.parametrize(

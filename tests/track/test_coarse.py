@@ -14,6 +14,7 @@ from scipy import ndimage
 import ogive as og
 from ogive.core import provenance
 from ogive.cube._any_array import as_cube
+from ogive.run import _prepare
 from ogive.run._defaults.survey import Survey
 from ogive.store.migrations import find_obstacle
 from ogive.track._coarse import decide_relief, plan_relief
@@ -89,6 +90,11 @@ def test_the_pixel_and_the_years_decide(pixel, n_dates, share):
     assert history["kernel"]["chip"] == ([32, 64] if share is None else [16, 32, 64])
 
 
+def test_a_single_pair_keeps_the_plain_images():
+    cube = make_cube(DATES[::6])
+    assert provenance.RELIEF not in provenance.read(og.track(cube, og.make_pairs(cube, days=(700, 800))))
+
+
 def test_a_long_record_is_compared_with_sixteen_scenes_of_summer():
     times = pd.date_range("1985-01-03", periods=800, freq="16D")
     cube = as_cube(make_cube(DATES[:1]).isel(time=[0] * 800).assign_coords(time=times))
@@ -116,7 +122,7 @@ def test_a_run_of_one_year_and_its_update_match_alike(tmp_path):
 
 
 def test_a_run_of_fast_ice_keeps_the_plain_images(tmp_path, monkeypatch):
-    monkeypatch.setattr(Survey, "is_fast", True)
+    monkeypatch.setattr(_prepare, "_survey_scenes", lambda *_: Survey(fastest=400.0))
     assert provenance.RELIEF not in provenance.read(measure(tmp_path, DATES[:4]).open_velocity())
     assert provenance.RELIEF not in provenance.read(measure(tmp_path, DATES[4:5]).open_velocity())
 

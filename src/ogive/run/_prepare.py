@@ -28,7 +28,7 @@ from ..cube._overcast import find_overcast
 from ..cube._repeats import find_native_pixels, find_repeated_images, mark_native_pixels
 from ..errors import PairError, ParameterError, StoreError, join_names
 from ..track import radar, stack_of, track
-from ..track._coarse import decide_relief
+from ..track._coarse import MAX_SPEED_M_PER_YR, MIN_SCENES, decide_relief
 from ..track.ladder import candidate_pairs
 from ._advice import RUN_FILE
 from ._analyses.base import Analysis
@@ -223,8 +223,9 @@ def prepare_matching(
     _, cube, choices, alignment = borrow_scenes(config, found, own, is_update=False)
 
     # 3. The lazy matches. The cells are chosen on the grid of the matches, so these may be built twice.
-    is_slow = provenance.RELIEF in history if history else not choices.survey.is_fast
-    cube_to_match = decide_relief(restore_stored_cube(config, cube), is_removed=is_slow)
+    is_slow = choices.survey.is_bound or (choices.survey.fastest or 0.0) <= MAX_SPEED_M_PER_YR
+    is_removed = provenance.RELIEF in history if history else is_slow and cube.sizes["time"] >= MIN_SCENES
+    cube_to_match = decide_relief(restore_stored_cube(config, cube), is_removed=is_removed)
     pairs = pairs_of(config, cube_to_match, choices, check=check)
     kernel = choices.kernel(config, history) if kernel is None else kernel
     if stack_of(kernel, config.stack) is None:

@@ -23,6 +23,10 @@ _CHIPS_PX = (16, *Multipass.chip)  # type: ignore[misc]
 _SHARES = {10.0: 0.0, 30.0: 0.35}
 """The share of the relief that is removed, by pixel size [m]. The texture of slow ice recurs too, so more would make
 that ice too fast."""
+MAX_SPEED_M_PER_YR = 300.0
+"""Faster ice is matched on the plain images: it moves ten pixels a year, and its margins shear."""
+MIN_SCENES = 3
+"""The two images of a single pair cannot tell relief from texture."""
 _MAX_SCENES = 16
 _OTHER_YEAR = np.timedelta64(250, "D")
 """After this time, the ice has moved on or its surface has changed."""
@@ -74,11 +78,11 @@ def plan_relief(cube: xr.Dataset, kernel: Kernel, pixel_m: float) -> Relief | No
     """Choose the scenes that show the relief: spread over time, and of summer if there are enough.
 
     The result is None unless `Multipass` matches coarse optical images of slow ice: fast ice deforms, and loses its
-    finest detail first. A run knows the speed, and uses `decide_relief`. Otherwise images of several years count as
-    those of slow ice.
+    finest detail first. A run knows the speed, and uses `decide_relief`. Otherwise a record of several years counts as
+    one of slow ice.
     """
     times = cube["time"].values
-    is_slow = cube.encoding.get(RELIEF, np.ptp(times) >= _OTHER_YEAR)
+    is_slow = cube.encoding.get(RELIEF, len(times) >= MIN_SCENES and np.ptp(times) >= _OTHER_YEAR)
     is_coarse = pixel_m >= COARSE_PIXEL_M and not radar.is_radar(cube["sensor"].values)
     if type(kernel) is not Multipass or not (is_coarse and is_slow) or IS_TRIAL in cube.encoding:
         return None

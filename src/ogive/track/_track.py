@@ -120,8 +120,8 @@ def track(
 
     Notes
     -----
-    On optical pixels of 18 m or more, in a cube that spans 250 days, `Multipass` matches the finest texture, less a
-    part of the relief that up to 16 scenes of other years show. Its default chips then include one of 16 px.
+    On optical pixels of 18 m or more, with three or more scenes that span 250 days, `Multipass` matches the finest
+    texture, less a part of the relief that other years show. Its default chips then include one of 16 px.
 
     Each process works through a group of neighbouring blocks in time order and caches the pixels that later pairs need.
     The cache takes at most 1.5 GB and less than half of the spare memory. For up to 100 scenes it shrinks to keep a
