@@ -101,7 +101,7 @@ def unit_of(name: str) -> str | None:
     """The unit that a variable must have; None where this test does not know it."""
     if name.endswith(("_scale", "_phase", "_phase_error", "_dt")):
         return None
-    return "meter/year" if name.split("_")[0].rstrip("0") in ("v", "vx", "vy") else None
+    return "meter/year" if name.removeprefix("mean_").split("_")[0].rstrip("0") in ("v", "vx", "vy") else None
 
 
 def plain(attrs: dict[str, Any]) -> dict[str, Any]:

@@ -44,6 +44,7 @@ from .products._layers import describe_estimator, find_main_map, period_of, read
 from .products._netcdf import COMPRESSED, spans, write_netcdf
 from .products._point_rows import tabulate_named, tabulate_valid, write_csv, write_parquet
 from .products._vectors import vector_tables
+from .store._points import read_by_point
 from .store._schema import add_derived, itslive_attributes
 
 log = logging.getLogger("ogive")
@@ -465,7 +466,7 @@ def to_points(
         places = name_points(points, grid.geobox_of(dataset))
         rows, columns = locate(dataset, places)
         not_asked.warn_of_points("to_points", dataset, places)
-        cells = dataset.isel(y=xr.DataArray(rows, dims="name"), x=xr.DataArray(columns, dims="name"))
+        cells = read_by_point(dataset).isel(y=xr.DataArray(rows, dims="name"), x=xr.DataArray(columns, dims="name"))
         tables = tabulate_named(cells.assign_coords(name=list(places)), dataset)
     with _saving(dataset, path, overwrite, points) as part:
         if suffix == ".csv":

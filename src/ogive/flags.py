@@ -1,6 +1,6 @@
 """Why a pixel is or is not valid: one bit for each reason, the same bits from the kernel to the series.
 
-`flag` is a CF bit field (`flag_masks`, `flag_meanings`), uint16. 0 means valid and measured. Bits in `WARNINGS`
+`flag` is a CF bit field (`flag_masks`, `flag_values`), uint16. 0 means valid and measured. Bits in `WARNINGS`
 keep the value; any other bit means that the value is NaN. A block that was never computed reads
 `NOT_COMPUTED`, because that is the fill value of the variable in the store: "no match" and "not done" never look alike.
 """
@@ -92,21 +92,27 @@ WARNINGS = NOT_REFINED | FEW_NEIGHBOURS | INTERPOLATED | PRIOR_MISSING
 
 
 def attributes() -> dict[str, Any]:
-    """Return the CF attributes of a `flag` variable.
+    """Return the CF attributes of a `flag` variable. A reason holds where `flag & mask == value`, as in `has`.
 
     Examples
     --------
     >>> attributes()["flag_meanings"].split()[0]
     'outside_image'
     """
-    bits = {bit: text for bit, text in MEANINGS.items() if bit not in _COMBINED}
+    reasons = sorted(MEANINGS)
     return {
         "long_name": "reason why a pixel is not valid, 0 = valid and measured",
         "standard_name": "status_flag",
-        "flag_masks": np.array(list(bits), np.uint16),
-        "flag_meanings": " ".join(bits.values()),
-        "comment": "no_data_or_masked and not_computed together: a scene of the pair cannot be read",
+        "flag_masks": np.array([_mask_of(reason) for reason in reasons], np.uint16),
+        "flag_values": np.array(reasons, np.uint16),
+        "flag_meanings": " ".join(MEANINGS[reason] for reason in reasons),
     }
+
+
+def _mask_of(reason: int) -> int:
+    """Return the bits that decide on a reason: its own, and those with which a single bit has another meaning."""
+    partners = () if reason in _COMBINED else (bits for bits in _COMBINED if reason & bits)
+    return reduce(or_, partners, reason)
 
 
 def has(flag: Any, reason: int) -> Any:
@@ -124,9 +130,7 @@ def has(flag: Any, reason: int) -> Any:
     >>> has(flag, NO_DATA).tolist(), has(flag, UNREADABLE).tolist()
     ([True, False, False], [False, False, True])
     """
-    partners = () if reason in _COMBINED else (bits for bits in _COMBINED if reason & bits)
-    mask = reduce(or_, partners, reason)
-    return (flag & np.uint16(mask)) == np.uint16(reason)
+    return (flag & np.uint16(_mask_of(reason))) == np.uint16(reason)
 
 
 def explain(value: int) -> list[str]:

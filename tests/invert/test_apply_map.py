@@ -189,7 +189,7 @@ def test_a_year_that_lacks_the_fast_ice_has_the_mean_of_the_whole_glacier():
     row = og.areas.table(years, BOX).iloc[0]
     assert row["cover"] == 0.5
     assert row["v"] == pytest.approx(100, abs=5)
-    assert og.areas.table(years.drop_vars("vx_mean"), BOX)["v"].item() == pytest.approx(50, abs=5)
+    assert og.areas.table(years.drop_vars("mean_vx"), BOX)["v"].item() == pytest.approx(50, abs=5)
 
 
 @pytest.mark.slow

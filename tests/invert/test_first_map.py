@@ -74,7 +74,7 @@ def test_months_without_images_are_marked_in_the_series_its_tables_and_its_diagr
 def test_lazy_pairs_get_their_map(cube):
     lazy = og.invert(cube.assign({name: cube[name].chunk() for name in ("vx", "vy", "flag")}))
     assert lazy["vx"].chunks is not None
-    xr.testing.assert_equal(lazy[["vx", "vx_mean"]].compute(), og.invert(cube)[["vx", "vx_mean"]])
+    xr.testing.assert_equal(lazy[["vx", "mean_vx"]].compute(), og.invert(cube)[["vx", "mean_vx"]])
 
 
 @pytest.mark.parametrize("columns", [[0, 1, 5], [2, 2]])

@@ -146,9 +146,9 @@ def test_steady_ice_keeps_the_values_that_it_has_without_a_pace():
     assert (table["trust"] == 0).all()
     assert (table["pace"] == 1).all()
     assert table["pace_error"].between(0.002, 0.04).all()
-    without = mean.drop_vars(["outline", "pace_gain"])  # as a map of an earlier release
+    without = mean.drop_vars(["pace_id", "pace_gain"])  # as a map of an earlier release
     paced, plain = (compare(glacier, source)[0] for source in (mean, without))
-    assert set(paced) - set(plain) == {"v_pace_error", "outline", "pace_share", "pace_gain"}
+    assert set(paced) - set(plain) == {"v_pace_error", "pace_id", "pace_share", "pace_gain"}
     xr.testing.assert_equal(paced[["vx", "vy", "dx", "v_error"]], plain[["vx", "vy", "dx", "v_error"]])
 
 
@@ -184,13 +184,13 @@ def test_the_gain_of_quiet_ice_beside_a_surge_falls_to_zero(offset):
 def test_each_outline_has_its_own_pace_even_where_two_touch():
     glacier = make_changing(list_days(2), lambda day: 100 * (1 + 0.3 * season(day, np.where(WEST, 120, 240))))
     mean = og.mean_map(glacier.pairs, ice=gpd.GeoSeries(HALVES, crs=32632))
-    np.testing.assert_array_equal(mean["outline"], 2 - WEST)
+    np.testing.assert_array_equal(mean["pace_id"], 2 - WEST)
     table = og.read_pace(mean)
-    fastest = table.loc[table.groupby("outline")["pace"].idxmax()]
+    fastest = table.loc[table.groupby("pace_id")["pace"].idxmax()]
     assert fastest["start"].dt.month.to_numpy() == pytest.approx([4.5, 8.5], abs=0.5)
     assert fastest["pace"].to_numpy() == pytest.approx(1.29, abs=0.04)
     joined = og.mean_map(glacier.pairs, ice=og.masks.ice(gpd.GeoSeries(HALVES, crs=32632), glacier.pairs))
-    assert (joined["outline"] == 1).all()
+    assert (joined["pace_id"] == 1).all()
 
 
 def test_the_largest_outlines_get_the_samples(monkeypatch):
@@ -222,9 +222,9 @@ def test_tiles_strips_and_the_store_change_no_bit(monkeypatch, tmp_path):
 def test_the_methods_for_comparison_and_later_pairs_get_no_pace():
     glacier, _ = fit("steady")
     some = glacier.pairs.isel(y=[0], x=[0])
-    assert "outline" not in og.invert(some, mean=fit("steady")[1], method="annual", options=AnnualOptions(robust=False))
+    assert "pace_id" not in og.invert(some, mean=fit("steady")[1], method="annual", options=AnnualOptions(robust=False))
     first_year = glacier.pairs.isel(mid_date=glacier.pairs["acquisition_date_img2"] < np.datetime64("2020"))
-    assert "outline" not in og.invert(some, mean=og.mean_map(first_year))
+    assert "pace_id" not in og.invert(some, mean=og.mean_map(first_year))
 
 
 def test_read_pace_refuses_pairs():
@@ -240,7 +240,7 @@ def average(series, place=BOX, **options):
 def test_the_mean_of_a_whole_glacier_gains_from_its_pace_and_that_of_a_part_less():
     glacier, mean = fit("steady")
     paced = og.invert(glacier.pairs, mean=mean, every="MS")
-    plain = paced.drop_vars(["v_pace_error", "outline", "pace_share"])
+    plain = paced.drop_vars(["v_pace_error", "pace_id", "pace_share"])
     whole, half = (average(paced, p)["v_error"] / average(plain, p)["v_error"] for p in (BOX, HALVES[0]))
     assert float(whole.median()) < 0.5 < float(half.median()) < 0.9
     assert (abs(average(paced)["v"] - 120) < 1.96 * average(paced)["v_error"]).all()

@@ -251,7 +251,7 @@ def test_flags_in_netcdf_have_the_type_of_their_variable(velocity: xr.Dataset, t
         velocity = xr.load_dataset(export.to_netcdf(velocity, tmp_path / "before.nc"), engine="h5netcdf")
     with h5py.File(export.to_netcdf(velocity, tmp_path / "v.nc")) as file:
         for name, key, values in (
-            ("flag", "flag_masks", [1 << k for k in range(16)]),
+            ("flag", "flag_masks", list(flags.attributes()["flag_masks"])),
             ("interp_mask", "flag_values", [0, 1]),
         ):
             assert file[name].attrs[key].dtype == file[name].dtype

@@ -148,7 +148,8 @@ def test_published_code_for_itslive_cubes_runs_on_a_store(store: Path, velocity:
     expected = velocity["vx"].where(velocity["satellite_img1"] == "2A").mean("mid_date")
     np.testing.assert_allclose(mean["vx"], expected, rtol=1e-5)
     assert cube["date_dt"].attrs["units"] == "days"
-    assert {"v", "v_error", "vx_error", "mission_img1", "sensor_img1"} <= set(cube.data_vars)
+    assert {"v", "v_error", "vx_error"} <= set(cube.data_vars)
+    assert {"mission_img1", "sensor_img1"} <= set(cube.coords)
 
 
 @pytest.mark.long

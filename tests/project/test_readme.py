@@ -49,7 +49,9 @@ def test_every_route_gives_one_map_and_one_series(result, pairs):
     with rasterio.open(folder / "speed.tif") as file:
         np.testing.assert_allclose(file.read(file.descriptions.index("v") + 1), mean, rtol=1e-6)
     np.testing.assert_array_equal(xr.open_zarr(folder / "map.zarr")["v"], mean)
-    np.testing.assert_array_equal(og.mosaic(xr.open_zarr(result.velocity))["v"], mean)
+    np.testing.assert_array_equal(og.mosaic(og.open_velocity(result.velocity))["v"], mean)
+    with pytest.raises(og.errors.ParameterError, match="without the groups of its store"):
+        og.mosaic(xr.open_zarr(result.velocity))
     np.testing.assert_array_equal(og.invert(pairs, every="MS")["vx"], xr.open_zarr(result.series)["vx"])
 
 

@@ -75,7 +75,7 @@ def test_rock_stands_still_after_the_correction(
     assert after["valid"] > 0.97
     for name in ("vx", "vy"):
         assert abs(before[f"{name}_median"]) > 20  # there is something to correct
-        assert abs(after[f"{name}_median"]) < 1
+        assert abs(after[f"{name}_median"]) <= 1  # the stored values have steps of 0.25
         assert 0 < after[f"{name}_nmad"] < 1.01 * before[f"{name}_nmad"]
         assert after[f"{name}_nmad"] * 16 / 365 / 15 < 0.08  # px
     table = finished.tables["Stable ground"]

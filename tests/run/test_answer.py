@@ -26,7 +26,7 @@ from ogive.errors import ParameterError
 from ogive.run import summary
 from ogive.run._answer import describe_speed, measure_speed
 from ogive.run._reporting import open_results
-from ogive.run._steps.overwrite import clear_results
+from ogive.run._steps.overwrite import _clear_results
 from support.runs import answer_only, plain_report
 from support.valley import Valley
 
@@ -138,7 +138,7 @@ def test_a_run_renews_its_own_exports_and_leaves_those_of_the_user(copy, caplog)
     assert "speed.tif" not in str(again)
     with pytest.raises(ParameterError, match="no result of this run"):
         again.read_glaciers()
-    clear_results(open_results(copy)[0])
+    _clear_results(open_results(copy)[0])
     assert {name: (copy / name).read_bytes() for name in mine} == mine
 
 

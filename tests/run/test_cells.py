@@ -74,7 +74,7 @@ def test_a_glacier_gets_its_speed_and_its_neighbour_a_flag(valley):
 @pytest.mark.long
 def test_an_update_keeps_the_cells_even_if_their_file_is_lost(valley, caplog):
     pairs = measure(valley, points={"beside": (POINT["x"], POINT["y"])}).open_velocity().compute()
-    (valley.folder / "out" / "cells.npz").unlink()
+    (valley.folder / "out" / "internal/cells.npz").unlink()
     valley.images(90)
     longer = og.update(valley.folder / "out", progress=False).open_velocity()
     assert longer.sizes["mid_date"] > pairs.sizes["mid_date"]

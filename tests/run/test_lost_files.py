@@ -58,7 +58,7 @@ def test_the_matches_alone_give_the_same_answer_and_the_same_choices(output, com
     command(output, Settings())
     assert_same_map(output, life.make_run(Settings()))
     assert replace(load_choices(output), usable={}) == replace(choices, usable={})
-    assert (output / "ice.npz").read_bytes() == (life.make_run(Settings()) / "ice.npz").read_bytes()
+    assert (output / "internal/ice.npz").read_bytes() == (life.make_run(Settings()) / "internal/ice.npz").read_bytes()
     (warning,) = caplog.messages
     assert "choices.json" in warning
 
@@ -74,7 +74,7 @@ def test_a_report_needs_neither_choices_nor_stable_ground(output):
         before = og.run.report(output)
         keep_only(output, "run.json", "matches.zarr", "velocity.zarr", "series.zarr")
         assert og.run.report(output).summary["Speed"] == before.summary["Speed"]
-    assert (output / "stable.npz").exists()
+    assert (output / "internal/stable.npz").exists()
     assert_same_map(output, life.make_run(Settings()))
 
 

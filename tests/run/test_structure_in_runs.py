@@ -213,9 +213,9 @@ def test_an_interrupted_update_resumes_and_equals_a_fresh_run(restored: Path) ->
     with mock.patch("ogive.structure.front_positions", side_effect=KeyboardInterrupt), pytest.raises(KeyboardInterrupt):
         og.update(path, progress=False)
     assert "unfinished or outdated" in run.report(restored / "velocity").notes["Structure"]
-    saved = (restored / "velocity" / "fronts.json").stat().st_mtime_ns
+    saved = (restored / "velocity" / "internal/fronts.json").stat().st_mtime_ns
     updated = og.update(path, progress=False)
-    assert (restored / "velocity" / "fronts.json").stat().st_mtime_ns == saved
+    assert (restored / "velocity" / "internal/fronts.json").stat().st_mtime_ns == saved
     fronts, velocity = updated.read_front_positions(), updated.open_velocity().sortby("mid_date").load()
     assert fronts["position"].count() == 4
     assert count_beyond(velocity) == count_beyond(updated.open_series()) == 0

@@ -149,7 +149,7 @@ def test_pairs_that_are_there_are_refused_by_name(path) -> None:
         (lambda ds: ds.assign_coords(x=ds["x"] + 80), "same grid .*found another x"),
         (lambda ds: ds.assign_attrs(provenance='{"kernel": {"chip": 9}}'), "kernel chip: 9, .*store 32"),
         (lambda ds: ds.assign_attrs(kind="series"), "kind: series, .*store velocity"),
-        (lambda ds: ds.assign(flag=ds["flag"].assign_attrs(flag_masks=[2, 1])), "flag: flag 1 = "),
+        (lambda ds: ds.assign(flag=ds["flag"].assign_attrs(flag_values=[2, 1])), "flag: flag 1 = "),
         (lambda ds: ds.assign_coords(mapping=grid.mapping(NORTH)), "coordinate system .*UTM zone 33N, .*store"),
         (lambda ds: ds.assign(vx=ds["vx"].assign_attrs(units="meter/day")), "vx: units meter/day, .*store m"),
         (lambda ds: ds.chunk(mid_date=4), r"one block of the store .*batch=4, offset=2"),
@@ -202,11 +202,16 @@ def test_a_store_with_spoilt_attributes_is_extended_and_gets_the_right_ones(tmp_
 @pytest.mark.slow
 def test_a_new_reason_in_the_flags_locks_no_store(path) -> None:
     new = velocity_of_pairs(OLD, ALL)
-    masks, meanings = new["flag"].attrs["flag_masks"], new["flag"].attrs["flag_meanings"]
-    new["flag"].attrs |= {"flag_masks": [*masks.tolist(), 3], "flag_meanings": f"{meanings} stripes"}
+    old = new["flag"].attrs
+    new["flag"].attrs = old | {
+        "flag_masks": [*old["flag_masks"].tolist(), 7],
+        "flag_values": [*old["flag_values"].tolist(), 3],
+        "flag_meanings": f"{old['flag_meanings']} stripes",
+    }
     append(new, path)
     attrs = og.open_velocity(path)["flag"].attrs
-    assert dict(zip(attrs["flag_masks"], attrs["flag_meanings"].split(), strict=True))[3] == "stripes"
+    table = zip(attrs["flag_masks"], attrs["flag_values"], attrs["flag_meanings"].split(), strict=True)
+    assert (7, 3, "stripes") in table
 
 
 @pytest.mark.slow

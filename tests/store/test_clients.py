@@ -1,6 +1,7 @@
 """The clients of buckets: one login for each bucket and process, the region of a profile, and refused requests."""
 
 import json
+import multiprocessing
 import os
 import pickle
 
@@ -56,14 +57,29 @@ def test_a_role_logs_in_once_for_all_stores_and_once_for_their_locks(bucket, fro
     assert len(logins) == 2
 
 
-def test_new_keys_and_a_forked_process_get_a_client_of_their_own(bucket, front):
+@pytest.mark.skipif(not hasattr(os, "fork"), reason="Windows does not fork")
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_a_forked_process_gets_an_error_and_does_not_hang(bucket):
+    path = write(f"{bucket}/forked.zarr")
+    opened = og.open_store(path)
+
+    def read_in_child():
+        for read in (lambda: og.open_store(path), lambda: opened["a"].compute(scheduler="sync")):
+            with pytest.raises(StoreError, match=r"forked process.*spawn"):
+                read()
+
+    child = multiprocessing.get_context("fork").Process(target=read_in_child)
+    child.start()
+    child.join(60)
+    code = child.exitcode
+    child.kill()
+    assert code == 0
+
+
+def test_new_keys_get_a_client_of_their_own(bucket, front):
     storage = Bucket(f"{bucket}/a")
     client = storage.client
     assert Bucket(f"{bucket}/b/c").client is client
-    if hasattr(os, "fork"):
-        if (child := os.fork()) == 0:
-            os._exit(storage.client is client)
-        assert os.waitpid(child, 0)[1] == 0
     signatures = []
     front.refuse = lambda request: signatures.append(request.headers["Authorization"])
     front.patch.setenv("AWS_ACCESS_KEY_ID", "renewed")

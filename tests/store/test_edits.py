@@ -5,10 +5,12 @@ import pytest
 import xarray as xr
 import zarr
 from zarr.codecs import GzipCodec
+from zarr.storage import ObjectStore
 
 import ogive as og
 from ogive.core._storage import storage_of
 from ogive.core._storage._ledger import LostError
+from ogive.core._storage.objects import Bucket
 from ogive.errors import StoreError
 from support.buckets import bucket_server
 from support.error_fields import raises_with
@@ -138,6 +140,22 @@ def test_a_renewal_keeps_a_copy_of_the_edits(path, edit, caplog) -> None:
     (copy,) = path.parent.glob("*.edited-*")
     assert copy.name in caplog.text
     assert_same(og.open_velocity(copy), edited)
+
+
+@pytest.mark.parametrize("is_edited", [False, True])
+def test_a_renewal_in_a_bucket_keeps_a_copy_of_edited_values(is_edited) -> None:
+    with bucket_server() as bucket:
+        path = f"{bucket}/v.zarr"
+        og.write(make_pairs(), path, overwrite=True, resume=True, progress=False)
+        if is_edited:
+            store = ObjectStore(Bucket(path).store)
+            scale_map(xr.open_zarr(store).load(), store)
+        before = og.open_velocity(path).compute()
+        og.write(make_pairs(0, 4), path, overwrite=True, resume=True, progress=False)
+        copies = {key.partition("/")[0] for key in Bucket(bucket).objects() if ".edited-" in key}
+        assert len(copies) == is_edited
+        for name in copies:
+            assert_same(og.open_velocity(f"{bucket}/{name}"), before)
 
 
 def test_a_store_whose_attributes_were_dropped_opens_and_is_never_replaced(path) -> None:

@@ -38,7 +38,7 @@ def test_every_object_that_xarray_asks_for_is_there(tmp_path: Path) -> None:
     og.write(ds, tmp_path / "v.zarr", progress=False)
     with range_server(tmp_path) as server, xr.open_dataset(f"{server.url}/v.zarr", engine="zarr", chunks={}) as found:
         server.requests.clear()
-        found["vx"][:, 3, 3].load()
+        found["vx"][:, 3, 3].to_numpy()
         assert len(server.requests) <= 2
         found.load()
         missing = {Path(request.path).name for request in server.requests if request.status != 200}

@@ -16,7 +16,7 @@ DATES = ("2020-06-01", "2020-06-21", "2020-07-11", "2020-07-31")
 def shared_fjord_run() -> Path:
     """The folder; tests that write into it take a copy."""
     with once.place("fjord-run") as folder:
-        if not (folder / "result" / "structure.json").exists():
+        if not (folder / "result/internal/structure.json").exists():
             FJORD.write(folder / "scenes", DATES)
             FJORD.outline.to_file(folder / "ice.gpkg")
             asked = {"strain": "series", "crevassing": True, "fractures": "all", "fronts": True}

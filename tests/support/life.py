@@ -15,6 +15,7 @@ import rasterio
 import shapely
 import xarray as xr
 from scipy import ndimage
+from zarr.storage import ObjectStore
 
 import ogive as og
 from ogive.core._storage import objects
@@ -74,6 +75,11 @@ def run(output: str | Path, settings: Settings, **sections: Any) -> Any:
         return og.run.run(configure(output, settings, **sections), progress=False)
 
 
+def overwrite(output: str | Path, settings: Settings, **sections: Any) -> Any:
+    with answer_only():
+        return og.run.run(configure(output, settings, **sections), progress=False, overwrite=True)
+
+
 def update(output: str | Path, settings: Settings, **sections: Any) -> Any:
     with answer_only():
         return og.update(configure(output, settings, **sections), progress=False)
@@ -90,6 +96,14 @@ def make_run(*history: Settings) -> Path:
             shutil.copytree(make_run(*history[:-1]), folder)
             update(folder, history[-1])
     return folder
+
+
+def edit_map(output: str) -> None:
+    """Double the speeds in the map of a run with xarray, which changes no metadata."""
+    storage = objects.folder_or_bucket(f"{output}/map.zarr")
+    store = ObjectStore(storage.store) if isinstance(storage, objects.Bucket) else storage.name
+    mean = xr.open_zarr(store).load()
+    mean.assign(v=mean["v"].copy(data=2 * mean["v"].values))[["v"]].to_zarr(store, mode="r+")
 
 
 def read_speed(mean: xr.Dataset) -> float:
@@ -125,7 +139,7 @@ def interrupt(name: str, count: int, action: Callable[[], None], *, repeat: bool
     def hook(real: Callable[..., Any]) -> Callable[..., Any]:
         def write(storage: objects.Storage, *arguments: Any) -> Any:
             nonlocal seen, has_acted
-            path = f"{storage.name}/{arguments[0] if arguments and isinstance(arguments[0], str) else ''}"
+            path = f"{storage.name}/{next((key for key in arguments if isinstance(key, str)), '')}"
             if ".lock" in path:  # a lock ends with its process
                 return real(storage, *arguments)
             is_named = f"/{name}" in path
@@ -139,7 +153,7 @@ def interrupt(name: str, count: int, action: Callable[[], None], *, repeat: bool
 
     with ExitStack() as stack:
         for owner in (objects.Folder, objects.Bucket):
-            for method in ("put", "put_batch", "delete", "delete_all", "rename", "copy", "clear"):
+            for method in ("put", "put_batch", "delete", "delete_all", "rename", "copy_from", "clear"):
                 if method in vars(owner):
                     stack.enter_context(mock.patch.object(owner, method, hook(getattr(owner, method))))
         yield

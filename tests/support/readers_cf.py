@@ -41,6 +41,9 @@ def cf_xarray(folder: Path) -> None:
                 is_set = (found["flag"].cf == meaning).values
                 assert is_set.any()
                 np.testing.assert_array_equal(is_set, expected["flag"] & bit != 0)
+                reasons = found["flag"].attrs["flag_meanings"].split()
+                each = found["flag"][0, 0].isel(x=[0] * len(reasons)).copy(data=found["flag"].attrs["flag_values"])
+                np.testing.assert_array_equal([(each.cf == reason).values for reason in reasons], np.eye(len(reasons)))
                 assert found.cf.grid_mapping_names == {"transverse_mercator": ["mapping"]}
 
 

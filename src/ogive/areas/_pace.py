@@ -10,7 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ..core._velocity.error_parts import Sharing, find_parts, read_parts
-from ..core._velocity.map_variables import OUTLINE
+from ..core._velocity.map_variables import PACE_ID
 from ..invert._calendar import JULIAN_YEAR
 from ..invert._pace.outputs import SHARE
 from ._source import Times
@@ -60,7 +60,7 @@ def read_pace_gain(times: Times, block: NDArray[Any], at: NDArray[np.int64], wei
     error = sigma @ weights / np.maximum(valid @ weights, 1e-100)
     if SHARE not in layers:
         return PaceGain(error, np.zeros(len(at)))
-    numbers = np.nan_to_num(layers[OUTLINE][0]).astype(np.intp)
+    numbers = np.nan_to_num(layers[PACE_ID][0]).astype(np.intp)
     shares = np.nan_to_num(layers[SHARE]) * valid
     cover = np.zeros(len(at))
     for number in np.unique(numbers):

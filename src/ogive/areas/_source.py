@@ -32,7 +32,7 @@ from ..core._velocity.error_parts import (
     limit_parts,
     read_parts,
 )
-from ..core._velocity.map_variables import GLACIER, OUTLINE, Remark
+from ..core._velocity.map_variables import GLACIER, PACE_ID, Remark
 from ..core._velocity.median_map import time_dimension
 from ..core._velocity.vector_errors import registration_error, total_error
 from ..errors import ParameterError
@@ -346,8 +346,8 @@ def _list_optional(dataset: xr.Dataset, kind: str, *, by_cell: bool) -> list[str
         names += PERIODS if PERIODS[0] in dataset else ("d_error", "kappa")
     if (kind == "map" and "stuck_count" in dataset) or (kind == "series" and "n_pairs" in dataset):
         names.append("quality")
-    if kind != "pairs" and SHARE in dataset and OUTLINE in dataset:
-        names += [OUTLINE, SHARE, "pace_gain"]
+    if kind != "pairs" and SHARE in dataset and PACE_ID in dataset:
+        names += [PACE_ID, SHARE, "pace_gain"]
     if kind != "map" and set(MEAN_FLOW) <= set(dataset):
         names += MEAN_FLOW
     return names

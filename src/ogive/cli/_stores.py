@@ -89,9 +89,10 @@ def _list_stores(path: str) -> list["AnyPath"]:
         return []
     from ..run._steps.records import list_results
     from ..run.config import MAP, MATCHES, SERIES, VELOCITY
+    from ..store._points import POINTS
     from ..store.migrations import CORRECTIONS
 
-    names = MATCHES, VELOCITY, MAP, CORRECTIONS, SERIES
+    names = MATCHES, VELOCITY, POINTS, MAP, CORRECTIONS, SERIES
     paths = [*(matches.parent / name for name in names), *list_results(path)]
     return [store for store in paths if store.suffix == ".zarr" and store.is_dir()]
 

@@ -49,16 +49,16 @@ def read_in_columns(velocity: xr.Dataset) -> xr.Dataset:
     """
     lazy = {name: v for name, v in velocity.data_vars.variables.items() if isinstance(v.data, da.Array)}
     cubes = [variable for variable in lazy.values() if variable.ndim == 3]
-    if not cubes or not all(cube.dims == ("mid_date", "y", "x") and _is_stored(cube.data) for cube in cubes):
+    if not cubes or not all(cube.dims == ("mid_date", "y", "x") and is_stored(cube) for cube in cubes):
         return velocity
     side = choose_side(velocity.sizes["mid_date"])
     _, rows, columns = cubes[0].data.chunksize
     sizes = {"mid_date": -1, "y": min(side, rows), "x": min(side, columns)}
     replaced = {}
     for name, variable in lazy.items():
-        if _is_stored(variable.data) and set(variable.dims) <= set(sizes):
+        if is_stored(variable) and set(variable.dims) <= set(sizes):
             chunks = tuple(sizes[str(dim)] for dim in variable.dims)
-            replaced[name] = variable.copy(deep=False, data=_read_anew(variable.data, chunks))
+            replaced[name] = _read_anew(variable, chunks)
     return velocity.assign(replaced)
 
 
@@ -67,14 +67,14 @@ def widen_chunks(variable: xr.Variable, max_side: int, max_values: int) -> xr.Va
 
     The many small chunks of a series would keep a scheduler busier than their reading keeps the workers.
     """
-    if variable.dims[-2:] != ("y", "x") or variable.chunks is None or not _is_stored(variable.data):
+    if variable.dims[-2:] != ("y", "x") or not is_stored(variable):
         return variable
     *others, rows, columns = variable.data.chunksize
     side = min(max_side, isqrt(max_values // prod(others)))
     chunks = (*others, *(size * max(side // size, 1) for size in (rows, columns)))
     if chunks == variable.data.chunksize:
         return variable
-    return variable.copy(deep=False, data=_read_anew(variable.data, chunks))
+    return _read_anew(variable, chunks)
 
 
 def is_in_columns(variable: xr.Variable) -> bool:
@@ -82,16 +82,30 @@ def is_in_columns(variable: xr.Variable) -> bool:
     return isinstance(variable.data, da.Array) and variable.data.name.endswith(_SUFFIX)
 
 
-def _is_stored(array: da.Array) -> bool:
-    """Test whether an array is a whole variable of a store, as it was opened."""
+def is_stored(variable: xr.Variable) -> bool:
+    """Test whether a variable is a whole one of a store, as it was opened."""
+    if variable.chunks is None:
+        return False
+    array = variable.data
     return bool(array.name.startswith(STORE_PREFIX) and f"original-{array.name}" in array.dask.layers)
 
 
-def _read_anew(array: da.Array, chunks: tuple[int, ...]) -> Any:
-    """Return the variable of a store in other chunks."""
-    key = f"original-{array.name}"
-    source = array.dask.layers[key][key]
+def read_source(variable: xr.Variable) -> Any:
+    """Return the array from which a whole variable of an opened store reads."""
+    key = f"original-{variable.data.name}"
+    return variable.data.dask.layers[key][key]
+
+
+def replace_source(variable: xr.Variable, source: Any, chunks: tuple[int, ...] = (), suffix: str = "") -> xr.Variable:
+    """Return a variable of an opened store that reads from another array, or in other chunks."""
     # The state of the store stays in the name, which identifies results. Only its random head is new.
-    state = array.name.removeprefix(STORE_PREFIX).partition("-")[2].removesuffix(_SUFFIX)
-    name = f"{STORE_PREFIX}{uuid4().hex}-{state}{_SUFFIX}"
-    return da.from_array(source, chunks, name=name, fancy=False, meta=np.empty((0,) * array.ndim, array.dtype))
+    state = variable.data.name.removeprefix(STORE_PREFIX).partition("-")[2].removesuffix(_SUFFIX)
+    name = f"{STORE_PREFIX}{uuid4().hex}-{state}{suffix}"
+    meta = np.empty((0,) * variable.ndim, variable.dtype)
+    data = da.from_array(source, chunks or variable.data.chunksize, name=name, fancy=False, meta=meta)
+    return xr.Variable(variable.dims, data, variable.attrs, variable.encoding)
+
+
+def _read_anew(variable: xr.Variable, chunks: tuple[int, ...]) -> xr.Variable:
+    """Return the variable of a store in other chunks."""
+    return replace_source(variable, read_source(variable), chunks, _SUFFIX)

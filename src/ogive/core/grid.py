@@ -25,7 +25,7 @@ from ._crs import find_epsg, get_transformer
 
 YEAR_DAYS = 365.0
 """Length of the year in "meter/year" [days]; one constant for the whole package, stored as `year_length_days`."""
-SCHEMA_VERSION = 3
+SCHEMA_VERSION = 4
 """Version of the layout of the stores; raised with every change that an older reader would misread."""
 _WARNINGS_LOCK = Lock()
 

@@ -8,10 +8,11 @@ from pkgutil import resolve_name
 from typing import Any
 
 ENTRIES = {
-    # For a dataset that is given as a path or as a run, and for a cube that is any array of images.
+    # For a dataset that is a path, a run or a store that xarray opened, and for a cube that is any array of images.
     "readers": {
         "velocity": "ogive.store:open_velocity",
         "run": "ogive.store._runs:open_run",
+        "plain": "ogive.store._plain:accept_plain",
         "cube": "ogive.cube._any_array:as_cube",
     },
     # For the argument `when`.

@@ -21,7 +21,7 @@ from ..core._storage.paths import as_path, reading
 from ..errors import CancelledError, ParameterError
 from ..run._display import shorten_path
 from ..run._steps.memory import explain_run
-from ..run.config import FILTERED, MAP, MATCHES, SERIES, VELOCITY
+from ..run.config import FILTERED, INVERTED, MAP, MATCHES, SERIES, VELOCITY
 from ..run.result import CHECK, DOUBTS, FAILED_CHECK
 from ..run.runfile import dump
 from ..store.explain import duration
@@ -45,8 +45,9 @@ _PLACES: dict[str | None, tuple[str, str]] = {
 _RESULT = (*MATCHING, "filters", "correct", "invert", "areas", "change", "points", "profile", "background")
 _STAGES = {
     MATCHES: "matching",
-    FILTERED: "correcting and filtering",
+    Path(FILTERED).name: "correcting and filtering",
     VELOCITY: "writing the pairs",
+    Path(INVERTED).name: "time series",
     SERIES: "time series",
 }
 

@@ -4,6 +4,7 @@ Programs that save a dataset change how it is kept: dates become days, flags flo
 axis of one entry is lost. Here a velocity or a series gets its form back.
 """
 
+from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -14,10 +15,9 @@ from .._advice import advise
 from ..core import grid
 from ..core._attrs import PAIR_ATTRIBUTES, UTC, flag_attributes
 from ..core._datasets import projection_attribute, restore_variables
-from ..core._datasets.axes import name_mapping
+from ..core._datasets.axes import name_mapping, restore_pair_index
 from ..core._datasets.values import SPEED, SPEED_NAMES, apply_reading, decode_values
 from ..core._datasets.variables import CELL_VARIABLE_PATTERN, DATES, restore_labels, share_gaps
-from ..core._datasets.variables import LABELS as LABELS
 from ..core._storage._ledger import STATUS, WRITING
 from ..core._storage.objects import CONNECTIONS
 from ..core._tables.units import per_year, unit_of
@@ -59,7 +59,7 @@ def is_other_result(raw: xr.Dataset) -> bool:
 
 def open_other_result(raw: xr.Dataset, name: str, *, partial: bool = False) -> xr.Dataset:
     """Open a saved result that is not a velocity, with lazy maps; the arguments are those of `open_saved`."""
-    _assert_readable(raw, name, partial)
+    assert_readable(raw.attrs, name, partial)
     out = upright(name_mapping(_decode(raw)))
     out = out.assign({n: out[n].variable.chunk({"y": 512, "x": 512}) for n in out if {"y", "x"} <= set(out[n].dims)})
     out.attrs = _own_attributes(out)
@@ -67,7 +67,7 @@ def open_other_result(raw: xr.Dataset, name: str, *, partial: bool = False) -> x
 
 
 def _own_attributes(saved: xr.Dataset) -> dict[Any, Any]:
-    return {n: v for n, v in saved.attrs.items() if n not in (STATUS, LABELS) and FOR_OTHERS.get(str(n)) != v}
+    return {n: v for n, v in saved.attrs.items() if n != STATUS and FOR_OTHERS.get(str(n)) != v}
 
 
 def open_saved(raw: xr.Dataset, name: str, given: Given, *, partial: bool = False) -> xr.Dataset:
@@ -91,7 +91,7 @@ def open_saved(raw: xr.Dataset, name: str, given: Given, *, partial: bool = Fals
     GridError
         Cells without a coordinate system.
     """
-    _assert_readable(raw, name, partial)
+    assert_readable(raw.attrs, name, partial)
     out = name_mapping(_decode(raw))
     _assert_whole(out, name, given)
     # 1. Lazy in blocks, then with the axes that a selection of one pair, time, row or column has lost.
@@ -123,13 +123,13 @@ def open_saved(raw: xr.Dataset, name: str, given: Given, *, partial: bool = Fals
     return out
 
 
-def _assert_readable(raw: xr.Dataset, name: str, partial: bool) -> None:
+def assert_readable(attrs: Mapping[Any, Any], name: str, partial: bool) -> None:
     """Refuse what a newer ogive wrote, and a copy of a store that was not finished."""
-    schema = raw.attrs.get("schema_version", grid.SCHEMA_VERSION)
+    schema = attrs.get("schema_version", grid.SCHEMA_VERSION)
     if int(schema) > grid.SCHEMA_VERSION:
         rule = f"was written by a newer ogive (this one knows the schemas to {grid.SCHEMA_VERSION})"
         raise StoreError(name, rule=rule, value=schema, fix="update ogive")
-    if raw.attrs.get(STATUS) == WRITING and not partial:
+    if attrs.get(STATUS) == WRITING and not partial:
         raise StoreError(
             name,
             rule="is a copy of a store that was not finished, without its ledger",
@@ -151,8 +151,7 @@ def _decode(raw: xr.Dataset) -> xr.Dataset:
         spans = xr.decode_cf(raw[["date_dt"]].drop_vars(out.coords, errors="ignore"), decode_timedelta=True)["date_dt"]
         attrs = PAIR_ATTRIBUTES["date_dt"]
         out["date_dt"] = (spans.dims, (spans.values / np.timedelta64(1, "D")).astype(np.float32), attrs)
-    named = {*_COORDINATES, *str(raw.attrs.get(LABELS, "")).split()}
-    out = out.set_coords([n for n in named if n in out.data_vars])
+    out = restore_pair_index(out.set_coords([n for n in _COORDINATES if n in out.data_vars]))
     # Of pairs `v_error` was added with these attributes, and would not be true after a correction.
     added = "mid_date" in raw.variables and {*FOR_OTHERS, "projection"} <= raw.attrs.keys()
     return restore_labels(out.drop_vars("v_error", errors="ignore") if added else out)

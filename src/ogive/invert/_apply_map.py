@@ -32,7 +32,7 @@ from ..core._velocity.corrections import (
     has_raw_paths,
 )
 from ..core._velocity.error_parts import OFFSETS, STUCK, find_parts, read_parts
-from ..core._velocity.map_variables import COARSE_STUCK, GAIN_ERROR, GLACIER, MAP_VARIABLES, OUTLINE
+from ..core._velocity.map_variables import COARSE_STUCK, GAIN_ERROR, GLACIER, MAP_VARIABLES, PACE_ID
 from ..core._velocity.path import measure_gradient
 from ..core._velocity.period import drop_borrowed, read_period
 from ..core._velocity.rock_check import MAP_CHECK, STILL_GROUND, read_check
@@ -188,7 +188,7 @@ def _find_corrections(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
     """
     cells = _read_maps(velocity, mean)
     maps = {name: np.nan_to_num(values) for name, values in cells.items()}
-    paces = read_paces(mean.attrs) if {OUTLINE, "pace_gain", "count"} <= set(maps) else ()
+    paces = read_paces(mean.attrs) if {PACE_ID, "pace_gain", "count"} <= set(maps) else ()
     if not spans_pairs(paces, velocity):
         paces = ()
     layers = _read_stuck_errors(maps)
@@ -253,7 +253,7 @@ def _find_paths(velocity: xr.Dataset, mean: xr.Dataset) -> dict[str, xr.Variable
         return {}
     maps = _read_maps(mean, mean)
     gradient = measure_gradient(
-        maps["vx"] + 1j * maps["vy"].astype(np.float64), _read_flow_layers(maps)["v_mean_noise"]
+        maps["vx"] + 1j * maps["vy"].astype(np.float64), _read_flow_layers(maps)["mean_v_noise"]
     )
     on_map = xr.DataArray(gradient.value, {"y": mean["y"].values, "x": mean["x"].values})
     on_pairs = on_map.sel(y=velocity["y"].values, x=velocity["x"].values)
@@ -294,7 +294,7 @@ def _read_stuck_errors(maps: Layers) -> Layers:
 
 def _read_pace_layers(maps: Layers, paces: tuple[Pace, ...]) -> Layers:
     """Return the maps (`PACE_LAYERS`) that link each cell to the pace, the relative speed of its glacier over time."""
-    outline = maps[OUTLINE].astype(np.uint16)
+    outline = maps[PACE_ID].astype(np.uint16)
     # A cell's share is its speed over the sum of the speeds in its outline; 0 without a pace.
     speed_sums = np.array([np.inf, *(max(pace.cells * pace.speed, 1e-9) for pace in paces)])
     # Cells with stuck pairs count less: partly stuck pairs cause errors that the pace's error does not include.
@@ -363,7 +363,7 @@ def _find_stuck(
         pairs.variables["vy"],
         xr.Variable(("y", "x"), flow),
         xr.Variable(("y", "x"), layers.get("pace_gain", np.zeros(flow.shape))),
-        xr.Variable(("y", "x"), layers.get(OUTLINE, np.zeros(flow.shape, np.uint16))),
+        xr.Variable(("y", "x"), layers.get(PACE_ID, np.zeros(flow.shape, np.uint16))),
         xr.Variable("mid_date", np.arange(len(t1))),
         xr.Variable("mid_date", (t2 - t1).astype(np.float32)),
         xr.Variable(("y", "x"), short_days),

@@ -32,6 +32,7 @@ from ..core._velocity.map_variables import (
     GLACIER,
     MAP_VARIABLES,
     OUTLINE,
+    PACE_ID,
     Copied,
     Remark,
     list_copied,
@@ -42,7 +43,7 @@ from ._mean_fit.passes import Variables
 
 Mask = NDArray[np.bool_]
 
-_COUNT = "mapped_count"
+_COUNT = "checksum_count"
 _RELATIVE_ROUNDING = 1e-5
 _ABSOLUTE_ROUNDING = 1e-3
 """How far the plain mean of a cell may move by rounding, as after a change of units and back [meter/year]."""
@@ -90,7 +91,7 @@ def is_map_outdated(velocity: xr.Dataset) -> bool:
 def read_carried_map(velocity: xr.Dataset, glacier: NDArray[np.intp] | None) -> Variables | None:
     """Return the variables of the map that pairs carry; None unless it is that of their vectors and these outlines."""
     copies = [MEAN.format(name) for name in _select_required(COPIED)]
-    if not {"vx_mean", "vy_mean", *copies, *CELL_SUMMARY} <= set(velocity):
+    if not {"mean_vx", "mean_vy", *copies, *CELL_SUMMARY} <= set(velocity):
         return None
     layers = _read_layers(velocity, LAYERS)
     if glacier is not None and not _are_same_outlines(glacier, layers.get(GLACIER)):
@@ -100,8 +101,8 @@ def read_carried_map(velocity: xr.Dataset, glacier: NDArray[np.intp] | None) -> 
         return None
     maps = {name: layers[MEAN.format(name)] for name in COPIED if MEAN.format(name) in layers}
     maps |= {name: layers[name] for name in (GLACIER, STILL_GROUND) if name in layers}
-    maps |= {name: layers.get(name, np.zeros_like(maps["v"])) for name in (OUTLINE, "pace_gain", GAIN_ERROR)}
-    maps |= {"vx": layers["vx_mean"], "vy": layers["vy_mean"]}
+    maps |= {name: layers.get(name, np.zeros_like(maps["v"])) for name in (PACE_ID, "pace_gain", GAIN_ERROR)}
+    maps |= {"vx": layers["mean_vx"], "vy": layers["mean_vy"]}
     maps = {name: MAP_VARIABLES[name].cast(values) for name, values in maps.items()}  # `where` makes floats of integers
 
     # A cell whose vectors were all stuck has the value of its neighbours. Whether a user has masked it cannot be seen,
@@ -113,7 +114,7 @@ def read_carried_map(velocity: xr.Dataset, glacier: NDArray[np.intp] | None) -> 
         has_value &= ~is_empty
     _clear_cells(maps, ~has_value)
     for name in ("pace_gain", GAIN_ERROR):
-        maps[name][maps[OUTLINE] == 0] = np.nan
+        maps[name][maps[PACE_ID] == 0] = np.nan
     return maps
 
 

@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 from ..core import grid
 from ..core._velocity.corrections import FOR_LEVEL, MEAN, MEAN_FLOW, MEAN_QUALITY, PACE_LAYERS
 from ..core._velocity.error_parts import OFFSETS, STUCK, subtract_parts
-from ..core._velocity.map_variables import GAIN_ERROR, GLACIER, MAP_VARIABLES, OUTLINE, Remark
+from ..core._velocity.map_variables import GAIN_ERROR, GLACIER, MAP_VARIABLES, PACE_ID, Remark
 from ..core._velocity.rock_check import read_check
 from ._level import ROCK_SCATTER, MapLevels, limit_error_ratios, read_levels
 from ._observations import Real, Variable
@@ -22,8 +22,8 @@ from ._series import CONTRADICTS_MAP, LEVEL_VARIABLES, Float, Outputs, pixel_var
 from ._series_fit.block import Fits
 
 FLOW_VARIABLES = {
-    **{f"{name}_mean": pixel_variable("meter/year", f"{name} of the mean map; 0 = none") for name in ("vx", "vy")},
-    "v_mean_noise": pixel_variable("meter/year", "part of the mean map's errors that varies between cells, 1 sigma"),
+    **{MEAN.format(name): pixel_variable("meter/year", f"{name} of the mean map; 0 = none") for name in ("vx", "vy")},
+    "mean_v_noise": pixel_variable("meter/year", "part of the mean map's errors that varies between cells, 1 sigma"),
 }
 _QUALITY = Variable("", np.uint8, {**MAP_VARIABLES["quality"].attrs, "grid_mapping": "mapping"})
 _GLACIER = Variable("", np.uint16, {**MAP_VARIABLES[GLACIER].attrs, "grid_mapping": "mapping"})
@@ -57,7 +57,7 @@ def read_map_layers(velocity: xr.Dataset, *, is_paced: bool) -> tuple[tuple[Pace
     for name in names:
         # A selection with `where` leaves NaN.
         layer = velocity.variables[name].transpose("y", "x").fillna(0)  # type: ignore[no-untyped-call]
-        layers[name] = xr.DataArray(layer.astype(np.uint16 if name == OUTLINE else np.float32))
+        layers[name] = xr.DataArray(layer.astype(np.uint16 if name == PACE_ID else np.float32))
     return paces, layers | _subtract_rock_error(layers, velocity)
 
 
@@ -79,9 +79,9 @@ def _subtract_rock_error(layers: Mapping[str, xr.DataArray], velocity: xr.Datase
 def list_map_variables(inputs: Mapping[str, Any]) -> dict[str, Variable]:
     """Return the variables that a series gains from the layers of `read_map_layers`."""
     variables: dict[str, Variable] = {}
-    if OUTLINE in inputs:
+    if PACE_ID in inputs:
         variables |= pace_outputs.VARIABLES
-    if "vx_mean" in inputs:
+    if "mean_vx" in inputs:
         variables |= FLOW_VARIABLES | LEVEL_VARIABLES
     if MEAN_QUALITY in inputs:
         variables["quality"] = _QUALITY
@@ -115,7 +115,7 @@ class MappedCells(NamedTuple):
 
 def read_mapped_cells(paces: tuple[Pace, ...], inputs: Outputs, smoothing_error: Float) -> MappedCells | None:
     """Return what the map gives to a block; None if it gives neither pace nor level. See `read_levels`."""
-    if "vx_mean" not in inputs:
+    if "mean_vx" not in inputs:
         return None
     return MappedCells(pace_outputs.read_paced_cells(paces, inputs), read_levels(inputs, smoothing_error))
 
@@ -129,7 +129,7 @@ def add_map_outputs(series: Outputs, cells: MappedCells | None, inputs: Outputs,
     if cells is not None:
         out |= cells.levels.collect_errors(series)
         out |= {name: inputs[name].ravel() for name in MEAN_FLOW}
-        if OUTLINE in inputs:
+        if PACE_ID in inputs:
             out |= pace_outputs.collect(series, cells.paced, inputs, edges)
     if MEAN_QUALITY in inputs:
         own_marks = np.where(series.get(CONTRADICTS_MAP, False), Remark.CONTRADICTED, 0)

@@ -95,13 +95,13 @@ def read_levels(inputs: Mapping[str, NDArray[Any]], smoothing_error: Float) -> M
     common_error = read("mean_{}_common_error")
     common_variance = subtract_parts(common_error, stuck_error, min_fraction=0)
     local_variance = subtract_parts(error, common_error, smoothing_error, min_fraction=0)
-    noise_variance = inputs["v_mean_noise"].reshape(-1, 1).astype(np.float64) ** 2
+    noise_variance = inputs["mean_v_noise"].reshape(-1, 1).astype(np.float64) ** 2
     least_variance = np.minimum(noise_variance, subtract_parts(error, common_error, min_fraction=0))
 
     n_pairs = np.isfinite(inputs["vx"]).sum(0).ravel()
     has_its_pairs = n_pairs >= _MIN_PAIR_SHARE * inputs["mean_count"].ravel()
     has_level = (has_its_pairs & (error > 0).all(1))[:, None]
-    velocity = np.stack([inputs["vx_mean"].ravel(), inputs["vy_mean"].ravel()], 1).astype(np.float64)
+    velocity = np.stack([inputs["mean_vx"].ravel(), inputs["mean_vy"].ravel()], 1).astype(np.float64)
     return MapLevels(
         velocity=np.where(has_level, velocity, np.nan),
         variance=common_variance + np.maximum(local_variance, least_variance),

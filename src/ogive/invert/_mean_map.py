@@ -28,7 +28,7 @@ from ..core._velocity import not_asked
 from ..core._velocity.baselines import has_vector_flags, is_screened
 from ..core._velocity.corrections import OFFSET, PACES, drop_vectors, has_raw_paths, read_findings
 from ..core._velocity.error_parts import REGISTRATION
-from ..core._velocity.map_variables import COARSE_STUCK, GLACIER, MAP_VARIABLES, OUTLINE, fill_gaps
+from ..core._velocity.map_variables import COARSE_STUCK, GLACIER, MAP_VARIABLES, PACE_ID, fill_gaps
 from ..core._velocity.period import read_period
 from ..core._velocity.rock_check import MAP_CHECK, STABLE_GROUND
 from ..core._velocity.vector_errors import total_error
@@ -109,7 +109,7 @@ def mean_map(velocity: xr.Dataset, *, ice: Any = None, when: When = None) -> xr.
         `flag` is INTERPOLATED where a value rests on neighbours alone, and tells why a cell has none.
         `quality` marks means of one season (`seasonal`) or with unseen months (`some_years`), ice that reads zero
         although it may move (`maybe_stuck`), and values far from their own shortest pairs (`contradicted`).
-        `outline` numbers the paces, which `read_pace` lists, and `pace_gain`
+        `pace_id` numbers the paces, which `read_pace` lists, and `pace_gain`
         tells how far a cell follows its pace. With outlines, `glacier` numbers them.
         `still_ground` marks the cells of the check on stable ground, and the attribute `map_on_rock` has its result.
         With several sizes of pixels, `coarse_stuck` marks where the coarser long pairs read too slow beside the finest,
@@ -306,7 +306,7 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
         layers = _collect_layers(add_error_parts(columns, warn=False))
     fit = partial(fit_blocks, order=order, fitter=fitter, in_columns=in_columns)
     maps = _estimate_in_strips(layers, survey.n_vectors > 0, fit, ground)
-    maps |= fill_gaps({OUTLINE: outline}, np.isfinite(maps["v"]))
+    maps |= fill_gaps({PACE_ID: outline}, np.isfinite(maps["v"]))
     chip_cells = measure_square_chips(velocity) if is_ice.any() else 0
     _mark_gaps(maps, survey, find_narrow(is_ice, chip_cells) if chip_cells else np.zeros_like(is_ice))
 
@@ -400,7 +400,7 @@ def _add_sizes(paces: Iterable[Pace], maps: Variables) -> list[Pace]:
     """Return the paces with the number and the mean speed of their cells."""
     sized = []
     for number, pace in enumerate(paces, start=1):
-        speeds = maps["v"][maps[OUTLINE] == number]
+        speeds = maps["v"][maps[PACE_ID] == number]
         mean_speed = float(speeds.sum(dtype=np.float64)) / max(speeds.size, 1)
         sized.append(replace(pace, cells=speeds.size, speed=round(mean_speed, 3)))
     return sized

@@ -17,7 +17,7 @@ from .. import flags
 from ..core._chunks import merge_time_chunks
 from ..core._velocity.baselines import Baselines, baselines_of, find_decorrelated
 from ..core._velocity.corrections import MEAN
-from ..core._velocity.map_variables import OUTLINE
+from ..core._velocity.map_variables import PACE_ID
 from ..core._velocity.median_map import median_valid
 from ._mean_fit.model import ACROSS_FRACTION
 from ._pace.curve import read_paces, tabulate_changes
@@ -45,7 +45,7 @@ _PEERS_PER_SIDE = 3
 """So many of the nearest earlier peers vote, and so many later ones."""
 _BATCH_VECTORS = 2**19
 """The number of vectors that are tested at once; each takes some 80 bytes."""
-_LAYERS = ("vx_mean", "vy_mean", "pace_gain", OUTLINE, MEAN.format("count"))
+_LAYERS = ("mean_vx", "mean_vy", "pace_gain", PACE_ID, MEAN.format("count"))
 
 
 class _Pairs(NamedTuple):
@@ -102,7 +102,7 @@ def _find_in_block(*arrays: NDArray[Any], pairs: _Pairs) -> Mask:
 def _find_in_cells(cubes: list[NDArray[Any]], layers: list[NDArray[Any]], pairs: _Pairs) -> Mask:
     """Test vectors (cells, pairs), given the `_LAYERS` of their cells."""
     vx, vy, vx_error, vy_error, flag = cubes
-    vx_mean, vy_mean, gain, outline, count = layers
+    mean_vx, mean_vy, gain, outline, count = layers
     is_chance = np.zeros(vx.shape, np.bool_)
     if pairs.baselines is not None:
         is_chance = find_decorrelated(vx, vy, flag, pairs.baselines, (vx_error, vy_error))
@@ -110,7 +110,7 @@ def _find_in_cells(cubes: list[NDArray[Any]], layers: list[NDArray[Any]], pairs:
     is_emptied = (is_chance | np.isnan(vx)).all(1)
     is_chance[is_emptied & (count > 0)] = False
 
-    flow = (vx_mean + 1j * vy_mean)[:, None]
+    flow = (mean_vx + 1j * mean_vy)[:, None]
     expected = flow * np.maximum(1 + gain[:, None] * pairs.changes[outline], 0)
     is_tested = ~is_chance & ~flags.has(flag, flags.INTERPOLATED) & (flow != 0)
     is_tested &= np.isfinite(vx) & np.isfinite(vy) & (vx_error > 0) & (vy_error > 0)

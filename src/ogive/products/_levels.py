@@ -123,7 +123,7 @@ class Pyramid:
             name: (("time", "y", "x"), values[name], {**attrs, "grid_mapping": "mapping"})
             for name, (_, attrs) in variables.items()
         }
-        attrs = {name: value for name, value in self._attrs.items() if name not in (*_PYRAMID, "labels")}
+        attrs = {name: value for name, value in self._attrs.items() if name not in _PYRAMID}
         return xr.Dataset(maps, {**self._dates, **grid.georeference(geobox)}, attrs | {LEVEL: level})
 
     def is_source_of(self, lazy: xr.DataArray) -> bool:

@@ -246,7 +246,7 @@ def list_histories(
 
     The methods for comparison with other software give none, because their errors are too small to test a change.
     """
-    if series is None or "vx_mean" not in series:
+    if series is None or "mean_vx" not in series:
         return []
     if glaciers is None:
         shapes = [_trace_moving_ice(mean)]

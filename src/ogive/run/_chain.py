@@ -14,22 +14,22 @@ import pystac
 
 from .._advice import advise_in
 from ..core._runtime.garbage import collect_less
-from ..core._storage.paths import as_path
+from ..core._storage.paths import AnyPath, as_path
 from ..scenes._remote.kept import keep_searches
 from ._advice import RUN_FILE
 from ._analyses.steps import write_analyses, write_masks
 from ._defaults.choices import UserKernel
 from ._prepare import check_output, prepare_for_output
 from ._reporting import report_run
-from ._rerun import has_finished_matches, prepare_rerun, search_again
-from ._run import client_of, find_and_save_ground, match_pairs, write_series
+from ._rerun import Rerun, has_finished_matches, prepare_rerun, search_again
+from ._run import choose_destination, client_of, find_and_save_ground, match_pairs, write_series
 from ._steps.cleaning import correct_and_filter
 from ._steps.mean import write_map
 from ._steps.output import hold_output
 from ._steps.warmup import compile_in_background
 from ._velocity import write_velocity
 from .config import RunConfig, has_outdated_matches
-from .result import RunResult
+from .result import RunResult, move_result
 
 if TYPE_CHECKING:
     from distributed import Client
@@ -82,12 +82,12 @@ def run_area(
     overwrite: bool,
     items: pystac.ItemCollection | None = None,
     kernel: UserKernel | None = None,
-    tabulate_extra: Callable[[], dict[str, pd.DataFrame]] = dict,
+    tabulate_extra: Callable[[AnyPath], dict[str, pd.DataFrame]] = lambda _: {},
     **options: Any,
 ) -> RunResult:
     """Run the job of one area; see `run` for the parameters. The options are `progress` and `watch`.
 
-    `tabulate_extra` is called when the stores are written, and returns further tables for the report.
+    `tabulate_extra` gets the folder of the written stores, and returns further tables for the report.
     """
     check_output(config)
     with ExitStack() as stack:
@@ -102,15 +102,17 @@ def run_area(
         if may_rerun and has_finished_matches(config):
             items = search_again(config) if items is None else items
             rerun = prepare_rerun(config, items)
-        if rerun is None:
-            prepared = prepare_for_output(
-                config, items=items, kernel=kernel, overwrite=overwrite, get_client=get_client
-            )
-            matches = match_pairs(prepared, overwrite=overwrite, client=get_client(), **options)
-            config, analyses = prepared.config, prepared.analyses
-        else:
-            config, matches, analyses = rerun
-        variables = {"matches": matches, "analyses": analyses}
-        stores = execute(STEPS_AFTER_MATCHING, config, variables, {"client": get_client(), **options})
-        output = as_path(config.output)
-        return report_run(output, matches, stores["velocity"], stores["mean"], stores["series"], tabulate_extra())
+        with ExitStack() as destination:
+            if rerun is None:
+                prepared = prepare_for_output(
+                    config, items=items, kernel=kernel, overwrite=overwrite, get_client=get_client
+                )
+                prepared = destination.enter_context(choose_destination(prepared, overwrite=overwrite))
+                matches = match_pairs(prepared, client=get_client(), **options)
+                rerun = Rerun(prepared.config, matches, prepared.analyses)
+            variables = {"matches": rerun.matches, "analyses": rerun.analyses}
+            stores = execute(STEPS_AFTER_MATCHING, rerun.config, variables, {"client": get_client(), **options})
+            written = as_path(rerun.config.output)
+            results = stores["velocity"], stores["mean"], stores["series"]
+            result = report_run(written, rerun.matches, *results, tabulate_extra(written))
+        return move_result(result, as_path(config.output))

@@ -53,7 +53,7 @@ def run(
         As in `ogive.write`, with the path of the store as its first argument.
     overwrite : bool
         Replace an earlier run in the output, as if the output were empty. Matches that are still right are kept, and
-        so are files that no run wrote. Nothing is deleted before the settings are checked and the scenes are found.
+        so are files that no run wrote. The old run stays until the new one is complete.
 
     Returns
     -------

@@ -95,6 +95,8 @@ class PreparedRun:
     """The reason why a scene is in no pair, by the id of the scene."""
     analyses: dict[str, Analysis]
     """The analyses that the run file asks for, by the name of their section. Their inputs are checked."""
+    is_new: bool = False
+    """True if matches in the output come from another run: this one saves its own choices, and may replace them."""
 
 
 @dataclass(frozen=True)

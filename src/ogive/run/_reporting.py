@@ -51,7 +51,16 @@ from ._steps.series import plan_series
 from ._steps.sharing import restore_settings_files
 from ._steps.stable import stable_mask
 from ._trunk import measure_trunk
-from .config import MATCHES, SERIES, STABLE, VELOCITY, RunConfig, apply_stored_defaults, has_outdated_matches
+from .config import (
+    MATCHES,
+    SERIES,
+    STABLE,
+    VELOCITY,
+    RunConfig,
+    apply_stored_defaults,
+    has_outdated_matches,
+    locate_internal,
+)
 from .report import Chapter
 from .result import (
     CALVING,
@@ -101,7 +110,7 @@ def report(output: str | Path, *, extra: dict[str, pd.DataFrame] | None = None) 
         fix = f"let the update finish; if it was stopped, {command('ogive', 'update', output)}"
         raise StoreError(str(as_path(output) / VELOCITY), rule=f"is older than the {MATCHES} beside it", fix=fix)
     # Today's code might find other ground in outdated matches than that which has corrected the pairs.
-    if not ((as_path(output) / STABLE).exists() or has_outdated_matches(output)):
+    if not (locate_internal(output, STABLE).exists() or has_outdated_matches(output)):
         find_and_save_ground(config, store.open_velocity(as_path(output) / MATCHES))
     warn_of_other_ice(config, velocity)
     mean = renew_map(config, velocity, progress=False)

@@ -3,7 +3,7 @@
 import logging
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, nullcontext
-from functools import partial
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -19,46 +19,50 @@ from ..core._runtime.progress import begin_step
 from ..core._runtime.words import format_count
 from ..core._storage import storage_of
 from ..core._storage._ledger import is_store
-from ..core._storage.drafts import DRAFT_SUFFIX
 from ..core._storage.paths import AnyPath, as_path, delete_file, put_file
 from ..errors import StoreError, command
 from ..scenes._remote.kept import keep_searches
-from ..store._restore import recover
 from ..store._run_place import list_place_files
-from ..store._write import remove_if_different
 from ..track._wanted import hash_cells
 from ._advice import OUTPUT
-from ._analyses.steps import write_store
 from ._defaults.choices import save_choices
 from ._defaults.left_out import save_left_out
 from ._display import format_cost
 from ._prepare import PreparedRun
-from ._steps.alignment import ALIGNMENT, Alignment, load_alignment, save_alignment
+from ._steps.alignment import Alignment, load_alignment, save_alignment
 from ._steps.cleaning import apply_filters
 from ._steps.ice import has_lost_mask, rasterize_ice, save_mask
 from ._steps.mean import write_map
 from ._steps.memory import explain_run, limit_threads
+from ._steps.only_copy import assert_vectors
 from ._steps.outlines import withdraw_outlines
-from ._steps.overwrite import clear_results
+from ._steps.overwrite import replacing_run
+from ._steps.period import lay_out_matches
 from ._steps.place import keep_scene
-from ._steps.rematch import write_draft
-from ._steps.series import leave_out_empty_columns, plan_series
+from ._steps.rematch import announce_rematch, assert_scenes_found, list_lost_scenes
+from ._steps.replacement import discard_next
+from ._steps.series import leave_out_empty_columns, plan_series, store_series
 from ._steps.sharing import copy_settings_files
 from ._steps.stable import (
     examine_ground,
     examines_ground,
     save_ground,
 )
+from ._steps.writing import write_store
 from .config import (
+    ALIGNMENT,
     CELLS,
     CHOICES,
     ICE,
+    INTERNAL,
     MATCHES,
     SERIES,
     STABLE,
     RunConfig,
     has_lost_choices,
     has_outdated_matches,
+    locate_final,
+    locate_internal,
     read_history,
 )
 
@@ -68,7 +72,28 @@ if TYPE_CHECKING:
 log = logging.getLogger("ogive")
 
 
-def match_pairs(prepared: PreparedRun, *, overwrite: bool = False, **options: Any) -> xr.Dataset:
+@contextmanager
+def choose_destination(prepared: PreparedRun, *, overwrite: bool) -> Iterator[PreparedRun]:
+    """Yield the run with the output to write to. One that replaces another does so only when the context ends well."""
+    output = as_path(prepared.config.output)
+    is_outdated = not overwrite and has_outdated_matches(output)
+    if not (overwrite or is_outdated):
+        yield prepared
+        discard_next(output)
+        return
+    if is_outdated:
+        announce_rematch(output / MATCHES)
+    with replacing_run(prepared.config, _lay_out(prepared)) as config:
+        yield replace(prepared, config=config, is_new=True)
+        if is_outdated:
+            assert_scenes_found(output / MATCHES, list_lost_scenes(output / MATCHES, as_path(config.output) / MATCHES))
+
+
+def _lay_out(prepared: PreparedRun) -> xr.Dataset:
+    return lay_out_matches(prepared.config, prepared.matches, prepared.choices)
+
+
+def match_pairs(prepared: PreparedRun, **options: Any) -> xr.Dataset:
     """Match the pairs of a prepared run, and open their store; the options are those of `write_velocity`.
 
     The settings and masks that the run needs to resume are saved first, and a scene for its maps last.
@@ -77,49 +102,42 @@ def match_pairs(prepared: PreparedRun, *, overwrite: bool = False, **options: An
     output = as_path(config.output)
     path = output / MATCHES
     client = options.get("client")
-    is_resumed = not overwrite and is_store(storage_of(path))
+    is_resumed = not prepared.is_new and is_store(storage_of(path))
     cost = explain_run(config, prepared.matches, client)
     log.info("%s", cost)
     if isinstance(output, Path):
         output.mkdir(exist_ok=True)
     try:
         assert_room(client, cost)
-        if overwrite:
-            clear_results(config)
-            # Old matches must not outlive their choices and masks, so they do not wait for the new ones.
-            remove_if_different(prepared.matches, storage_of(path))
         if not is_resumed:
             _save_decisions(prepared)
         with keep_searches(config.output) as searches:
             searches.will_resume = True
         n_pairs = prepared.matches.sizes["mid_date"]
         begin_step(f"reading and matching {format_count(n_pairs, 'pair')}", format_cost(cost))
-        write = partial(write_store, config, prepared.matches)
-        if is_resumed and has_outdated_matches(output):
-            write_draft(path, lambda: write(MATCHES + DRAFT_SUFFIX, overwrite=True, resume=True, **options))
-            _save_decisions(prepared)
-            recover(storage_of(path))
-        else:
-            write(MATCHES, overwrite=overwrite, resume=True, **options)
+        write_store(config, _lay_out(prepared), MATCHES, overwrite=prepared.is_new, resume=True, **options)
     except StoreError as error:
         OUTPUT.translate_error(error)
         raise
     finally:
         # A run that could not even create its store leaves nothing behind.
         if not is_resumed and not is_store(storage_of(path)):
-            for name in (CHOICES, ALIGNMENT, ICE, CELLS):
-                delete_file(output / name)
-        if isinstance(output, Path) and not any(output.iterdir()):
-            output.rmdir()
+            for file in (output / CHOICES, *(locate_internal(output, name) for name in (ALIGNMENT, ICE, CELLS))):
+                delete_file(file)
+        for folder in (output / INTERNAL, output):
+            if isinstance(folder, Path) and folder.is_dir() and not any(folder.iterdir()):
+                folder.rmdir()
     if n_unreadable := store.status(path).get("unreadable"):
         text = "%s can never be read; the pairs concerned are flagged: %s"
-        log.warning(text, format_count(n_unreadable, "scene"), command("ogive", "status", path))
+        final = as_path(locate_final(config.output)) / MATCHES
+        log.warning(text, format_count(n_unreadable, "scene"), command("ogive", "status", final))
     save_lost_decisions(prepared)  # only now has `write` shown that they are those of the matches
     if prepared.alignment is not None and load_alignment(output) is None:
         save_alignment(prepared.alignment, output)
     save_config(config, output)
     save_left_out(prepared.left_out, output)
     matches = store.open_velocity(path)
+    assert_vectors(matches, path)
     keep_scene(config, prepared.cube, matches)
     return matches
 
@@ -129,11 +147,11 @@ def _save_decisions(prepared: PreparedRun) -> None:
     output = as_path(prepared.config.output)
     save_choices(prepared.choices, output)
     save_alignment(prepared.alignment or Alignment(), output)
-    for name in (STABLE, *list_place_files(output)):
-        delete_file(output / name)
+    for path in (locate_internal(output, STABLE), *(output / name for name in list_place_files(output))):
+        delete_file(path)
     ice = rasterize_ice(prepared.config, prepared.cube) if "ice" in provenance.read(prepared.matches) else None
-    save_mask(ice, output / ICE)
-    save_mask(prepared.cells, output / CELLS)
+    save_mask(ice, locate_internal(output, ICE))
+    save_mask(prepared.cells, locate_internal(output, CELLS))
 
 
 def save_lost_decisions(prepared: PreparedRun) -> None:
@@ -143,9 +161,9 @@ def save_lost_decisions(prepared: PreparedRun) -> None:
         log.warning("%s: was lost, so the run has made its choices again", output / CHOICES)
         save_choices(prepared.choices, output)
     if has_lost_mask(output):
-        save_mask(rasterize_ice(prepared.config, prepared.cube), output / ICE)
+        save_mask(rasterize_ice(prepared.config, prepared.cube), locate_internal(output, ICE))
     if prepared.cells is not None and hash_cells(prepared.cells) == read_history(output).get("where"):
-        save_mask(prepared.cells, output / CELLS)
+        save_mask(prepared.cells, locate_internal(output, CELLS))
 
 
 def find_and_save_ground(config: RunConfig, raw: xr.Dataset) -> None:
@@ -177,7 +195,7 @@ def write_series(
         return None
     begin_step("computing the time series")
     series, where = leave_out_empty_columns(series, velocity)
-    write_store(config, series, SERIES, overwrite=True, resume=True, where=where, **options)
+    store_series(config, series, where=where, **options)
     return store.open_velocity(as_path(config.output) / SERIES)
 
 
@@ -204,5 +222,6 @@ def save_config(config: RunConfig, output: AnyPath) -> None:
     Passwords and tokens are stripped from the URL of the source; no later step needs them.
     """
     copy_settings_files(config)
-    text = strip_secrets(withdraw_outlines(config).model_dump_json(indent=2))
+    saved = withdraw_outlines(config).model_copy(update={"output": locate_final(config.output)})
+    text = strip_secrets(saved.model_dump_json(indent=2))
     put_file(as_path(output) / "run.json", text, if_changed=True)

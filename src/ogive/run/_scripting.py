@@ -9,11 +9,13 @@ from typing import Any
 import pystac
 import xarray as xr
 
+from .. import store
+from ..core._storage.paths import as_path
 from ._analyses.base import Analysis
 from ._defaults.choices import UserKernel
 from ._prepare import PreparedRun, prepare_for_output, prepare_matching
-from ._run import match_pairs
-from .config import RunConfig
+from ._run import choose_destination, match_pairs
+from .config import MATCHES, RunConfig
 
 
 def prepare(
@@ -92,7 +94,9 @@ def write_matches(
         left_out=cube.encoding["left_out"],
         analyses=cube.encoding["analyses"],
     )
-    return match_pairs(prepared, overwrite=overwrite, **options)
+    with choose_destination(prepared, overwrite=overwrite) as destined:
+        match_pairs(destined, **options)
+    return store.open_velocity(as_path(config.output) / MATCHES)
 
 
 def _fill_encoding(prepared: PreparedRun) -> None:

@@ -49,7 +49,7 @@ from ._steps.extension import Matcher, StoredMatches
 from ._steps.ice import has_lost_mask, load_mask, rasterize_ice, restore_ice
 from ._steps.memory import explain_run
 from ._steps.only_copy import assert_reproducible
-from ._steps.period import warn_of_other_dates
+from ._steps.period import lay_out_matches, warn_of_other_dates
 from ._steps.place import keep_scene
 from ._steps.scenes import make_image_grid, select_items
 from ._steps.sharing import compute_here, share_rasters
@@ -105,7 +105,7 @@ def update_matches(
         analyses = prepare_analyses(config, stored.dataset, partial(select_items, scenes.items, cube))
         table = _tabulate_pairs(config, cube, scenes.choices, stored)
     row_of_pair = {pair: row for row, pair in enumerate(list_pair_ids(table))}
-    pair_matcher = _make_matcher(config, kernel, cube, stored, table, row_of_pair, write_options)
+    pair_matcher = _make_matcher(config, kernel, scenes, stored, table, row_of_pair, write_options)
     if not stored.is_complete:
         _assert_pairs_found(stored, row_of_pair)
         with suppress_log():  # the pairs are set up again below
@@ -156,7 +156,7 @@ def restore_decisions(config: RunConfig, kernel: UserKernel | None = None) -> No
 def _make_matcher(
     config: RunConfig,
     kernel: Kernel,
-    cube: xr.Dataset,
+    scenes: _CurrentScenes,
     stored: StoredMatches,
     table: pd.DataFrame,
     row_of_pair: dict[PairId, int],
@@ -168,7 +168,7 @@ def _make_matcher(
     """
     block_grid = open_ledger(stored.path)[1]
     tile = max(chunks[0] for chunks in block_grid.chunks[1:])
-    ice = restore_ice(config.output, partial(rasterize_ice, config, cube))
+    ice = restore_ice(config.output, partial(rasterize_ice, config, scenes.cube))
     cells = restore_cells(config, stored.dataset)
     as_stored: dict[str, Any] = {"tile": tile, "ice": ice, "where": cells, "stack": "none"}
 
@@ -181,7 +181,7 @@ def _make_matcher(
         matches = track(
             cube, pairs, kernel, unreadable=config.unreadable, batch=batch, offset=first_id % batch, **as_stored
         )
-        return flag_other_cells(matches, cells)
+        return lay_out_matches(config, flag_other_cells(matches, cells), scenes.choices)
 
     return Matcher(track_pairs, write_options, partial(share_rasters, config, client=write_options["client"]))
 

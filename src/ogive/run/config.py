@@ -23,14 +23,14 @@ from ..core._inputs.arguments import read_text
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._storage import storage_of
 from ..core._storage._ledger import attributes_of, is_store
-from ..core._storage.paths import as_path
+from ..core._storage.paths import AnyPath, as_path
 from ..errors import ParameterError, join_names
 from ..kernels import KERNELS, Kernel, Multipass
 from ..scenes._places.names import choose_glacier, is_dataset, is_glacier_name
 from ..scenes._places.points import is_point
 from ..scenes.sensors import radars
 from ..store.migrations import find_obstacle
-from ..store.migrations.runs import upgrade_area
+from ..store.migrations.runs import find_former_file, upgrade_area
 from ..track import radar
 from ..track._rules import SHORT_DAYS
 from ..track.pairs import PairRules
@@ -52,8 +52,14 @@ MATCHES = "matches.zarr"
 """The store of the raw pairs."""
 VELOCITY = "velocity.zarr"
 """The store of the pairs, filtered and corrected by stable ground and by the mean map."""
-FILTERED = "filtered.tmp"
+INTERNAL = "internal"
+"""The subfolder for what only ogive reads."""
+NEXT = f"{INTERNAL}/next"
+"""The subfolder in which a run is made that is to replace this one."""
+FILTERED = f"{INTERNAL}/filtered.tmp"
 """The temporary store of the pairs before the mean map has corrected them."""
+INVERTED = f"{INTERNAL}/inverted.tmp"
+"""The temporary store of a large series, in the small blocks in which it is computed."""
 MAP = "map.zarr"
 """The store of the mean map."""
 SERIES = "series.zarr"
@@ -61,7 +67,9 @@ SERIES = "series.zarr"
 CHOICES = "choices.json"
 """The settings that the run chose before it matched."""
 STABLE = "stable.npz"
-"""The stable ground that the run found or tested."""
+"""The stable ground that the run found or tested. This file and the next three lie at `locate_internal`."""
+ALIGNMENT = "alignment.json"
+"""The shifts of user-supplied images."""
 ICE = "ice.npz"
 """The mask of the ice with which the matches were begun."""
 CELLS = "cells.npz"
@@ -362,6 +370,17 @@ def _list_field_names() -> tuple[str, ...]:
     for section in _SECTIONS.values():
         names.extend(section.model_fields)
     return tuple(names)
+
+
+def locate_final(output: str) -> str:
+    """Return the output that the user has named, also for a run that is being made in its subfolder `NEXT`."""
+    path = as_path(output)
+    return str(path.parent.parent) if "/".join(path.parts[-2:]) == NEXT else output
+
+
+def locate_internal(output: str | Path, name: str) -> AnyPath:
+    """Return the path of a run's file that only ogive reads."""
+    return find_former_file(as_path(output), name) or as_path(output) / INTERNAL / name
 
 
 def apply_stored_defaults(config: RunConfig) -> RunConfig:

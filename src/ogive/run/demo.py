@@ -81,7 +81,7 @@ def demo(
         is_outdated = path.is_file() and path.read_text(encoding="utf-8") != text  # the demo of another version
         write_file(path, text)
         config = runs.load(path)
-        score = partial(_score_stores, world, Path(config.output))
+        score = partial(_score_stores, world)
         with _show_truth(world, config):
             result = run_area(config, client=client, progress=progress, overwrite=is_outdated, tabulate_extra=score)
         _draw_true_series(world, Path(config.output))

@@ -243,3 +243,19 @@ class RunResult:
     def list_rows(self) -> dict[str, str]:
         """Return what is printed: the summary, and the path of the report."""
         return self.summary | {"Report": shorten_path(self.report)}
+
+
+def move_result(result: RunResult, output: AnyPath) -> RunResult:
+    """Return a result with the paths that its files have in another folder."""
+
+    def move(path: AnyPath) -> AnyPath:
+        return output / path.relative_to(result.report.parent).as_posix()
+
+    return replace(
+        result,
+        matches=move(result.matches),
+        velocity=move(result.velocity),
+        series=None if result.series is None else move(result.series),
+        report=move(result.report),
+        files=tuple(map(move, result.files)),
+    )

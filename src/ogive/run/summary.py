@@ -18,6 +18,7 @@ from ..core._datasets.axes import sort_pairs
 from ..core._storage.paths import AnyPath, put_file
 from ..core._velocity.median_map import map_at
 from ..errors import enough_memory
+from ..store._points import POINTS
 from ..store.migrations.runs import ensure_corrected
 from ..validate._why import coverage
 from ._analyses.exhibits import show_table
@@ -60,6 +61,7 @@ _FILES = {
     MAP: "The mean map with all its variables. Zarr stores are folders; open them with xarray or ogive.open_velocity.",
     SERIES: "The time series.",
     VELOCITY: "The corrected and filtered velocities of all pairs.",
+    POINTS: "The same pairs, stored so that those of one place load quickly.",
     MATCHES: "The velocities of all pairs before correction and filters.",
     _SCENE: "The image beneath the map.",
     "pairs.csv": "The dates, valid shares and offsets of all pairs.",

@@ -34,6 +34,7 @@ from ._steps.only_copy import list_finished_results
 from ._steps.outlines import restore_outlines
 from ._steps.output import hold_output
 from ._steps.records import is_report_outdated
+from ._steps.replacement import is_being_replaced
 from ._steps.sharing import has_remote_source, restore_settings_files
 from ._update_matches import restore_decisions, update_matches
 from .config import (
@@ -103,7 +104,11 @@ def update(
     The stable ground, the corrected pairs, the mean map and the series are computed anew from all matches. Each store
     replaces its old one only when it is finished; a dataset that was opened before then asks to be opened again.
     """
-    config = _read_config(config)
+    given = config
+    config = _read_config(given)
+    if not config.region.wanted and is_being_replaced(as_path(config.output)):
+        with hold_output(as_path(config.output)):  # this finishes the replacement, and so renews the saved settings
+            config = _read_config(given)
     if config.region.wanted:
         if not is_region(config.output):
             raise ParameterError(config.output, rule="holds no run of a region", fix="ogive run run.yaml")

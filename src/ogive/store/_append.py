@@ -29,6 +29,7 @@ from ..core.kinds import DEFINITION, PAIR_DIMENSION, SERIES, attach_definition, 
 from ..errors import StoreError
 from ._append_state import APPENDED, dimensions_of_arrays, pending_plan, publish, publish_if_done, roll_back
 from ._edits import find_edits, make_edit_error
+from ._groups import arrange
 from ._identity.graph import Computation, identify_computation
 from ._identity.metadata import find_difference, find_pixel_difference, merge_attributes, suggest_lengths
 from ._identity.scene_files import SceneFiles, warn_of_replaced
@@ -46,9 +47,9 @@ from ._resume import (
     write_record,
 )
 from ._runner import Runner, Watch, make_failure_error
-from ._schema import add_derived
+from ._schema import HIDES_DISORDER
 from ._tasks import BlockGrid
-from ._template import GROWING_CHUNK_LENGTH, build_template, make_plan, open_template, template_variables
+from ._template import GROWING_CHUNK_LENGTH, build_template, list_arrays, make_plan, open_template, template_variables
 from .explain import assert_fits
 from .migrations import find_obstacle, has_old_layout
 
@@ -136,7 +137,7 @@ def _extend(ds: xr.Dataset, ledger: Ledger, runner: Runner, check_lock: Callable
     recorded_scenes = read_scene_record(ledger)
     _assert_same_pixels(ds, plan, scenes.describe_moved(recorded_scenes), store)
     warn_of_replaced(store, scenes.find_replaced(recorded_scenes))
-    new = add_derived(adopt_stored_tiles(plan, ds))
+    new = arrange(adopt_stored_tiles(plan, ds), list_arrays(plan.metadata))
     new = _match_variables(new, stored, dim, store)
     grid = BlockGrid(new, even=False)
     grid.tiles = plan.tiles
@@ -378,6 +379,7 @@ def _plan_extension(
     attrs = {name: value for name, value in stored.attrs.items() if name not in from_template}
     attrs["provenance"] = _extend_provenance(new, stored, dim)
     extended = xr.Dataset(variables, attrs=attrs).set_coords(list(new.coords))
+    extended.encoding = {HIDES_DISORDER: new.encoding.get(HIDES_DISORDER)}
     objects = build_template(extended, like=plan.metadata)
     extended_plan = make_plan(objects, plan.dims, chunks, fingerprint(extended, origin), plan.job, plan.tiles)
     return extended_plan, objects

@@ -25,9 +25,9 @@ from ..core._storage._ledger import (
     is_done,
     list_checksums,
 )
-from ..core._storage.objects import map_keys, put_all
+from ..core._storage.objects import folder_or_bucket, map_keys, put_all
 from ..errors import StoreError
-from ._template import decode_block
+from ._template import decode_block, list_arrays
 
 APPENDED = "appended"
 """The entry of the provenance that lists the extensions of a store."""
@@ -62,6 +62,8 @@ def publish(ledger: Ledger, pending: Plan) -> None:
         changed = [key for key in objects if key != ROOT and current.objects.get(key) != pending.objects[key]]
         put_all(ledger.target, {key: objects[key] for key in changed})
         ledger.target.put(ROOT, objects[ROOT])
+        # The dates of pairs that are no longer in order have another name.
+        _delete_arrays(ledger, current, pending)
         ledger.put_plan(pending)
     ledger.storage.put(TEMPLATE, ledger.storage.get(NEXT.template))
     try:
@@ -81,6 +83,7 @@ def roll_back(ledger: Ledger) -> Plan:
     spans = plan.spans()
     for key in sorted(pending.objects.keys() - plan.objects.keys()):
         ledger.target.delete(key)
+    _delete_arrays(ledger, pending, plan)
     # 1. Restore metadata and coordinates, the root first.
     for key in sorted(plan.objects, reverse=True):
         # A root with the status "being written" is right as well.
@@ -169,8 +172,13 @@ def _read_checked(ledger: Ledger, checksums: dict[str, list[str]]) -> tuple[dict
 
 def dimensions_of_arrays(plan: Plan) -> dict[str, tuple[str, ...]]:
     """Return the dimensions of each array of a store."""
-    arrays = plan.metadata["consolidated_metadata"]["metadata"]
-    return {name: tuple(metadata.get("dimension_names") or ()) for name, metadata in arrays.items()}
+    return {name: tuple(array.get("dimension_names") or ()) for name, array in list_arrays(plan.metadata).items()}
+
+
+def _delete_arrays(ledger: Ledger, old: Plan, new: Plan) -> None:
+    """Delete the arrays that only the old plan has, with their folders."""
+    for name in list_arrays(old.metadata).keys() - list_arrays(new.metadata).keys():
+        folder_or_bucket(f"{ledger.target.name}/{name}").clear()
 
 
 def _delete_pending(ledger: Ledger) -> None:

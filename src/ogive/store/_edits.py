@@ -15,8 +15,8 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from .._advice import advise
-from ..core._storage._ledger import ROOT, Ledger, Plan, digest, is_store, key_of, list_checksums
-from ..core._storage.objects import Folder, copy_all, map_keys
+from ..core._storage._ledger import ROOT, Ledger, Plan, digest, is_store, key_of, list_checksums, split_key
+from ..core._storage.objects import Bucket, copy_all, map_keys
 from ..errors import StoreError, join_names
 from ._append_state import pending_plan
 from ._codec import decompress_file, encode_file, read_layout
@@ -24,6 +24,8 @@ from ._template import list_arrays
 
 log = logging.getLogger("ogive")
 
+STAMP = "stamp.txt"
+"""The file of the ledger for `record_stamp`."""
 _STRUCTURE = ("shape", "data_type", "dimension_names", "chunk_grid", "chunk_key_encoding", "codecs", "fill_value")
 """The entries of an array's metadata that decide what its files mean."""
 _NEIGHBOURS = 16
@@ -90,16 +92,26 @@ def make_edit_error(store: str, edits: Edits) -> StoreError:
     )
 
 
+def record_stamp(ledger: Ledger) -> None:
+    """Note the state of a store in a bucket that has just been written. While it lasts, no block needs comparing."""
+    if isinstance(ledger.target, Bucket):
+        ledger.storage.put(STAMP, ledger.target.stamp().encode())
+
+
+def _is_untouched(ledger: Ledger) -> bool:
+    with suppress(FileNotFoundError):
+        return isinstance(ledger.target, Bucket) and ledger.storage.get(STAMP) == ledger.target.stamp().encode()
+    return False
+
+
 def back_up_if_edited(ledger: Ledger) -> None:
-    """Copy an edited store to a name of its own, before a run replaces it. In a bucket, no block is compared."""
+    """Copy an edited store to a name of its own, before a run replaces it."""
     target = ledger.target
     plan = ledger.plan()
-    if plan is None or not is_store(target):
+    if plan is None or not is_store(target) or _is_untouched(ledger):
         return
-    is_edited = any(find_edits(ledger, plan))
-    if not is_edited and isinstance(target, Folder):
-        is_edited = any(_find_rewritten(ledger, plan, list_checksums(row)) for row in ledger.rows())
-    if not is_edited:
+    checksums = {key: sums for row in ledger.rows() for key, sums in list_checksums(row).items()}
+    if not (any(find_edits(ledger, plan)) or _find_rewritten(ledger, plan, checksums)):
         return
     # The name is that of the version, so a resumed run makes no second copy.
     version = ledger.read_write_id() or plan.fingerprint
@@ -121,13 +133,13 @@ class OmittedChunks:
         plan = self._ledger.plan()
         if plan is None or key.endswith(ROOT):
             return False
-        name, index = _split_key(key)
+        name, index = split_key(key)
         array = list_arrays(plan.metadata)[name]
         if key in plan.objects:
             with suppress(FileNotFoundError, *_DAMAGED):  # the ledger has no sound copy
                 return _holds_fill_values(array, self._ledger.template()[1][key])
             return False
-        position = dict(zip(array.get("dimension_names") or (), index, strict=True))
+        position = dict(zip(array.get("dimension_names") or (), index or (), strict=True))
         block = tuple(position.get(dim, 0) for dim in plan.dims)
         row = self._ledger.row(key_of(block)) or {}
         if key in row.get("objects", {}) and row["objects"][key] in _hash_empty_files(array, row["span"]):
@@ -152,12 +164,12 @@ def _find_rewritten(ledger: Ledger, plan: Plan, checksums: Mapping[str, Collecti
         with suppress(FileNotFoundError, *_DAMAGED):
             data = ledger.target.get(key)
             if digest(data) not in checksums[key]:
-                decompress_file(arrays[_split_key(key)[0]], data)
+                decompress_file(arrays[split_key(key)[0]], data)
                 return True
         return False
 
     answers = map_keys(is_rewritten, checksums, ledger.target)
-    return {_split_key(key)[0] for key, answer in zip(checksums, answers, strict=True) if answer}
+    return {split_key(key)[0] for key, answer in zip(checksums, answers, strict=True) if answer}
 
 
 def _holds_fill_values(array: Mapping[str, Any], data: bytes) -> bool:
@@ -179,15 +191,3 @@ def _hash_empty_files(array: Mapping[str, Any], span: Mapping[str, list[int]]) -
     shape = [span[dim][1] - span[dim][0] for dim in array.get("dimension_names") or ()]
     files = (encode_file(array, np.full(shape, value), span) for value in ([fill, -fill] if np.isnan(fill) else [fill]))
     return {digest(file[1]) for file in files if file is not None}
-
-
-def _split_key(key: str) -> tuple[str, tuple[int, ...]]:
-    """Return the array and the index of a chunk.
-
-    Examples
-    --------
-    >>> _split_key("corr/c/0/2/1"), _split_key("mapping/c")
-    (('corr', (0, 2, 1)), ('mapping', ()))
-    """
-    name, _, index = key.rpartition("/c")
-    return name, tuple(map(int, index.split("/")[1:]))

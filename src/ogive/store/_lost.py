@@ -16,6 +16,7 @@ from numpy.typing import NDArray
 
 from ..core._runtime.words import format_count
 from ..core._storage._ledger import (
+    GROUPS,
     ROOT,
     STATUS,
     WRITING,
@@ -26,10 +27,11 @@ from ..core._storage._ledger import (
     is_store,
     key_of,
     make_loss_error,
+    split_key,
 )
 from ..core._storage.objects import Bucket, Folder, Storage, map_keys, put_all
 from ._edits import OmittedChunks, is_known_root, list_restructured
-from ._template import mark_unfinished, template_variables
+from ._template import list_arrays, mark_unfinished, template_variables
 from .migrations import has_old_layout
 
 log = logging.getLogger("ogive")
@@ -39,9 +41,10 @@ def list_block_arrays(plan: Plan) -> dict[str, tuple[str, ...]]:
     """Return the dimensions of each array that is written block by block."""
     in_template = template_variables(plan.objects)
     arrays = {}
-    for name, metadata in plan.metadata["consolidated_metadata"]["metadata"].items():
-        # The coarser levels of a mosaic are groups, whose blocks are not in the plan.
-        if name in in_template or "/" in name or metadata["node_type"] != "array" or 0 in metadata["shape"]:
+    groups = ["", *plan.metadata["attributes"].get(GROUPS, "").split()]
+    for name, metadata in list_arrays(plan.metadata).items():
+        # The coarser levels of a mosaic are other groups, whose blocks are not in the plan.
+        if name in in_template or name.rpartition("/")[0] not in groups or 0 in metadata["shape"]:
             continue
         dims = tuple(metadata.get("dimension_names") or ())
         if dims == plan.dims or (set(dims) <= set(plan.dims) and not has_old_layout(plan.metadata["attributes"])):
@@ -96,15 +99,15 @@ class RequiredObjects:
         for index in indices:
             is_done[index] = True
         arrays = {name: array_dims for name, array_dims in list_block_arrays(plan).items() if name not in restructured}
-        template = (key for key in plan.objects if not key.endswith(ROOT) and key.split("/")[0] not in restructured)
+        template = (key for key in plan.objects if not key.endswith(ROOT) and split_key(key)[0] not in restructured)
         return cls(store, arrays, dims, is_done, frozenset(template))
 
     def __contains__(self, key: str) -> bool:
-        name, *chunk = key.split("/")
-        if name not in self.arrays or chunk[:1] != ["c"]:
+        name, chunk = split_key(key)
+        if name not in self.arrays or chunk is None:
             return key in self.template
         # A variable that lacks a dimension belongs to the first block along it.
-        position = dict(zip(self.arrays[name], map(int, chunk[1:]), strict=True))
+        position = dict(zip(self.arrays[name], chunk, strict=True))
         index = tuple(position.get(dim, 0) for dim in self.dims)
         # An append may have published its root, and not yet its plan.
         is_planned = all(k < size for k, size in zip(index, self.is_finished.shape, strict=True))
@@ -130,7 +133,7 @@ def find_losses(ledger: Ledger, plan: Plan, rows: list[dict[str, Any]] | None = 
     omitted = OmittedChunks(ledger) if is_edited else ()
 
     def is_lost(key: str) -> bool:
-        return key not in present and key.split("/")[0] not in restructured and key not in omitted
+        return key not in present and split_key(key)[0] not in restructured and key not in omitted
 
     arrays = list_block_arrays(plan)
     blocks = set()

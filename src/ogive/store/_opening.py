@@ -25,6 +25,7 @@ from ..core._inputs.urls import is_http
 from ..core._runtime.words import format_count
 from ..core._storage import open_ledger, storage_of
 from ..core._storage._ledger import (
+    GROUPS,
     ROOT,
     STATUS,
     WRITING,
@@ -43,17 +44,19 @@ from ..core._storage.icechunk import Snapshot
 from ..core._storage.objects import Storage, map_keys
 from ..core._storage.paths import AnyPath, as_path
 from ..core._storage.replaced import OpenedVersion, ReplacedError, make_replaced_error
+from ..core.blocks import Chunks
 from ..core.kinds import PAIR_DIMENSION
 from ..errors import StoreError
 from ..formats import open_foreign
+from ..formats._own_exports import assert_readable
 from ..formats._readings import Given
 from . import migrations
 from ._ages import warn_if_older
 from ._edits import is_known_root, list_restructured
+from ._groups import gather
 from ._lost import RequiredObjects, assert_no_metadata_lost
 from ._reading import make_checked_store
 from ._resume import state_token
-from ._schema import drop_derived
 from ._template import list_arrays, open_dataset, to_buffers
 
 if TYPE_CHECKING:
@@ -90,7 +93,7 @@ def open_store(
     Notes
     -----
     Besides `provenance`, the global attributes are `kind` (such as `velocity`), `status`, `schema_version`,
-    `Conventions`, `year_length_days`, `lengths`, `labels` (the variables that ogive treats as coordinates),
+    `Conventions`, `year_length_days`, `lengths`, `groups` (the Zarr groups with further variables),
     `projection` (the EPSG code of the map along whose axes `vx` and `vy` point), `author` and `url`.
 
     In `provenance`, `own_pixels` lists the scenes that were matched on coarser pixels than the others. The step
@@ -101,23 +104,23 @@ def open_store(
       errors were widened, and the errors `added_x` and `added_y`. Corrected pairs and series carry it, too. A series
       has its own check as `series_on_rock`.
     * `image_offsets` has the satellites, times and offsets of the images that stable ground has not corrected.
-    * `paces` has the relative speed of each `outline` from 1 on; `read_pace` makes a table of it. Its `values` and
+    * `paces` has the relative speed of each `pace_id` from 1 on; `read_pace` makes a table of it. Its `values` and
       `errors` run from `start` to `end` [days since 1970], in steps that end at multiples of ten days. ogive uses
       1 + `trust` * (value - 1). With borrowed scenes, it adds the steps in `other_years`: start, end, the images on
       either side of New Year, the change, and two errors.
 
-    Corrected pairs carry their mean map. Its components are `vx_mean` and `vy_mean`, with 0 in gaps. `glacier`,
-    `still_ground`, `outline`, `pace_gain` and `pace_gain_error` keep their names, and most other variables get the
-    prefix `mean_`. `v_mean_noise`, `pace_share`, `vx_stuck_error` and `vy_stuck_error` are there for `invert`.
-    `mapped_count`, `mapped_vx`, `mapped_vy` and `mapped_error` are the number and the plain means of a cell's vectors.
-    If they no longer agree with the vectors, the map is out of date.
+    Corrected pairs carry their mean map. Its components are `mean_vx` and `mean_vy`, with 0 in gaps. `glacier`,
+    `still_ground`, `pace_id`, `pace_gain` and `pace_gain_error` keep their names, and most other variables get the
+    prefix `mean_`. `mean_v_noise`, `pace_share`, `vx_stuck_error` and `vy_stuck_error` are there for `invert`. The
+    `checksum_` variables are the number and the plain means of a cell's vectors. If they no longer agree with the
+    vectors, the map is out of date.
 
     A series has further variables, which `ogive.areas` needs for its means and their errors:
 
     * Of the method "adaptive": `quarter_error_ratio` and `year_error_ratio`, the error of a quarter's or a year's mean
       divided by that of one window; `next_year_correlation` and `far_year_correlation`, between the errors of years.
-    * Of "adaptive" or "annual" with a mean map: `vx_mean`, `vy_mean` and `v_mean_noise`.
-    * With a relative speed: the attribute `paces`, the map's `outline` and `pace_gain`, and the cell's `pace_share` in
+    * Of "adaptive" or "annual" with a mean map: `mean_vx`, `mean_vy` and `mean_v_noise`.
+    * With a relative speed: the attribute `paces`, the map's `pace_id` and `pace_gain`, and the cell's `pace_share` in
       the flow of that outline.
 
     Corrected pairs and their series state the correlation of their errors in `error_correlation_chip` [m],
@@ -130,13 +133,18 @@ def open_store(
 
     Each block is one file per variable. It is a shard with chunks of 32 x 32 cells if it has 2 MB or more, or if the
     store has at least 16 pairs and the block is wider than 64 cells. That makes time series cheap to read. Beyond 1024
-    pairs, both numbers of cells are halved. A store keeps the chunks that it was begun with.
+    pairs, both numbers of cells are halved. A store keeps the chunks that it was begun with. A run's series has chunks
+    of 64 x 64 cells if it would otherwise have more than 16. Its `points.zarr` has chunks of all pairs of 8 x 8 cells.
+
+    The group `borrowed` of corrected pairs has the dimension `borrowed_pair`; ogive joins both parts in order of time.
+    That of a run's matches has `vx`, `vy`, `v` and `flag` on the axes of the root. A pair stays there if an update
+    later makes its year one of the run's own. Matches that were begun without that group keep all pairs in the root.
 
     The ledger holds `plan.json` (with the `tiles` that exist, if some were left out), `computation.txt`,
-    `write_id.txt`, a copy of the metadata in `template.zip`, and one JSON file per block. Where an area of a
-    block's matches has failed, its file lists up to three pairs as `suspects`, with cells at which `write` checks the
-    search range. If `write` warned that the ice has left that range, `search.txt` holds the warning, and
-    `ogive.store.search_warning(path)` returns it.
+    `write_id.txt`, in a bucket `stamp.txt` (by which a run sees that nobody has edited the store), a copy of the
+    metadata in `template.zip`, and one JSON file per block. Where an area of a block's matches has failed, its file
+    lists up to three pairs as `suspects`, with cells at which `write` checks the search range. If `write` warned that
+    the ice has left that range, `search.txt` holds the warning, and `ogive.store.search_warning(path)` returns it.
 
     ogive opens stores with an older `schema_version`, and refuses a newer one. A store of version 2 cannot be
     continued, and other programs may fail on its text and its shards. Convert it with
@@ -231,8 +239,9 @@ def open_velocity(
     kept the attribute `projection`, as ITS_LIVE cubes do, steps that need directions refuse it. Use `og.regrid` on the
     original, which turns the vectors. With `crs=` you state that both cells and vectors are on that map.
 
-    A saved velocity needs both `vx` and `vy`, the image dates for pairs, and the coordinate system for maps. Select
-    variables with `og.open_velocity(store)[["vx", "vy"]]`; the same selection on `xr.open_zarr(store)` drops the dates.
+    A saved velocity needs both `vx` and `vy`, the image dates for pairs, and the coordinate system for maps. Save it
+    from `open_velocity`. A copy from `xr.open_zarr` lacks the groups of its store: it opens, but ogive's functions
+    refuse it while its attribute `groups` names them.
 
     In a file without a no-data value, -9999, -32767, -32768 and -99999 count as missing. Radar pairs also have `vr` and
     `va`, the velocity away from the radar and along its flight, which no filter or correction changes.
@@ -338,27 +347,43 @@ def _read_store(version: OpenedVersion, partial: bool, overrides: Given) -> xr.D
     target = ledger.target
     root = target.get(ROOT)
     plan = _read_plan(ledger)
+    metadata = json.loads(root)
+    arrays = list_arrays(metadata)
     if plan is None:
         attributes_of(target)  # refuses another schema
         assert_no_metadata_lost(target)
-        return _open_foreign(target.name, partial, overrides, make_checked_store(version, None))
-    metadata = json.loads(root)
-    arrays = list_arrays(metadata)
+        return _open_copy(make_checked_store(version, None), metadata, partial, overrides)
     check_schema(target.name, metadata["attributes"]["schema_version"])
     done = _find_done(ledger, plan, metadata["attributes"], partial)
     restructured = set() if is_known_root(ledger, plan, root) else list_restructured(plan, root)
     required = RequiredObjects.from_plan(target.name, plan, done, restructured)
     if restructured and {"vx", "vy"} <= arrays.keys():
-        return _open_foreign(target.name, partial, overrides, make_checked_store(version, required))
+        return _open_copy(make_checked_store(version, required), metadata, partial, overrides)
 
     overrides.assert_unneeded(target.name)
     n_batches = len(plan.chunks[0]) if done is None and plan.chunks else 0
     source = make_checked_store(version, required, n_batches=n_batches)
     source.preloaded = to_buffers({ROOT: root} | _read_existing(target, required.template))
     assert_codecs(zarr.open_group(source, mode="r", zarr_format=3), target.name)
-    ds = open_dataset(source, plan, arrays, state=state_token(ledger, plan, done is None, version.write_id))
+    ds = open_dataset(source, plan.blocks, arrays, state=state_token(ledger, plan, done is None, version.write_id))
     source.preloaded = {}  # tasks carry the store, and need none of these objects
-    return drop_derived(ds)
+    return gather(ds)
+
+
+def _open_copy(source: Any, root: Mapping[str, Any], partial: bool, overrides: Given) -> xr.Dataset:
+    """Open a store that no ledger describes. Unless it has its groups, any program may have saved it."""
+    name = source.version.ledger.target.name
+    arrays = list_arrays(root)
+    attrs = root["attributes"]
+    groups = tuple(f"{group}/" for group in str(attrs.get(GROUPS, "")).split())
+    if "vx" not in arrays or not any(path.startswith(groups) for path in arrays):
+        return _open_foreign(name, partial, overrides, source)
+    overrides.assert_unneeded(name)
+    assert_readable(attrs, name, partial)
+    assert_codecs(zarr.open_group(source, mode="r", zarr_format=3), name)
+    sizes = arrays["vx"]["chunk_grid"]["configuration"]["chunk_shape"]
+    blocks: Chunks = {dim: (size,) for dim, size in zip(arrays["vx"]["dimension_names"], sizes, strict=True)}
+    return gather(open_dataset(source, blocks, arrays))
 
 
 def _open_snapshot(target: Snapshot, partial: bool) -> xr.Dataset:
@@ -368,7 +393,7 @@ def _open_snapshot(target: Snapshot, partial: bool) -> xr.Dataset:
         done = _find_done(ledger, plan, attributes_of(target), partial)
         source = target.zarr()
         assert_codecs(zarr.open_group(source, mode="r", zarr_format=3), target.name)
-        ds = drop_derived(open_dataset(source, plan, {}, state=state_token(ledger, plan, done is None)))
+        ds = gather(open_dataset(source, plan.blocks, {}, state=state_token(ledger, plan, done is None)))
     ds.encoding["snapshot"] = target.session.snapshot_id
     return ds
 

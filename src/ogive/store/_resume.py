@@ -8,7 +8,7 @@ names what was not compared. It never adds blocks to a store whose values today'
 import hashlib
 import json
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import asdict, dataclass
 from functools import cached_property
 from typing import Any, NamedTuple
@@ -28,9 +28,10 @@ from ..core._storage.objects import Storage
 from ..core._storage.replaced import OpenedVersion
 from ..cube import _bands
 from ..errors import StoreError
-from . import _schema, migrations
+from . import migrations
 from ._append_state import APPENDED, pending_plan, publish_if_done, roll_back
 from ._edits import find_edits, make_edit_error
+from ._groups import arrange, list_groups
 from ._identity.graph import Computation, identify_computation
 from ._identity.metadata import find_difference, find_pixel_difference, suggest_lengths
 from ._identity.scene_files import Record, SceneFiles, warn_of_replaced
@@ -252,14 +253,18 @@ class WriteRequest:
         An unfinished store of this computation is finished.
     where : (y, x) bool, optional
         Blocks without any of these cells are left out.
+    stored : collection of str, optional
+        The arrays of a store that is continued, whose groups the dataset gets.
     """
 
-    def __init__(self, ds: xr.Dataset, overwrite: bool, resume: bool, *, where: Any = None) -> None:
+    def __init__(
+        self, ds: xr.Dataset, overwrite: bool, resume: bool, *, where: Any = None, stored: Collection[str] | None = None
+    ) -> None:
         self.ds = ds
         self.overwrite = overwrite
         self.resume = resume
         self.where = where
-        self.grid = BlockGrid(_schema.add_derived(ds))
+        self.grid = BlockGrid(arrange(ds, stored))
         if where is not None:
             self.grid.restrict_to(where)
         self.computation = identify_computation(self.grid.ds)
@@ -278,10 +283,13 @@ class WriteRequest:
         return not (replaced and self.overwrite)
 
     def in_layout_of(self, plan: Plan) -> "WriteRequest":
-        """Return the same request in the blocks of an existing store."""
+        """Return the same request in the blocks and groups of an existing store."""
         ds = adopt_stored_batches(plan, adopt_stored_tiles(plan, self.ds))
-        ds = migrations.drop_newer_labels(ds, list_arrays(plan.metadata))
-        return self if ds is self.ds else WriteRequest(ds, self.overwrite, self.resume, where=self.where)
+        stored = list_arrays(plan.metadata)
+        ds = migrations.drop_newer_labels(ds, stored)
+        if ds is self.ds and list_groups(self.grid.ds.variables) == list_groups(stored):
+            return self
+        return WriteRequest(ds, self.overwrite, self.resume, where=self.where, stored=stored)
 
     def build_plan(self, job: str, like: dict[str, Any] | None = None) -> tuple[Plan, dict[str, bytes]]:
         """Build the plan and the template of a store whose fingerprint is `job`; `like` as in `build_template`."""

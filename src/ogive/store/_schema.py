@@ -1,7 +1,7 @@
 """The layout of a store: which variables are added to those of the user, and how all are stored.
 
-Text has a fixed width, so that Dask can chunk it by itself. Labels are variables, so that a reader of one pixel
-requests nothing else. Only large blocks are shards. Programs for ITS_LIVE cubes get `v_error` and global attributes.
+Text has a fixed width, so that Dask can chunk it by itself. Only large blocks are shards. Programs for ITS_LIVE cubes
+get `v_error` and global attributes.
 """
 
 from math import ceil
@@ -14,9 +14,26 @@ from numpy.typing import NDArray
 
 from ..core import grid
 from ..core._columns import choose_side
+from ..core._datasets.axes import UNSORTED_DATES
 from ..core._velocity.speed import with_speed_error
 from ..core.kinds import COMPONENTS, OVERVIEW, PAIR_DIMENSION, VELOCITY, kind_of
-from ..formats._own_exports import FOR_OTHERS, LABELS
+from ..formats._own_exports import FOR_OTHERS
+
+# The keys in the `encoding` of a dataset by which a run asks for a layout.
+LEFT_OUT_VALUES = "left_out_values"
+"""By variable, what the blocks read as that `write` leaves out for `where`."""
+IS_FLAT = "is_flat"
+"""True for a temporary store, which needs no groups."""
+IS_BY_POINT = "is_by_point"
+"""True for pairs whose blocks hold all pairs of a few cells."""
+MATCHES_BORROWED = "matches_borrowed"
+"""For the matches of a run that may borrow scenes: True for each pair that has one."""
+HIDES_DISORDER = "hides_disorder"
+"""True for the matches of a run: unless they are in order of time, `mid_date` is stored as `UNSORTED_DATES`."""
+SERIES_CHUNK_CELLS = 64
+"""Side of the chunks of a run's series: a point costs one request, and a map of 256 x 256 cells 16."""
+POINT_CHUNK_CELLS = 8
+"""Side of the chunks of pairs that are stored by point."""
 
 _MIN_TEXT_CHARACTERS = 8
 _MIN_ID_CHARACTERS = {"image_id1": 64, "image_id2": 64}
@@ -53,19 +70,25 @@ def drop_derived(ds: xr.Dataset) -> xr.Dataset:
 def to_stored_form(ds: xr.Dataset) -> xr.Dataset:
     """Give a dataset the variables, types and attributes of its store, and no encoding."""
     texts = {name: variable for name, variable in ds.variables.items() if _is_text(variable)}
-    widths = {name: _MIN_ID_CHARACTERS.get(str(name), _MIN_TEXT_CHARACTERS) for name in texts}
+    widths = {name: _MIN_ID_CHARACTERS.get(base_name(name), _MIN_TEXT_CHARACTERS) for name in texts}
     stored = ds.assign({name: v.copy(data=to_fixed_width(v.values, widths[name])) for name, v in texts.items()})
-    # The mapping stays a coordinate: without it, a single variable has no coordinate system.
-    labels = sorted(str(name) for name in stored.coords if name not in (*stored.dims, "mapping"))
-    stored = stored.reset_coords(labels).assign_attrs({**itslive_attributes(stored), LABELS: " ".join(labels)})
+    stored = stored.assign_attrs(itslive_attributes(stored))
+    if ds.encoding.get(HIDES_DISORDER) and not ds.indexes[PAIR_DIMENSION].is_monotonic_increasing:
+        dates = stored.variables[PAIR_DIMENSION].to_base_variable()
+        stored = stored.drop_vars(PAIR_DIMENSION).assign_coords({UNSORTED_DATES: dates})
     is_georeferenced = "mapping" in stored.variables
     for name, variable in stored.variables.items():
         # GDAL needs these for the coordinate system, and decoders for the duration.
         expected = {"grid_mapping": "mapping"} if is_georeferenced and {"y", "x"} <= set(variable.dims) else {}
-        expected |= {"units": "days"} if name == "date_dt" else {}
+        expected |= {"units": "days"} if base_name(name) == "date_dt" else {}
         variable.attrs = {**expected, **variable.attrs}
         variable.encoding = {}
     return stored
+
+
+def base_name(path: object) -> str:
+    """Return the name of a variable without its group."""
+    return str(path).rpartition("/")[2]
 
 
 def itslive_attributes(ds: xr.Dataset) -> dict[str, str]:
@@ -92,16 +115,18 @@ def to_fixed_width(texts: NDArray[Any], width: int) -> NDArray[np.str_]:
     return values.astype(f"U{width}")
 
 
-def chunk_encoding(variable: xr.Variable, one_map_per_chunk: bool) -> dict[str, Any]:
+def chunk_encoding(variable: xr.Variable, *, one_map_per_chunk: bool, is_by_point: bool) -> dict[str, Any]:
     """Return the chunks and shards of a variable that is computed block by block."""
     block = tuple(sizes[0] for sizes in variable.data.chunks)
     axes = list(zip(variable.dims, block, strict=True))
     is_small = 4 * np.prod(block) < _MIN_SHARD_BYTES
     if one_map_per_chunk:
         inner = tuple(size if dim in ("y", "x") else 1 for dim, size in axes)
+    elif is_by_point:
+        inner = tuple(min(size, POINT_CHUNK_CELLS) if dim in ("y", "x") else size for dim, size in axes)
     elif variable.dims == (PAIR_DIMENSION, "y", "x"):
         inner = _choose_pair_chunks(variable.shape, block, is_small=bool(is_small))
-    elif is_small:
+    elif is_small or (variable.dims == ("time", "y", "x") and max(block[1:]) <= SERIES_CHUNK_CELLS):
         inner = block
     else:
         side = _INNER_CHUNK_CELLS

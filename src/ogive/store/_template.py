@@ -21,16 +21,22 @@ from zarr.codecs import ZstdCodec
 from zarr.core.buffer import default_buffer_prototype
 from zarr.storage import LocalStore, MemoryStore
 
-from ..core._storage._ledger import COMPLETE, ROOT, STATUS, WRITING, Plan, Tiles, digest, digests
+from .._advice import advise
+from ..core._datasets.axes import restore_pair_index
+from ..core._storage._ledger import COMPLETE, GROUPS, ROOT, STATUS, WRITING, Plan, Tiles, digest, digests, split_key
 from ..core._tokenize.graphs import STORE_PREFIX
+from ..core.blocks import Chunks
 from ..core.grid import SCHEMA_VERSION
 from ..core.kinds import OVERVIEW, PAIR_DIMENSION, Kind, kind_of
-from ..formats._own_exports import LABELS
+from ..errors import StoreError
 from . import _schema, migrations
 from ._codec import FolderArray, encode_file, read_layout
+from ._groups import AUXILIARY, BORROWED
 
-LEFT_OUT_VALUES = "left_out_values"
-"""Key in the `encoding` of a dataset: by variable, what the blocks read as that `write` leaves out for `where`."""
+_DESCRIPTIONS = {
+    AUXILIARY: "Parts of the errors, and other variables that serve ogive. The errors of the root are totals.",
+    BORROWED: "Pairs with a scene from outside the period. They help the mean map and the series; do not average them.",
+}
 GROWING_CHUNK_LENGTH = 16384
 """Chunk length of variables in memory along the dimension that `append` extends, for any number of layers."""
 
@@ -41,32 +47,53 @@ def build_template(ds: xr.Dataset, like: Mapping[str, Any] | None = None) -> dic
     Parameters
     ----------
     ds : xr.Dataset
-        Its lazy variables are written block by block, later.
+        A flat dataset. Its lazy variables are written block by block, later.
     like : dict, optional
         The root object of a store that is continued. Its blocks keep their chunks, whatever a new store would get.
     """
     kind = kind_of(ds)
     stored = _schema.to_stored_form(ds)
     stored.attrs = {"kind": kind.name, **stored.attrs, "schema_version": SCHEMA_VERSION, STATUS: COMPLETE}
-    encoding = {str(name): _encoding(str(name), v, kind) for name, v in stored.variables.items()}
+    is_by_point = bool(ds.encoding.get(_schema.IS_BY_POINT))
+    encoding = {
+        str(path): _encoding(_schema.base_name(path), variable, kind, is_by_point=is_by_point)
+        for path, variable in stored.variables.items()
+    }
     for name, array in list_arrays(like or {}).items():
         if name in stored.variables and stored.variables[name].chunks is not None:
             begun = open_array(array, {})
             encoding[name] |= {"chunks": begun.chunks, "shards": begun.shards}
-    for name, value in ds.encoding.get(LEFT_OUT_VALUES, {}).items():
+    for name, value in ds.encoding.get(_schema.LEFT_OUT_VALUES, {}).items():
         encoding[name]["fill_value"] = value
     buffers: dict[str, Any] = {}
     with warnings.catch_warnings():
         # Consolidated metadata and fixed-width text are extensions of Zarr 3: readers have them, the specification not.
         warnings.filterwarnings("ignore", message=".*[Cc]onsolidated metadata.*")
         warnings.filterwarnings("ignore", message=".*FixedLengthUTF32.*")
-        # Chunks of fill values are written too: in a bucket that may not be listed, a missing object is an error.
-        store = xr.backends.ZarrStore.open_group(
-            MemoryStore(buffers), mode="w-", consolidate_on_close=True, write_empty=True
-        )
-        # Like `to_zarr(compute=False)`, which would also plan how to write the blocks.
-        stored.dump_to_store(store, encoding=encoding)
+        for group, part in _split_groups(stored).items():
+            # Chunks of fill values are written too: in a bucket that may not be listed, a missing object is an error.
+            store = xr.backends.ZarrStore.open_group(MemoryStore(buffers), "w-", group=group, write_empty=True)
+            # Like `to_zarr(compute=False)`, which would also plan how to write the blocks.
+            chosen = {name: encoding.get(f"{group}/{name}") or encoding[str(name)] for name in part.variables}
+            part.dump_to_store(store, encoding=chosen)
+        zarr.consolidate_metadata(MemoryStore(buffers))
     return {key: buffer.to_bytes() for key, buffer in buffers.items()}
+
+
+def _split_groups(flat: xr.Dataset) -> dict[str, xr.Dataset]:
+    """Return the root, under "", and each group as a dataset. A group repeats the axes, so that it opens by itself."""
+    groups = {}
+    for group, description in _DESCRIPTIONS.items():
+        paths = [path for path in map(str, flat.variables) if path.startswith(f"{group}/")]
+        if paths:
+            variables = {_schema.base_name(path): flat.variables[path] for path in paths}
+            dims = {dim for variable in variables.values() for dim in variable.dims}
+            axes = {name: flat.variables[name] for name in (*flat.indexes, "mapping") if name in flat.variables}
+            axes = {name: axis for name, axis in axes.items() if name in dims or name == "mapping"}
+            part = xr.Dataset(variables, axes, {"description": description})
+            groups[group] = part.set_coords([name for name in variables if name in flat.coords])
+            flat = flat.drop_vars(paths)
+    return {"": flat.assign_attrs({GROUPS: " ".join(groups)}) if groups else flat, **groups}
 
 
 @lru_cache(1)
@@ -129,7 +156,7 @@ def decode_block(
     metadata: dict[str, Any], objects: Mapping[str, bytes], spans: Mapping[str, list[int]]
 ) -> dict[str, NDArray[Any]]:
     """Decode the objects of a block, or a part of it, by variable: the inverse of `encode_block`."""
-    names = sorted({key.split("/")[0] for key in objects})
+    names = sorted({split_key(key)[0] for key in objects})
     buffers = to_buffers({ROOT: _root_with_only(metadata, names), **objects})
     return {name: np.asarray(array[region]) for name, (array, region) in _open_regions(buffers, names, spans).items()}
 
@@ -151,30 +178,28 @@ def open_array(metadata: Mapping[str, Any], chunks: Mapping[str, bytes]) -> Any:
     return zarr.open_array(MemoryStore(buffers), mode="r", zarr_format=3)
 
 
-def open_dataset(source: Any, plan: Plan, arrays: Mapping[str, Any], *, state: str = "") -> xr.Dataset:
-    """Open a Zarr store as `open_store` returns it: maps lazy, everything else in memory.
+def open_dataset(source: Any, blocks: Chunks, arrays: Mapping[str, Any], *, state: str = "") -> xr.Dataset:
+    """Open a Zarr store as a flat dataset: maps lazy, everything else in memory.
 
     Parameters
     ----------
     source
         Zarr's store.
-    plan : Plan
-        It gives the size of the Dask chunks, and nothing else.
+    blocks : mapping
+        The sizes of the blocks by dimension. The first of each is that of the Dask chunks.
     arrays : mapping
         The arrays that the store's own root lists.
     state : str
         A token that changes with the values (`_resume.state_token`); it identifies results computed from them.
     """
-    options: dict[str, Any] = {"decode_timedelta": False, "mask_and_scale": True, "chunks": None, "zarr_format": 3}
-    ds: xr.Dataset = xr.open_zarr(source, consolidated=bool(arrays), **options)
-    labels = ("mapping", "time_bnds", "image_id1", "image_id2", *ds.attrs.pop(LABELS, "").split())
-    ds = ds.set_coords([name for name in labels if name in ds.data_vars])
+    ds = _open_groups(source, is_consolidated=bool(arrays))
+    ds = ds.set_coords([name for name in ("mapping", "time_bnds", "image_id1", "image_id2") if name in ds.data_vars])
     maps = [name for name, variable in ds.data_vars.items() if variable.ndim > 1]
     loaded = {name: variable.load() for name, variable in ds.variables.items() if name not in maps}
     # As objects, so that users can assign longer text.
     ds = ds.assign({name: text.astype(object) for name, text in loaded.items() if text.dtype.kind in "TU"})
     # One size, not the plan's blocks: while a store is extended, it may be a moment older or newer than its plan.
-    sizes = {dim: sizes[0] for dim, sizes in zip(plan.dims, plan.chunks, strict=True)}
+    sizes = {dim: sizes[0] for dim, sizes in blocks.items()}
     lazy = {}
     for name in maps:
         # A cluster takes equal names for equal results, and may hold those of an earlier store at this path. Dask cuts
@@ -199,6 +224,30 @@ def open_dataset(source: Any, plan: Plan, arrays: Mapping[str, Any], *, state: s
     return ds
 
 
+def _open_groups(source: Any, *, is_consolidated: bool) -> xr.Dataset:
+    """Open the root and the groups that it names. A copy of the root alone keeps naming them."""
+    options: dict[str, Any] = {"decode_timedelta": False, "mask_and_scale": True, "chunks": None, "zarr_format": 3}
+    ds = restore_pair_index(xr.open_zarr(source, consolidated=is_consolidated, **options))
+    groups = str(ds.attrs.get(GROUPS, "")).split()
+    if not groups or groups[0] not in zarr.open_group(source, mode="r", use_consolidated=is_consolidated):
+        return ds
+    del ds.attrs[GROUPS]
+    for group in groups:
+        part = xr.open_zarr(source, group=group, consolidated=is_consolidated, **options)
+        if moved := [str(name) for name, axis in part.indexes.items() if not axis.equals(ds.indexes.get(name))]:
+            raise StoreError(
+                f"group {group}",
+                rule="must have the axes of its store, which another program has changed",
+                value=f"another {' and '.join(moved)}",
+                fix=advise(
+                    "undo that edit; sort or cut what {ogive.open_velocity} gives, and write that to another path"
+                ),
+            )
+        names = [name for name in part.variables if name not in (*part.indexes, "mapping")]
+        ds = ds.assign({f"{group}/{name}": part.variables[name] for name in names})
+    return ds
+
+
 def _open_in_folder(source: Any, array: Any, name: str, variable: xr.Variable) -> FolderArray | None:
     """Return the direct reader of a variable; None unless it lies in a folder, and its numbers need no decoding."""
     layout = read_layout(array) if isinstance(source, LocalStore) and array is not None else None
@@ -212,8 +261,8 @@ def _open_in_folder(source: Any, array: Any, name: str, variable: xr.Variable) -
 
 
 def open_template(objects: Mapping[str, bytes], plan: Plan) -> xr.Dataset:
-    """Open a template as a dataset; its blocks read as fill values."""
-    return migrations.migrate(open_dataset(MemoryStore(to_buffers(objects)), plan, list_arrays(plan.metadata)))
+    """Open a template as a flat dataset; its blocks read as fill values."""
+    return migrations.migrate(open_dataset(MemoryStore(to_buffers(objects)), plan.blocks, list_arrays(plan.metadata)))
 
 
 def template_variables(keys: Iterable[str]) -> set[str]:
@@ -224,13 +273,14 @@ def template_variables(keys: Iterable[str]) -> set[str]:
     >>> sorted(template_variables(["zarr.json", "vx/zarr.json", "x/zarr.json", "x/c/0", "mapping/c"]))
     ['mapping', 'x']
     """
-    return {key.partition("/c")[0] for key in keys if not key.endswith(ROOT)}
+    return {split_key(key)[0] for key in keys if not key.endswith(ROOT)}
 
 
 def _root_with_only(metadata: dict[str, Any], names: Iterable[str]) -> bytes:
     """Return the root object with these variables alone: zarr parses all that it lists."""
     consolidated = metadata["consolidated_metadata"]
-    arrays = {name: consolidated["metadata"][name] for name in names}
+    paths = [path for name in names for path in (name.partition("/")[0], name)]
+    arrays = {path: consolidated["metadata"][path] for path in paths}
     return json.dumps({**metadata, "consolidated_metadata": {**consolidated, "metadata": arrays}}).encode()
 
 
@@ -252,7 +302,7 @@ def _with_empty_chunks(array: Any) -> Any:
     return zarr.Array(zarr.AsyncArray(array.metadata, array.store_path, {"write_empty_chunks": True}))
 
 
-def _encoding(name: str, variable: xr.Variable, kind: Kind) -> dict[str, Any]:
+def _encoding(name: str, variable: xr.Variable, kind: Kind, *, is_by_point: bool) -> dict[str, Any]:
     """Return xarray's encoding of a variable."""
     encoding: dict[str, Any] = {"compressors": [ZstdCodec(level=kind.compression_level, checksum=True)]}
     if np.issubdtype(variable.dtype, np.datetime64):
@@ -264,7 +314,7 @@ def _encoding(name: str, variable: xr.Variable, kind: Kind) -> dict[str, Any]:
         if np.issubdtype(variable.dtype, np.floating):
             encoding["_FillValue"] = encoding["fill_value"]
     if variable.chunks is not None:
-        return encoding | _schema.chunk_encoding(variable, one_map_per_chunk=kind is OVERVIEW)
+        return encoding | _schema.chunk_encoding(variable, one_map_per_chunk=kind is OVERVIEW, is_by_point=is_by_point)
     # A chunk of so many maps would not fit into memory.
     growing = {PAIR_DIMENSION} if {"y", "x"} & set(variable.dims) else {PAIR_DIMENSION, kind.append_dimension}
     chunks = tuple(GROWING_CHUNK_LENGTH if dim in growing else size for dim, size in variable.sizes.items())

@@ -24,6 +24,7 @@ from ..core._storage._ledger import (
     digest,
     is_done,
     list_checksums,
+    split_key,
     unseal,
 )
 from ..core._storage.drafts import finish_swap
@@ -217,8 +218,7 @@ class _Check:
             faults = []
             for name, checksums in list_checksums(row or {}).items():
                 if problem := self._problem(name, checksums):
-                    variable = name.split("/")[0]
-                    faults.append(Fault(key, variable, problem))
+                    faults.append(Fault(key, split_key(name)[0], problem))
             if row is None or not is_done(row, plan, spans):
                 has_failed = row and row["status"] == "failed"
                 faults.append(Fault(key, "", "failed" if has_failed else "not done"))

@@ -29,7 +29,7 @@ from ..core._storage.objects import Storage, is_url, map_keys
 from ..core.grid import read_cell_mask
 from ..core.kinds import attach_definition
 from ..errors import ClusterError, StoreError
-from ._edits import back_up_if_edited
+from ._edits import STAMP, back_up_if_edited, record_stamp
 from ._lost import has_expired, repair_losses
 from ._preflight.archives import OutOfReachError, assert_paid
 from ._preflight.shared_files import find_blocks_to_redo
@@ -211,6 +211,8 @@ def _write_store(target: Storage, request: WriteRequest, runner: Runner, check_l
     # 4. A draft takes the place of the old store.
     if is_draft:
         finish_swap(target)
+    if (is_new or is_draft) and request.overwrite and request.resume:
+        record_stamp(Ledger(target))
     runner.check_result(Ledger(target))
 
 
@@ -256,7 +258,17 @@ def _create_store(ledger: Ledger, request: WriteRequest) -> Plan:
 
 def _assert_ledger_path_free(ledger: Ledger) -> None:
     """Refuse to put a ledger into a folder that holds files of another kind."""
-    ledger_suffixes = (".json", ".zip", ".partial", ".lock", COMPUTATION, NEXT.computation, SEARCH_NOTE, WRITE_ID)
+    ledger_suffixes = (
+        ".json",
+        ".zip",
+        ".partial",
+        ".lock",
+        COMPUTATION,
+        NEXT.computation,
+        SEARCH_NOTE,
+        STAMP,
+        WRITE_ID,
+    )
     foreign = [key for key in ledger.storage.objects() if not key.endswith(ledger_suffixes)]
     if foreign:
         raise StoreError(
@@ -294,13 +306,13 @@ def remove(target: Storage) -> None:
         ledger.storage.clear()
 
 
-def remove_if_different(ds: xr.Dataset, target: Storage, where: Any = None) -> None:
-    """Delete a store now if `write` with `overwrite` and `resume` would replace it by this dataset."""
+def would_resume(ds: xr.Dataset, target: Storage, where: Any = None) -> bool:
+    """Test whether `write` with `overwrite` and `resume` would keep the blocks of a store for this dataset."""
+    if not is_store(target):
+        return False
+    request = WriteRequest(attach_definition(apply_fill_values(ds)), overwrite=True, resume=True, where=where)
     with only_writer(target):
-        if is_finished(target):
-            request = WriteRequest(attach_definition(apply_fill_values(ds)), overwrite=True, resume=True, where=where)
-            if _find_begun(Ledger(target), request) is None:
-                remove(target)
+        return _find_begun(Ledger(target), request) is not None
 
 
 def _remove(ledger: Ledger, plan: Plan) -> None:

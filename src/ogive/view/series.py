@@ -27,6 +27,7 @@ from ..core._velocity.unseen import FAR, read_image_dates
 from ..core._velocity.unseen import find_far_windows as find_far_windows
 from ..cube.places import as_point, name_places, read_places
 from ..errors import ParameterError
+from ..store._points import read_by_point
 from . import style
 from ._areas import MOST_PLACES, is_area_mean, places_of
 from ._options import PageStyle, spell_out_options
@@ -313,7 +314,7 @@ def _draw_pairs(
     (row,), (column,) = locate(pairs, {name: point})
     wanted = [n for n in ("vx", "vy", "flag", "acquisition_date_img1", "acquisition_date_img2") if n in pairs.variables]
     bars = [n for n in ("v_error", "vx_error", "vy_error", "vx_error_px", "vy_error_px") if errors and n in pairs]
-    cell = pairs[[*wanted, *bars]].isel(y=row, x=column).compute()
+    cell = read_by_point(pairs)[[*wanted, *bars]].isel(y=row, x=column).compute()
     return _draw_bars(ax, cell, colour=colour, label=label, errors=bool(bars), factor=factor)
 
 

@@ -148,9 +148,7 @@ def test_a_block_does_not_depend_on_its_extent_or_its_strips(mapped):
 
 def test_the_products_open_with_plain_libraries(mapped):
     _, result, mosaic = mapped
-    xr.testing.assert_equal(
-        xr.open_zarr(result.files["mosaic"])["v"].compute(), mosaic["v"].drop_vars("year").compute()
-    )
+    xr.testing.assert_equal(xr.open_zarr(result.files["mosaic"])["v"].compute(), mosaic["v"].compute())
     assert og.verify(result.files["mosaic"]).empty
     table, outlines = pd.read_csv(result.files["table"]), gpd.read_parquet(f"{result.output}/glaciers.parquet")
     assert list(table)[:8] == ["id", "year", "area_km2", "covered", "v_mean", "v_median", "v_p90", "v_error"]

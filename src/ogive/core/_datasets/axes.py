@@ -16,6 +16,8 @@ from .. import grid
 Data = TypeVar("Data", xr.Dataset, xr.DataArray)
 Positions = slice | NDArray[np.intp]
 
+UNSORTED_DATES = "unsorted_mid_date"
+"""The name of `mid_date` in a run's matches that are not in order of time. As an index, it would give wrong slices."""
 _ORDER = ("mid_date", "time", "band", "y", "x", "image_y", "image_x", "bnds")
 
 
@@ -143,6 +145,13 @@ def sort_pairs(velocity: xr.Dataset) -> xr.Dataset:
     if velocity.indexes["mid_date"].is_monotonic_increasing:
         return velocity
     return velocity.isel(mid_date=np.argsort(velocity["mid_date"].values, kind="stable"))
+
+
+def restore_pair_index(velocity: xr.Dataset) -> xr.Dataset:
+    """Give pairs the index `mid_date` if their store keeps it as `UNSORTED_DATES`."""
+    if UNSORTED_DATES not in velocity.variables:
+        return velocity
+    return velocity.assign_coords(mid_date=velocity.variables[UNSORTED_DATES]).drop_vars(UNSORTED_DATES)
 
 
 def name_mapping(data: Data) -> Data:

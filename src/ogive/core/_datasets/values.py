@@ -52,7 +52,7 @@ LENGTH = Quantity("m", metres_per, "must be a length, such as m or ft")
 
 SPEED_NAMES = re.compile(
     r"v[xy]?(_(error(_px|_modeled|_slow|_stationary)?|std|nmad|stable_shift\w*|smoothing_\w+))?|"
-    r"v[xy]_(image_offset\w*|stuck|mean)|v_mean_noise|mean_v\w*|mapped_(vx|vy|error)|"
+    r"v[xy]_(image_offset\w*|stuck)|mean_v\w*|checksum_(vx|vy|error)|"
     + "|".join(name for part in PARTS for name in part.variables)
 )
 """The components, the speed, and their errors."""

@@ -42,8 +42,6 @@ _PAIR_CODE_DTYPES = {
 }
 _FILL_VALUES = {"flag": flags.OUTSIDE | flags.NO_DATA, "mask": MASK_NO_DATA}
 """The values of integer variables where there is no cell; 0 for all others."""
-LABELS = "labels"
-"""The global attribute in which stores name the coordinates that they keep as plain variables."""
 DATES = ("acquisition_date_img1", "acquisition_date_img2")
 
 
@@ -66,8 +64,6 @@ def restore_variables(dataset: xr.Dataset) -> xr.Dataset:
         return out
     out = share_gaps(out) if _may_be_masked(out) else out
     out = _restore_cells(_restore_pairs(out) if "mid_date" in out.dims else out)
-    if LABELS in out.attrs:
-        out = _restore_store_coords(out)
     if "flag" in out and out["flag"].dtype.kind == "f":
         out = out.assign(flag=with_attrs(_restore_flag(out).astype(np.uint16), flag_attributes(out["flag"])))
     dtypes = {name: dtype for name, dtype in _INTEGER_MAP_DTYPES.items() if name in out and out[name].dtype.kind == "f"}
@@ -155,14 +151,6 @@ def _is_users_kind(dataset: xr.Dataset) -> bool:
 
 def _has_measurements(dataset: xr.Dataset) -> bool:
     return bool({"vx", "vy", "v", "image"} & set(dataset))
-
-
-def _restore_store_coords(store: xr.Dataset) -> xr.Dataset:
-    """Give what `xarray.open_zarr` reads the coordinates of `open_velocity`; `v_error` of pairs would go stale."""
-    out = store.set_coords([name for name in str(store.attrs[LABELS]).split() if name in store.data_vars])
-    out = out.drop_vars("v_error", errors="ignore") if "mid_date" in out.coords else out
-    out.attrs = {name: value for name, value in store.attrs.items() if name != LABELS}
-    return out
 
 
 def _restore_mask(cube: xr.Dataset) -> xr.Dataset:

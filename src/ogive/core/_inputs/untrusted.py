@@ -194,7 +194,13 @@ def assert_codecs(group: "zarr.Group", name: str) -> None:
     StoreError
         Names the array and the codec.
     """
-    for key, array in group.arrays():
+    arrays: dict[str, Any] = dict(group.arrays())
+    for child in map(group.get, str(group.attrs.get("groups", "")).split()):
+        if isinstance(child, type(group)):
+            # Readers take the metadata of a group from the root, or else from each array.
+            members = child.members(use_consolidated_for_children=False)
+            arrays |= {member.path: member for _, member in members if not isinstance(member, type(group))}
+    for key, array in arrays.items():
         # In Zarr 3, serialise only the codecs: the full metadata would warn of dtypes that zarr calls unstable.
         codecs = getattr(array.metadata, "codecs", None)
         parts = array.metadata.to_dict() if codecs is None else {"codecs": [codec.to_dict() for codec in codecs]}

@@ -58,11 +58,14 @@ _REQUIRED_ATTRIBUTES = {"schema_version", "kind"}
 """Global attributes that every ogive store has, and no other."""
 _ARRAY_OBJECT = re.compile(r".+/(zarr\.json|c(/\d+)*)(\.\w+\.partial)?")
 """The key of an array's metadata or of a chunk, or of the temporary file of either."""
+_CHUNK = re.compile(r"(.+)/c((?:/\d+)*)")
 _OLDEST_SCHEMA = 2
 """The schema of the first release; it and all later ones can be read."""
 STATUS = "status"
 WRITING, COMPLETE = "being written", "complete"
 """The values of the global attribute `status`; setting `complete` is the last step of a write."""
+GROUPS = "groups"
+"""The global attribute that names the Zarr groups with further variables of the dataset."""
 LOSS_FIX = register_stored(
     "run the same write or `ogive run` again (`ogive update` if it was extended), which recomputes what is lost; "
     "keep results where nothing expires"
@@ -176,6 +179,20 @@ def key_of(index: tuple[int, ...]) -> str:
     '0.2.1'
     """
     return ".".join(map(str, index))
+
+
+def split_key(key: str) -> tuple[str, tuple[int, ...] | None]:
+    """Return the path of the array that an object belongs to, and the index of its chunk; None for metadata.
+
+    Examples
+    --------
+    >>> [split_key(key) for key in ("corr/c/0/2", "auxiliary/count/c", "auxiliary/count/zarr.json")]
+    [('corr', (0, 2)), ('auxiliary/count', ()), ('auxiliary/count', None)]
+    """
+    chunk = _CHUNK.fullmatch(key)
+    if chunk is None:
+        return key.rpartition("/")[0], None
+    return chunk[1], tuple(map(int, chunk[2].split("/")[1:]))
 
 
 def digest(data: bytes) -> str:

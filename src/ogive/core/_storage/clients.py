@@ -10,10 +10,18 @@ from urllib.parse import unquote, urlsplit
 from cachetools import LRUCache  # comes with odc-geo
 from obstore.store import HTTPStore, from_url
 
+from ...errors import StoreError
+from .._inputs.urls import strip_secrets
+
 _VARIABLES = ("AWS_", "AZURE_", "GOOGLE_", "OGIVE_STORE_", "SSL_")
 """The beginnings of the environment variables from which a client is made."""
 _clients: LRUCache[tuple[Any, ...], Any] = LRUCache(64)
 _lock = Lock()
+_is_forked = False
+
+
+class ForkedError(StoreError):
+    """This process is a fork of one that has used a bucket. It lacks the threads that its requests would wait for."""
 
 
 def split_address(url: str) -> tuple[str, str]:
@@ -33,6 +41,12 @@ def split_address(url: str) -> tuple[str, str]:
 
 def get_client(url: str, service: str, settings: Mapping[str, Any]) -> Any:
     """Return this process's client for an address; a new one if the credentials in the environment have changed."""
+    if _is_forked:
+        raise ForkedError(
+            strip_secrets(url),
+            rule="cannot be reached from a forked process whose parent has opened an address",
+            fix="start the processes by the method spawn of multiprocessing, or use threads or Dask",
+        )
     variables = {name: value for name, value in os.environ.items() if _is_of_client(name)}
     key_file = Path(variables.get("GOOGLE_APPLICATION_CREDENTIALS", ""))
     key_time = key_file.stat().st_mtime_ns if key_file.is_file() else None
@@ -47,14 +61,10 @@ def _is_of_client(name: str) -> bool:
     return name.startswith(_VARIABLES) or name.lower().endswith("_proxy")
 
 
-def _forget_clients() -> None:
-    """Start a forked process without clients: the connections belong to its parent, and must stay open."""
-    global _clients, _lock
-    _inherited.append(_clients)
-    _clients = LRUCache(_clients.maxsize)
-    _lock = Lock()
+def _note_fork() -> None:
+    global _is_forked
+    _is_forked = _is_forked or bool(_clients)
 
 
-_inherited: list[object] = []
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_forget_clients)
+    os.register_at_fork(after_in_child=_note_fork)

@@ -27,7 +27,7 @@ from ...errors import StoreError, command
 from .. import _files
 from .._runtime.interrupts import pause
 from .._runtime.retries import BUSY_FIX
-from .objects import Bucket, Folder, Storage, Tag, UnwritableError
+from .objects import Bucket, Folder, Storage, Tag, UnwritableError, find_lock_check, held_folder
 
 log = logging.getLogger("ogive")
 
@@ -44,7 +44,7 @@ _lock = portalocker.Win32Locker().lock if sys.platform == "win32" else portalock
 
 @contextmanager
 def only_writer(target: Storage) -> Iterator[Callable[[], None]]:
-    """Hold the lock of a store.
+    """Hold the lock of a store. In a bucket, the stores of a run share the lease of `hold_folder`.
 
     Yields
     ------
@@ -59,6 +59,8 @@ def only_writer(target: Storage) -> Iterator[Callable[[], None]]:
     if isinstance(target, Folder):
         with _lock_file(target.sidecar(".lock").path):
             yield lambda: None
+    elif check_lock := find_lock_check(target.name):
+        yield check_lock
     else:
         assert isinstance(target, Bucket)
         if target.service == "http":
@@ -72,6 +74,21 @@ def only_writer(target: Storage) -> Iterator[Callable[[], None]]:
             yield lease.assert_held
         finally:
             lease.release()
+
+
+@contextmanager
+def hold_folder(folder: Storage, lock: Storage) -> Iterator[Callable[[], None]]:
+    """Hold `only_writer` of `lock` for a whole folder. In a bucket, each write to it first checks the lease."""
+    outer = held_folder.set(None)  # a run within a run is another writer
+    try:
+        with only_writer(lock) as check_lock:
+            held_folder.set((folder.name, check_lock))
+            try:
+                yield check_lock
+            finally:
+                held_folder.set(None)
+    finally:
+        held_folder.reset(outer)
 
 
 def _holder_record() -> dict[str, Any]:
@@ -221,7 +238,7 @@ class _Lease:
         self._tag = self._acquire(bucket)
         # A heartbeat does not wait for a busy bucket: the next one follows in seconds.
         self._bucket = Bucket(bucket.url, retry_timeout=HEARTBEAT_INTERVAL_S)
-        self._renewed_at = time.monotonic()
+        self._renewed_at = _read_clocks()
         self._failure: StoreError | None = None
         self._loss: StoreError | None = None
         self._stop = threading.Event()
@@ -235,7 +252,7 @@ class _Lease:
             if self._failure is not None and time.monotonic() - start > options.current().patience:
                 raise StoreError(
                     self._store,
-                    rule=f"its lock could not be renewed for {time.monotonic() - self._renewed_at:.0f} s",
+                    rule=f"its lock could not be renewed for {self._measure_silence():.0f} s",
                     value=self._failure.value,
                     fix="check the connection and the credentials; " + BUSY_FIX,
                 )
@@ -256,7 +273,11 @@ class _Lease:
             log.warning("%s: its lock stays, and the next run takes it over (%s)", self._store, error.value)
 
     def _is_overdue(self) -> bool:
-        return time.monotonic() - self._renewed_at > HEARTBEAT_INTERVAL_S * (TIMEOUT_HEARTBEATS - 1)
+        return self._measure_silence() > HEARTBEAT_INTERVAL_S * (TIMEOUT_HEARTBEATS - 1)
+
+    def _measure_silence(self) -> float:
+        """Return the time since the last heartbeat [s]."""
+        return max(now - then for now, then in zip(_read_clocks(), self._renewed_at, strict=True))
 
     def _make_entry(self) -> bytes:
         self._count += 1
@@ -305,7 +326,7 @@ class _Lease:
     def _renew(self) -> None:
         """Send one heartbeat, and record the loss if the lease is no longer this run's."""
         if (tag := self._bucket.swap(_LEASE_KEY, self._make_entry(), self._tag)) is not None:
-            self._tag, self._renewed_at = tag, time.monotonic()
+            self._tag, self._renewed_at = tag, _read_clocks()
             return
         try:
             entry, tag = self._bucket.get_with_tag(_LEASE_KEY)
@@ -314,12 +335,17 @@ class _Lease:
             self._loss = StoreError(self._store, rule=rule, fix="run the same line again")
             return
         if self._is_own(entry):
-            self._tag, self._renewed_at = tag, time.monotonic()
+            self._tag, self._renewed_at = tag, _read_clocks()
         else:
             rule = "another run has taken over; this one missed its heartbeats"
             self._loss = StoreError(
                 self._store, rule=rule, value=_describe_holder(entry), fix="let the other one finish"
             )
+
+
+def _read_clocks() -> tuple[float, float]:
+    """Read both clocks: the first stops while a laptop sleeps, and the second may be set back."""
+    return time.monotonic(), time.time()
 
 
 def _is_dead(holder: bytes) -> bool:

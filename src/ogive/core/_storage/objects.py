@@ -6,6 +6,7 @@ every other program does: they never pass through ogive.
 """
 
 import errno
+import hashlib
 import os
 import re
 import shutil
@@ -13,11 +14,11 @@ import sys
 import uuid
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from dataclasses import asdict
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
-from urllib.parse import unquote
 
 import obstore
 from obstore.exceptions import AlreadyExistsError, BaseError, PreconditionError
@@ -32,7 +33,7 @@ from .._inputs.urls import local_path, scheme_of
 from .._runtime.interrupts import interruptible_pool
 from .._runtime.retries import BUSY_FIX, BUSY_STATUSES, BusyError, Retries
 from . import credentials
-from .clients import get_client, split_address
+from .clients import ForkedError, get_client, split_address
 
 _MAX_OPEN_FILES = 14
 """Files that a thread writes in one batch, as many as a block has. macOS allows a process 256 open files."""
@@ -45,6 +46,16 @@ _Response = TypeVar("_Response")
 _WRITE_FIX = "make room or get write access"
 _DELETE_FIX = "get the right to delete objects there, which even a first write needs (on S3, s3:DeleteObject)"
 _READ_FIX = "check address and access rights"
+
+
+held_folder: ContextVar[tuple[str, Callable[[], None]] | None] = ContextVar("ogive_held_folder", default=None)
+"""The folder in a bucket whose lock the current run holds, and the check that raises if it has lost that lock."""
+
+
+def find_lock_check(url: str) -> Callable[[], None] | None:
+    """Return the check of the current run's lock if it covers this address."""
+    folder, check = held_folder.get() or ("", None)
+    return check if url.startswith(f"{folder}/") else None
 
 
 class UnwritableError(StoreError):
@@ -154,6 +165,11 @@ class Folder(Storage):
     def objects(self) -> list[str]:
         return sorted(p.relative_to(self.path).as_posix() for p in self.path.rglob("*") if not p.is_dir())
 
+    def stamp(self) -> str:
+        """Return a checksum that changes whenever an object does, without reading any."""
+        states = {key: (self.path / key).stat() for key in self.objects()}
+        return _hash_listing((key, state.st_size, state.st_mtime_ns) for key, state in states.items())
+
     def clear(self) -> None:
         # Retry if a task of another run adds or renames a file meanwhile; that run stops at its next block.
         has_changed = retry_if_exception(lambda error: getattr(error, "errno", 0) in (errno.ENOENT, errno.ENOTEMPTY))
@@ -189,6 +205,8 @@ class Bucket(Storage):
                 self._settings.setdefault("retry_config", {"retry_timeout": timedelta(seconds=retry_timeout)})
             self._root, self.prefix = split_address(self.url)
             get_client(self._root, self.service, self._settings)  # it refuses a wrong address
+        except ForkedError:
+            raise
         except Exception as error:
             raise StoreError(
                 self.name,
@@ -259,9 +277,17 @@ class Bucket(Storage):
             self._send(lambda: obstore.delete(self.client, self.prefix + key))
 
     def objects(self) -> list[str]:
+        return sorted(self._list())
+
+    def stamp(self) -> str:
+        """Return a checksum that changes whenever an object does, without reading any."""
+        entries = self._list()
+        return _hash_listing((key, entry["e_tag"] or entry["last_modified"]) for key, entry in entries.items())
+
+    def _list(self) -> dict[str, Any]:
         with self._wrap_read_errors():
             entries = self._send(lambda: obstore.list(self.client, self.prefix or None).collect())
-        return sorted(entry["path"].removeprefix(self.prefix) for entry in entries)
+        return {entry["path"].removeprefix(self.prefix): entry for entry in entries}
 
     def clear(self) -> None:
         self.delete_all(self.objects())
@@ -274,10 +300,10 @@ class Bucket(Storage):
             with self._wrap_write_errors(min(keys), _DELETE_FIX):
                 self._send(lambda: obstore.delete(self.client, [self.prefix + key for key in keys]))
 
-    def copy(self, key: str, new_key: str) -> None:
-        """Let the server copy an object."""
-        with self._wrap_write_errors(new_key):
-            self._send(lambda: obstore.copy(self.client, self.prefix + key, self.prefix + new_key))
+    def copy_from(self, source: "Bucket", key: str) -> None:
+        """Let the server copy an object from another folder of this bucket."""
+        with self._wrap_write_errors(key):
+            self._send(lambda: obstore.copy(self.client, source.prefix + key, self.prefix + key))
 
     def zarr(self) -> Any:
         from zarr.storage import ObjectStore
@@ -297,7 +323,9 @@ class Bucket(Storage):
 
     @contextmanager
     def _wrap_write_errors(self, key: str, fix: str = "") -> Iterator[None]:
-        """Convert obstore's errors to an UnwritableError."""
+        """Convert obstore's errors to an UnwritableError. A run that has lost its lock writes nothing."""
+        if check_lock := find_lock_check(f"{self.name}/{key}"):
+            check_lock()
         try:
             yield
         except Exception as error:
@@ -317,10 +345,14 @@ class Bucket(Storage):
         except Exception as error:
             if key and isinstance(error, FileNotFoundError):
                 raise FileNotFoundError(name) from None
-            if isinstance(error, BusyBucketError):
+            if isinstance(error, BusyBucketError | ForkedError):
                 raise
             fix = _advise_on_region(error) or credentials.LOGIN_FIXES.get(self.service, _READ_FIX)
             raise _read_error(name, error, fix) from None
+
+
+def _hash_listing(entries: Iterable[tuple[Any, ...]]) -> str:
+    return hashlib.sha256(repr(sorted(entries)).encode()).hexdigest()
 
 
 def _advise_on_region(error: Exception) -> str:
@@ -359,8 +391,10 @@ def map_keys(function: Callable[[str], Any], keys: Iterable[str], storage: Stora
     if isinstance(storage, Folder):
         return [function(key) for key in keys]
     settings = asdict(options.current())
+    held = held_folder.get()
 
     def call(key: str) -> Any:
+        held_folder.set(held)
         with options.using(**settings):  # they say how long to wait for a busy bucket
             return function(key)
 
@@ -379,11 +413,9 @@ def put_all(storage: Storage, objects: Mapping[str, bytes]) -> None:
 
 
 def copy_all(source: Storage, target: Storage, keys: Iterable[str]) -> None:
-    """Copy objects to a storage beside their own. S3 does that itself; elsewhere they pass through this process."""
-    if isinstance(source, Bucket) and source.service == "s3":
-        parent = Bucket(source.name.rpartition("/")[0])
-        old, new = (unquote(storage.name.rpartition("/")[2]) for storage in (source, target))
-        map_keys(lambda key: parent.copy(f"{old}/{key}", f"{new}/{key}"), keys, parent)
+    """Copy objects within a disk or a bucket. S3 does that itself; elsewhere they pass through this process."""
+    if isinstance(source, Bucket) and isinstance(target, Bucket) and source.service == "s3":
+        map_keys(lambda key: target.copy_from(source, key), keys, target)
     else:
         map_keys(lambda key: target.put(key, source.get(key)), keys, target)
 

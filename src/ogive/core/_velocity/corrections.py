@@ -17,7 +17,7 @@ from .._attrs import RATE, make_variable
 from ..provenance import MAP_STEP
 from .baselines import SCREENED
 from .error_parts import OFFSETS, REGISTRATION, STUCK, subtract_parts
-from .map_variables import GAIN_ERROR, GLACIER, Copied, list_copied
+from .map_variables import GAIN_ERROR, GLACIER, PACE_ID, Copied, list_copied
 from .path import move_to_start
 from .rock_check import MAP_CHECK, STILL_GROUND
 from .vector_errors import total_error
@@ -36,8 +36,8 @@ IS_STUCK = "stuck"
 """On (mid_date, y, x): 1 where a vector was removed, because it had matched relief that stays in place."""
 PATH_GRADIENT = "path_gradient"
 """On (y, x), only in corrections: `path.Gradient.value`. Its attribute `cell` is the side of the map's cells [m]."""
-MEAN_FLOW = ("vx_mean", "vy_mean", "v_mean_noise")
-PACE_LAYERS = ("outline", "pace_gain", "pace_share")
+MEAN_FLOW = ("mean_vx", "mean_vy", "mean_v_noise")
+PACE_LAYERS = (PACE_ID, "pace_gain", "pace_share")
 MEAN = "mean_{}"
 """The name in corrected pairs of a variable that is copied from their map."""
 FOR_LEVEL = list_copied(Copied.FOR_LEVEL)
@@ -46,10 +46,10 @@ COPIED = list_copied(Copied.FOR_LEVEL, Copied.FOR_WHOLE_MAP, Copied.ALWAYS)
 """All variables of a map of which corrected pairs may have a copy."""
 MEAN_QUALITY = MEAN.format("quality")
 CELL_SUMMARY = {
-    "mapped_count": {"units": "1", "long_name": "number of the cell's vectors when the mean map was applied"},
-    "mapped_vx": {"units": RATE["units"], "long_name": "plain mean of vx when the mean map was applied"},
-    "mapped_vy": {"units": RATE["units"], "long_name": "plain mean of vy when the mean map was applied"},
-    "mapped_error": {"units": RATE["units"], "long_name": "plain mean of the errors when the mean map was applied"},
+    "checksum_count": {"units": "1", "long_name": "number of the cell's vectors when the mean map was applied"},
+    "checksum_vx": {"units": RATE["units"], "long_name": "plain mean of vx when the mean map was applied"},
+    "checksum_vy": {"units": RATE["units"], "long_name": "plain mean of vy when the mean map was applied"},
+    "checksum_error": {"units": RATE["units"], "long_name": "plain mean of the errors when the mean map was applied"},
 }
 """The layers that show whether a cell still has the vectors that its map describes, and their attributes."""
 LAYERS = (

@@ -21,7 +21,9 @@ from .error_parts import COMMON, STUCK
 from .rock_check import STILL_GROUND
 
 OUTLINE = "outline"
-"""The variable that numbers the outlines with a pace. As a coordinate of a mask, it parts glaciers that touch."""
+"""The coordinate of a mask that numbers its polygons, and so parts glaciers that touch."""
+PACE_ID = "pace_id"
+"""The variable that says which pace a cell follows."""
 GLACIER = "glacier"
 """The variable that numbers the outlines of the ice from 1 on, the largest first."""
 GAIN_ERROR = "pace_gain_error"
@@ -166,7 +168,7 @@ _ROWS = (
     # A quality of 0 is a value without remarks, so it cannot mark an empty cell.
     MapVariable("quality", np.uint8, describe_quality(Remark), Copied.ALWAYS, Coarsening.OWN_RULE, cog_nodata=255),
     MapVariable(
-        OUTLINE,
+        PACE_ID,
         np.uint16,
         {"long_name": "number of the cell's pace in the attribute paces, from 1; 0 = none"},
         Copied.NEVER,

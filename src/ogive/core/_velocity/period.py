@@ -57,14 +57,18 @@ def has_period(dataset: xr.Dataset) -> bool:
 
 def drop_borrowed(dataset: xr.Dataset) -> xr.Dataset:
     """Leave out the pairs of borrowed images, unless there are no others. Maps and series stay as they are."""
+    is_borrowed = find_borrowed(dataset)
+    return dataset.isel(mid_date=~is_borrowed) if is_borrowed.any() else dataset
+
+
+def find_borrowed(dataset: xr.Dataset) -> NDArray[np.bool_]:
+    """Find the pairs that `drop_borrowed` leaves out."""
     if not has_period(dataset):
-        return dataset
+        return np.zeros(dataset.sizes.get("mid_date", 0), np.bool_)
     t1, t2 = (parse_timestamps(dataset[name].values, name) for name in _DATES)
     first, last = read_period(dataset)
     is_own = (t1 >= first) & (t2 <= last)
-    if is_own.all() or not is_own.any():
-        return dataset
-    return dataset.isel(mid_date=is_own)
+    return np.asarray(~is_own & is_own.any())
 
 
 def _read_recorded(dataset: xr.Dataset) -> NDArray[np.datetime64]:

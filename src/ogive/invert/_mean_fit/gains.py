@@ -4,7 +4,7 @@ The pace is the glacier's speed through time, relative to its mean, and `gained`
 pair. In that pair, a cell with the mean velocity f and the gain g moves by f (baseline + g gained). The sum in brackets
 is its *travel time*. A gain of 1 follows the pace, and a gain of 0 is steady.
 
-A map's `outline` numbers its paces from 1: a cell with the number k follows `paces[k - 1]`, and 0 means no pace.
+A map's `pace_id` numbers its paces from 1: a cell with the number k follows `paces[k - 1]`, and 0 means no pace.
 """
 
 import math

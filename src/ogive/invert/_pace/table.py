@@ -13,7 +13,7 @@ from .._pairs import to_epoch_days
 from .curve import Pace, read_paces
 
 _COLUMNS: dict[str, Any] = {
-    "outline": int,
+    "pace_id": int,
     "start": "M8[ns]",
     "end": "M8[ns]",
     "pace": float,
@@ -34,7 +34,7 @@ def read_pace(mean: xr.Dataset) -> pd.DataFrame:
     Returns
     -------
     pd.DataFrame
-        A row for each month and `outline`, which is the number that the map's cells have in that variable: `start`,
+        A row for each month and `pace_id`, which is the number that the map's cells have in that variable: `start`,
         `end`, `pace`, its 1 sigma `pace_error`, and `trust`. Where `trust` is 0, the pairs show no clear change: the
         pace is 1, and its error holds the change that they suggest. Outlines with too few pairs or moving cells have no
         rows.
@@ -74,12 +74,12 @@ def read_pace(mean: xr.Dataset) -> pd.DataFrame:
     >>> from ogive import mean_map
     >>> from ogive.testing.velocity_cubes import velocity_cube
     >>> read_pace(mean_map(velocity_cube("100")[0])).columns.tolist()
-    ['outline', 'start', 'end', 'pace', 'pace_error', 'trust']
+    ['pace_id', 'start', 'end', 'pace', 'pace_error', 'trust']
     """
     if "stuck_count" not in getattr(mean, "data_vars", ()):
         fix = advise("pass what {ogive.mean_map} gives")
         raise ParameterError("mean", rule="must be a mean map", value=type(mean).__name__, fix=fix)
-    tables = [list_months(pace).assign(outline=k) for k, pace in enumerate(read_paces(mean.attrs), 1)]
+    tables = [list_months(pace).assign(pace_id=k) for k, pace in enumerate(read_paces(mean.attrs), 1)]
     table = pd.concat(tables, ignore_index=True) if tables else pd.DataFrame(columns=list(_COLUMNS))
     return table[list(_COLUMNS)].astype(_COLUMNS)
 

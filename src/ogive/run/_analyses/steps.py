@@ -1,6 +1,6 @@
 """The steps that a run takes for all its analyses. The docstring of the package gives their order."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -20,7 +20,8 @@ from .._steps.fronts import remove_fronts
 from .._steps.mean import renew_map
 from .._steps.records import Record, load_record, save_record
 from .._steps.scenes import FindItems, Scenes
-from .._steps.sharing import compute_here, share_rasters
+from .._steps.sharing import compute_here
+from .._steps.writing import write_store
 from ..config import ANALYSES, VELOCITY, RunConfig
 from ..report import Chapter
 from .base import Analysis, Results
@@ -124,17 +125,6 @@ def write_analyses(
             "scene_days": analyses[name].list_scene_days(),
         }
         save_record(output, name, results.record.model_copy(update=finished))
-
-
-def write_store(
-    config: RunConfig, dataset: xr.Dataset, name: str, *, watch: Callable[..., None] | None = None, **options: Any
-) -> None:
-    """Write a store into a run's folder. `watch` is called as in `store.write`, with the path as first argument."""
-    path = as_path(config.output) / name
-    on_progress = None if watch is None else partial(watch, str(path))
-    options.setdefault("workers", config.workers)
-    with share_rasters(config, dataset, options.get("client")):
-        store.write(dataset, path, watch=on_progress, **options)
 
 
 def report_analyses(config: RunConfig) -> list[Chapter]:

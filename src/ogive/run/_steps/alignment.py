@@ -21,10 +21,7 @@ from ...errors import ItemError, ParameterError
 from ...scenes import _acquisitions, _assets, sensors
 from ...store._identity.scene_files import find_changed_files, local_paths, record_files, sample_size
 from ...store._resume import read_scene_record
-from ..config import MATCHES, RunConfig
-
-ALIGNMENT = "alignment.json"
-"""Name of the file with the shifts, in a run's folder."""
+from ..config import ALIGNMENT, MATCHES, RunConfig, locate_internal
 
 
 @dataclass(frozen=True)
@@ -114,7 +111,7 @@ def read_stored_shifts(config: RunConfig, items: pystac.ItemCollection) -> Align
 
 def load_alignment(output: str | Path) -> Alignment | None:
     """Read the alignment that a run has saved in its folder; None if the folder lacks that file or the matches."""
-    path = as_path(output) / ALIGNMENT
+    path = locate_internal(output, ALIGNMENT)
     content = read_file(path)
     if content is None or not is_store(storage_of(as_path(output) / MATCHES)):
         return None
@@ -125,9 +122,9 @@ def load_alignment(output: str | Path) -> Alignment | None:
 def save_alignment(alignment: Alignment, output: AnyPath) -> None:
     """Write the alignment into a run's folder, or delete that file if there are no shifts, as with archive scenes."""
     if alignment.shifts:
-        put_file(output / ALIGNMENT, TypeAdapter(Alignment).dump_json(alignment, indent=2).decode())
+        put_file(locate_internal(output, ALIGNMENT), TypeAdapter(Alignment).dump_json(alignment, indent=2).decode())
     else:
-        delete_file(output / ALIGNMENT)
+        delete_file(locate_internal(output, ALIGNMENT))
 
 
 def _find_saved_reference(saved: Alignment, items: pystac.ItemCollection) -> str | None:

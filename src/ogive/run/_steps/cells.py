@@ -20,14 +20,13 @@ from ..._advice import advise
 from ...clean._ground.parts import HALF_CHIP_PX, MAX_CELLS
 from ...core import grid as grids
 from ...core import ground, provenance
-from ...core._storage.paths import as_path
 from ...cube._masks import image_pixel
 from ...cube.places import name_points
 from ...errors import MaskError, ParameterError, SearchError, StoreError
 from ...kernels import Multipass
 from ...scenes.aoi import project_area, resolve_aoi
 from ...track._wanted import hash_cells
-from ..config import ANALYSES, CELLS, RunConfig, read_history
+from ..config import ANALYSES, CELLS, RunConfig, locate_internal, read_history
 from .areas import read_run_places
 from .extent import rasterize_shapes
 from .ice import read_mask
@@ -96,7 +95,7 @@ def restore_cells(config: RunConfig, grid: xr.Dataset) -> Mask | None:
         return None
     if config.all_cells:
         raise ParameterError("all_cells", rule="must be false, as when the matches were begun", fix=_OVERWRITE_FIX)
-    path = as_path(config.output) / CELLS
+    path = locate_internal(config.output, CELLS)
     cells = read_mask(path)
     if cells is None or hash_cells(cells) != checksum:
         cells = choose_cells(config, grid)

@@ -14,9 +14,9 @@ from ... import structure
 from ..._advice import advise_in
 from ...core import provenance
 from ...core._runtime.quiet import suppress_log
-from ...core._storage.paths import as_path, delete_file, put_file
+from ...core._storage.paths import delete_file, put_file
 from .._advice import name_keys
-from ..config import RunConfig
+from ..config import RunConfig, locate_internal
 
 SAVED_FRONTS = "fronts.json"
 """Name of the file with a run's fronts. A GeoPackage would round the times, and so change the velocity on resuming."""
@@ -57,13 +57,13 @@ def save_fronts(output: str | Path, fronts: Fronts, origin: str) -> None:
         columns={name: table[name].tolist() for name in table.columns.drop(["time", table.geometry.name])},
         attrs=table.attrs,
     )
-    put_file(as_path(output) / SAVED_FRONTS, content.model_dump_json())
+    put_file(locate_internal(output, SAVED_FRONTS), content.model_dump_json())
 
 
 def load_fronts(output: str | Path, origin: str | None = None) -> Fronts | None:
     """Read the saved fronts; None if the file is missing or damaged, or has another checksum than a given `origin`."""
     try:
-        content = _File.model_validate_json((as_path(output) / SAVED_FRONTS).read_bytes())
+        content = _File.model_validate_json(locate_internal(output, SAVED_FRONTS).read_bytes())
         times = pd.to_datetime(content.times, format="ISO8601").as_unit("ns")
         lines = shapely.from_wkb(content.lines)
         centreline = shapely.from_wkb(content.centreline)
@@ -79,7 +79,7 @@ def load_fronts(output: str | Path, origin: str | None = None) -> Fronts | None:
 def remove_fronts(output: str | Path) -> None:
     """Delete the saved fronts; a file of that name that no run wrote stays."""
     if load_fronts(output) is not None:
-        delete_file(as_path(output) / SAVED_FRONTS)
+        delete_file(locate_internal(output, SAVED_FRONTS))
 
 
 def flag_velocity(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:

@@ -12,13 +12,13 @@ import xarray as xr
 
 from ..._advice import advise
 from ...core._inputs.untrusted import wrap_parse_errors
-from ...core._storage.paths import AnyPath, as_path, delete_file, put_file, read_file
+from ...core._storage.paths import AnyPath, delete_file, put_file, read_file
 from ...cube._masks import image_pixel
 from ...errors import ParameterError, StoreError
 from ...scenes.aoi import find_inventory
 from ...track._ice import AUTO, IceMask, Mask, choose_step
 from .._defaults.choices import UserKernel, uses_multipass
-from ..config import ICE, RunConfig, read_history
+from ..config import ICE, RunConfig, locate_internal, read_history
 from .extent import ice_mask
 from .outlines import name_ice
 
@@ -79,7 +79,7 @@ def read_mask(path: AnyPath) -> Mask | None:
 
 def load_mask(output: str | Path) -> Mask | None:
     """Read the ice mask in a run's folder; None if it is missing, or the matches were begun with another mask."""
-    mask = read_mask(as_path(output) / ICE)
+    mask = read_mask(locate_internal(output, ICE))
     return mask if hash_ice(mask) == read_history(output).get("ice") else None
 
 
@@ -107,4 +107,6 @@ def restore_ice(output: str | Path, rasterize: Callable[[], Ice]) -> Ice:
     if hash_ice(ice) == checksum:
         return ice
     fix = advise("restore the file", "run again with the outlines of that time", "pass {overwrite=True} to match anew")
-    raise StoreError(str(as_path(output) / ICE), rule="must hold the ice with which the matches were begun", fix=fix)
+    raise StoreError(
+        str(locate_internal(output, ICE)), rule="must hold the ice with which the matches were begun", fix=fix
+    )

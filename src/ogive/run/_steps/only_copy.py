@@ -1,4 +1,4 @@
-"""Protect results whose matches are gone: without their images too, they are the only copy of the measurement."""
+"""Protect results from a run that has nothing as good: it has no vector, or their matches and images are gone."""
 
 from collections.abc import Iterable
 from contextlib import suppress
@@ -6,13 +6,14 @@ from contextlib import suppress
 import numpy as np
 import xarray as xr
 
-from ... import store
+from ... import flags, store
 from ..._advice import advise
 from ...core import grid, provenance
+from ...core._runtime.words import format_count
 from ...core._storage import storage_of
 from ...core._storage._ledger import LostError, is_finished
 from ...core._storage.paths import AnyPath
-from ...errors import StoreError, join_names
+from ...errors import PairError, StoreError, command, join_names
 from ...store._lost import is_intact
 from ...store._preflight.shared_files import list_deleted_scenes
 from ..config import MAP, MATCHES, SERIES, VELOCITY
@@ -37,6 +38,19 @@ def assert_reproducible(output: AnyPath, matches: xr.Dataset) -> None:
             if "mapping" in result.variables and grid.geobox_of(result) != grid.geobox_of(matches):
                 raise make_only_copy_error(str(output), ["their grid"])
             return
+
+
+def assert_vectors(pairs: xr.Dataset, path: AnyPath) -> None:
+    """Refuse stored pairs without any vector, so that empty results never take the place of others."""
+    vx = pairs.variables["vx"]
+    if not any(np.isfinite(block.compute(scheduler="sync")).any() for block in vx.data.blocks.ravel()):
+        reasons = flags.tally(pairs["flag"].isel(mid_date=0).values)
+        raise PairError(
+            "pairs",
+            rule="must give at least one vector, so no result is written",
+            value=f"{join_names(reasons)} in the first of {format_count(pairs.sizes['mid_date'], 'pair')}",
+            fix=f"check the images, masks and filters; {command('ogive', 'status', path)} lists unreadable scenes",
+        )
 
 
 def make_only_copy_error(output: str, missing: Iterable[str]) -> StoreError:

@@ -7,12 +7,15 @@ from pathlib import Path
 from ...core._inputs.untrusted import parse_error_classes
 from ...core._storage import storage_of
 from ...core._storage._ledger import is_finished
-from ...core._storage.drafts import locate_draft
-from ...core._storage.lock import only_writer
+from ...core._storage.lock import hold_folder
+from ...core._storage.objects import folder_or_bucket
 from ...core._storage.paths import AnyPath
 from ...errors import PairError, SearchError, StoreError
+from ...store._points import POINTS
 from ...store._restore import recover
-from ..config import CHOICES, MAP, MATCHES, SERIES, VELOCITY, has_lost_choices, has_outdated_matches
+from ..config import CHOICES, MAP, MATCHES, SERIES, VELOCITY, has_lost_choices
+from .overwrite import clear_run
+from .replacement import finish_replacement
 
 
 @contextmanager
@@ -26,12 +29,9 @@ def hold_output(output: AnyPath) -> Iterator[None]:
     StoreError
         Another run or update is writing.
     """
-    with _make_folder(output), only_writer(storage_of(output / "run")):
-        matches = storage_of(output / MATCHES)
-        # The successor of outdated matches is swapped in only after its choices and masks are saved.
-        if not (is_finished(locate_draft(matches)) and has_outdated_matches(output)):
-            recover(matches)
-        for name in (VELOCITY, MAP, SERIES):
+    with _make_folder(output), hold_folder(folder_or_bucket(output), storage_of(output / "run")):
+        finish_replacement(output, clear_run)
+        for name in (MATCHES, VELOCITY, POINTS, MAP, SERIES):
             recover(storage_of(output / name))
         try:
             yield

@@ -1,58 +1,128 @@
-"""Make room for a new run in the folder of an earlier one; files that no run wrote stay."""
+"""Replace the run of one area by a new one, once that is complete. Files that no run wrote stay."""
 
-from contextlib import ExitStack, suppress
+import logging
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+import xarray as xr
 
 from ... import store
 from ...core._storage import open_ledger, storage_of
 from ...core._storage._ledger import Ledger, is_store
-from ...core._storage.lock import only_writer
 from ...core._storage.paths import AnyPath, as_path, delete_file
 from ...errors import ParameterError
+from ...store._edits import back_up_if_edited
 from ...store._lost import has_expired
+from ...store._points import POINTS, is_users
+from ...store._run_place import PLACE, SCENE, list_place_files
+from ...store._write import would_resume
 from ...store.migrations.runs import FORMER_STORES
-from ..config import ANALYSES, AREAS, FILTERED, MAP, MATCHES, SERIES, STABLE, VELOCITY, RunConfig
+from .._defaults.left_out import LEFT_OUT
+from ..config import (
+    ALIGNMENT,
+    ANALYSES,
+    AREAS,
+    CELLS,
+    CHOICES,
+    FILTERED,
+    ICE,
+    INVERTED,
+    MAP,
+    MATCHES,
+    NEXT,
+    SERIES,
+    STABLE,
+    VELOCITY,
+    RunConfig,
+    locate_internal,
+)
 from .changed_settings import read_saved_config
-from .exports import list_exports
+from .exports import GEOTIFF, GLACIERS, list_exports
 from .fronts import remove_fronts
 from .records import list_inputs, list_results, remove_analysis
+from .replacement import configure_next, copy_to_next, discard_next, finish_replacement, mark_complete
 
-_RESULTS = (STABLE, "report.html", "map.png", "pairs.csv", "methods.txt", "methods.tex", "references.bib", "run.json")
-"""The files that every run writes, in order of deletion. `run.json` is last, because it tells which others exist."""
+log = logging.getLogger("ogive")
+
+_DERIVED = (FILTERED, INVERTED, VELOCITY, MAP, SERIES, *FORMER_STORES)
+_RESULTS = ("report.html", "map.png", "pairs.csv", "methods.txt", "methods.tex", "references.bib", CHOICES, LEFT_OUT)
+"""The files that every run writes, besides `run.json`."""
 
 
-def clear_results(config: RunConfig) -> None:
-    """Delete what an earlier run derived from its matches.
+@contextmanager
+def replacing_run(config: RunConfig, matches: xr.Dataset) -> Iterator[RunConfig]:
+    """Yield the settings with which to make a new run; if that succeeds, it takes the place of the old one.
 
-    The matches themselves stay: they are replaced later, unless they are still right.
+    The new run takes over the old matches, or those of an earlier attempt, if they are these lazy ones.
 
     Raises
     ------
     StoreError
-        Another run is writing, or the name of a store holds something else; nothing has been deleted.
+        The name of a store holds something else; nothing has been written.
     """
     output = as_path(config.output)
-    matches = storage_of(output / MATCHES)
-    derived = [storage_of(output / name) for name in (FILTERED, VELOCITY, MAP, SERIES, *FORMER_STORES)]
-    analysed = [storage_of(path) for path in list_results(output) if path.suffix == ".zarr"]
-    with ExitStack() as locks:
-        for target in (matches, *derived, *analysed):
-            locks.enter_context(only_writer(target))
-            if target.exists() and Ledger(target).plan() is None and not has_expired(target):
-                open_ledger(target)  # refuses anything but a store with its ledger
-        files = _list_results(output) if is_store(matches) else []
-        for name in ANALYSES:
-            remove_analysis(config, name)
-        remove_fronts(output)
-        for target in derived:
-            store.remove(target)
-        inputs = list_inputs(config)
-        for path in files:
-            if path.is_file() and path.resolve() not in inputs:
-                delete_file(path)
+    stores = _list_stores(output)
+    for target in map(storage_of, stores):
+        if target.exists() and Ledger(target).plan() is None and not has_expired(target):
+            open_ledger(target)  # refuses anything but a store with its ledger
+    if not any(storage_of(path).exists() for path in stores):
+        yield config
+        return
+    if would_resume(matches, storage_of(output / NEXT / MATCHES)):
+        _clear_results(configure_next(config))
+    else:
+        discard_next(output)
+        if would_resume(matches, storage_of(output / MATCHES)):
+            copy_to_next(output, MATCHES)
+    yield configure_next(config)
+    mark_complete(output)
+    finish_replacement(output, clear_run)
+
+
+def clear_run(output: AnyPath) -> None:
+    """Make room for the complete successor of a run. What that reads as input stays."""
+    successor = read_saved_config(output / NEXT)
+    assert successor is not None
+    _clear_results(successor.model_copy(update={"output": str(output)}))
+    store.remove(storage_of(output / MATCHES))
+    for name in (SCENE, PLACE, GEOTIFF, GLACIERS):
+        if (output / name).exists():
+            log.warning("%s is not from a run, so it stays as it is", output / name)
+            delete_file(output / NEXT / name)
+    if (output / POINTS).exists():
+        store.remove(storage_of(output / NEXT / POINTS))
+
+
+def _list_stores(output: AnyPath) -> list[AnyPath]:
+    """List the paths of the stores that the run in a folder may have."""
+    analysed = [path for path in list_results(output) if path.suffix == ".zarr"]
+    return [output / MATCHES, *_list_derived(output), *analysed]
+
+
+def _list_derived(output: AnyPath) -> list[AnyPath]:
+    copy = [] if is_users(storage_of(output / POINTS)) else [POINTS]
+    return [output / name for name in (*_DERIVED, *copy)]
+
+
+def _clear_results(config: RunConfig) -> None:
+    """Delete all of the run in a folder but its matches and settings. Stores that a user has edited are saved."""
+    output = as_path(config.output)
+    files = _list_results(output) if (output / "run.json").is_file() or is_store(storage_of(output / MATCHES)) else []
+    inputs = list_inputs(config)
+    for path in files:
+        if path.is_file() and path.resolve() not in inputs:
+            delete_file(path)
+    for path in _list_stores(output):
+        back_up_if_edited(Ledger(storage_of(path)))
+    for name in ANALYSES:
+        remove_analysis(config, name)
+    remove_fronts(output)
+    for path in _list_derived(output):
+        store.remove(storage_of(path))
 
 
 def _list_results(output: AnyPath) -> list[AnyPath]:
-    """List the files that the run in a folder may have written, in the order in which they can be deleted."""
+    """List the files that the run in a folder may have written."""
     names = []
     if (output / SERIES).exists():
         names.append("series.png")
@@ -60,7 +130,9 @@ def _list_results(output: AnyPath) -> list[AnyPath]:
         saved = read_saved_config(output)
         if saved is not None:
             names += _list_optional_files(saved)
-    return [output / name for name in (*names, *list_exports(output), *_RESULTS)]
+    names += [*list_exports(output), *list_place_files(output), *_RESULTS]
+    internal = [locate_internal(output, name) for name in (STABLE, ICE, CELLS, ALIGNMENT)]
+    return [*(output / name for name in names), *internal]
 
 
 def _list_optional_files(saved: RunConfig) -> list[str]:

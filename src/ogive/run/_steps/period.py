@@ -14,7 +14,9 @@ from ...core._runtime.words import format_count
 from ...core._velocity.period import BORROW_STEP, record_period
 from ...errors import join_names
 from ...scenes._query import parse_interval
+from ...store._schema import HIDES_DISORDER, MATCHES_BORROWED
 from ...track.ladder import ANNUAL
+from .._defaults.choices import Choices, may_borrow
 from ..config import RunConfig
 from .stored_pairs import open_begun_matches, read_scene_dates
 
@@ -63,6 +65,16 @@ def warn_of_other_dates(config: RunConfig, matches: xr.Dataset) -> None:
             format_count(len(left_out), "scene"),
             join_names(sorted(left_out)),
         )
+
+
+def lay_out_matches(config: RunConfig, matches: xr.Dataset, choices: Choices) -> xr.Dataset:
+    """Ask for the layout of a run's lazy matches, in which a plain reader neither mixes years nor slices wrongly."""
+    out = matches.copy()
+    out.encoding = {**matches.encoding, HIDES_DISORDER: True}
+    if choices.borrowed or may_borrow(config):
+        is_borrowed = [np.isin(matches[f"image_id{k}"].values, choices.borrowed) for k in (1, 2)]
+        out.encoding[MATCHES_BORROWED] = np.logical_or(*is_borrowed)
+    return out
 
 
 def record_run_period(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:

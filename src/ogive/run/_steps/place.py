@@ -17,7 +17,7 @@ from ...errors import ReadError
 from ...scenes._places.known import find_known, find_outlet, surround
 from ...store._run_place import NO_DATA, SCENE, write_scene
 from ...store.migrations.runs import upgrade_area
-from ..config import RunConfig
+from ..config import RunConfig, locate_final
 
 log = logging.getLogger("ogive")
 
@@ -109,7 +109,7 @@ def _name_by_folders(config: RunConfig, mean: xr.Dataset) -> str:
     geobox = grid.geobox_of(mean)
     if ground.is_picture_grid(geobox):
         return ""
-    for folder in (config.output, config.search.source):
+    for folder in (locate_final(config.output), config.search.source):
         words = re.findall(r"[^\W\d_]+", as_path(folder).name)
         for name in (" ".join(words), *words):
             for known in find_known(name):

@@ -28,7 +28,7 @@ from ...core._tables.table import unescape_formula
 from ...errors import ParameterError
 from ...store._resume import state_token
 from .._schema.parsing import PATHS, convert_paths
-from ..config import ANALYSES, MAP, MATCHES, SERIES, VELOCITY, RunConfig
+from ..config import ANALYSES, MAP, MATCHES, SERIES, VELOCITY, RunConfig, locate_internal
 
 _TEXT_COLUMNS = ("id", "name", "scene_id", "note")
 _DATE_COLUMNS = ("time", "date", "mid_date", "start", "end")
@@ -71,7 +71,7 @@ class Record(BaseModel):
 
 def record_path(output: str | Path, name: str) -> AnyPath:
     """Return the path of the record of an analysis."""
-    return as_path(output) / f"{name}.json"
+    return locate_internal(output, f"{name}.json")
 
 
 def load_record(output: str | Path, name: str) -> Record:
@@ -126,7 +126,8 @@ def remove_analysis(config: RunConfig, name: str) -> None:
     """Delete the results of an analysis, and then its record."""
     record = load_record(config.output, name)
     if record != Record():
-        remove_results(config, [*record.results, record_path(config.output, name).name])
+        remove_results(config, record.results)
+        delete_file(record_path(config.output, name))
 
 
 def list_inputs(config: RunConfig, sections: Iterable[str] = PATHS) -> set[Path]:

@@ -1,17 +1,16 @@
 """Replace matches that today's code cannot continue: all pairs are matched again, and nothing is lost meanwhile.
 
-The new matches are written as the draft of the old store, and take its place only when they are complete.
+The new matches are written elsewhere, and take the place of the old ones only when they are complete.
 """
 
 import logging
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from pathlib import Path
 
 from ..._advice import advise
 from ...core import provenance
 from ...core._storage import storage_of
 from ...core._storage._ledger import attributes_of
-from ...core._storage.drafts import locate_draft, remove_draft
 from ...errors import StoreError, join_names
 from ...store.migrations import find_obstacle
 from .scenes import list_unreadable
@@ -32,21 +31,13 @@ def assert_scenes_found(path: str | Path, missing: Collection[str]) -> None:
         )
 
 
-def write_draft(path: str | Path, write: Callable[[], object]) -> None:
-    """Let `write` compute the draft of a store of matches, and check it. `recover` then swaps it in.
-
-    Raises
-    ------
-    StoreError
-        A scene of the old matches cannot be read any more.
-    """
-    target = storage_of(path)
-    attrs = attributes_of(target)
+def announce_rematch(path: str | Path) -> None:
+    """Log why all pairs of a store are matched again."""
     text = "%s: %s. So all pairs are matched again; the old results stay until the new ones are complete"
-    log.warning(text, path, find_obstacle(attrs))
-    write()
-    readable_before = set(provenance.of(attrs)["items"]) - list_unreadable(path)
-    lost = readable_before & list_unreadable(locate_draft(target).name)
-    if lost:
-        remove_draft(target)
-    assert_scenes_found(path, lost)
+    log.warning(text, path, find_obstacle(attributes_of(storage_of(path))))
+
+
+def list_lost_scenes(old: str | Path, new: str | Path) -> set[str]:
+    """Return the scenes that the old matches have read, and the new ones could not."""
+    readable_before = set(provenance.of(attributes_of(storage_of(old)))["items"]) - list_unreadable(old)
+    return readable_before & list_unreadable(new)

@@ -1,12 +1,15 @@
 """The time series of a run, or the reason why it has none."""
 
-from typing import NamedTuple
+import sys
+from math import prod
+from typing import Any, NamedTuple
 
 import numpy as np
 import pandas as pd
 import xarray as xr
 from numpy.typing import NDArray
 
+from ...core._columns import widen_chunks
 from ...core._runtime.words import format_count
 from ...core._storage.paths import as_path
 from ...errors import ParameterError
@@ -14,9 +17,12 @@ from ...invert import invert
 from ...invert._end_windows import quiet_windows
 from ...invert._first_map import skip_first_map
 from ...invert._windows import NO_WINDOW_FIX
-from ...store._template import LEFT_OUT_VALUES
-from ..config import SERIES, RunConfig
+from ...store._schema import LEFT_OUT_VALUES, SERIES_CHUNK_CELLS
+from ..config import INVERTED, SERIES, RunConfig
 from .cells import find_matched_cells
+from .writing import write_in_two_steps, write_store
+
+_MAX_SMALL_BLOCKS = 16
 
 
 class SeriesPlan(NamedTuple):
@@ -81,3 +87,17 @@ def leave_out_empty_columns(series: xr.Dataset, velocity: xr.Dataset) -> tuple[x
     series = series.copy()
     series.encoding = {**series.encoding, LEFT_OUT_VALUES: {name: distinct[0] for name, distinct in values.items()}}
     return series, is_matched
+
+
+def store_series(config: RunConfig, series: xr.Dataset, **options: Any) -> None:
+    """Write a run's series. Its many small blocks keep all workers busy, but a map would cost a request for each."""
+    vx = series["vx"].data
+    if prod(vx.numblocks) > _MAX_SMALL_BLOCKS and max(vx.chunksize[1:]) < SERIES_CHUNK_CELLS:
+        write_in_two_steps(config, series, INVERTED, _join_blocks, SERIES, **options)
+    else:
+        write_store(config, series, SERIES, overwrite=True, resume=True, **options)
+
+
+def _join_blocks(config: RunConfig, series: xr.Dataset) -> xr.Dataset:
+    maps = {name: variable for name, variable in series.data_vars.variables.items() if variable.chunks is not None}
+    return series.assign({name: widen_chunks(maps[name], SERIES_CHUNK_CELLS, sys.maxsize) for name in maps})

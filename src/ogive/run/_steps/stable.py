@@ -17,11 +17,11 @@ from ...clean._ground.parts import HALF_CHIP_PX
 from ...core import grid as grids
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._runtime.quiet import suppress_log
-from ...core._storage.paths import AnyPath, as_path, put_file, read_file
+from ...core._storage.paths import AnyPath, put_file, read_file
 from ...cube._masks import image_pixel
 from ...errors import MaskError, ParameterError
 from ...track._ice import IceMask
-from ..config import STABLE, RunConfig
+from ..config import STABLE, RunConfig, locate_internal
 
 _SAVED_ATTRIBUTES = ("reason", "doubt", "outlines")
 
@@ -151,7 +151,7 @@ def save_ground(mask: xr.DataArray, output: AnyPath) -> None:
         content["moving"] = mask["moving"].values
     buffer = BytesIO()
     np.savez_compressed(buffer, mask=mask.values, **content)
-    put_file(output / STABLE, buffer.getvalue(), if_changed=True)
+    put_file(locate_internal(output, STABLE), buffer.getvalue(), if_changed=True)
 
 
 def load_ground(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
@@ -162,7 +162,7 @@ def load_ground(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
     outlined = mask_outlined_ground(config, grid)
     if not examines_ground(config):
         return outlined
-    path = as_path(config.output) / STABLE
+    path = locate_internal(config.output, STABLE)
     content = read_file(path)
     if content is None:
         return outlined

@@ -23,7 +23,7 @@ from ...core._runtime.progress import begin_step, count_parts
 from ...core._runtime.words import format_count
 from ...core._storage import open_ledger, storage_of
 from ...core._storage._ledger import COMPLETE, STATUS, attributes_of, is_store
-from ...core._storage.drafts import DRAFT_SUFFIX
+from ...core._storage.drafts import DRAFT_SUFFIX, remove_draft
 from ...core._storage.objects import Storage, UnwritableError
 from ...errors import ClusterError, PairError, StoreError, join_names
 from ...kernels import Kernel
@@ -32,7 +32,7 @@ from ...products.regional._tasks import Executor, Failure, describe_error
 from ...products.regional.layout import MOSAIC
 from ...store._lost import is_intact
 from ...store._restore import recover
-from ...store._write import remove_if_different
+from ...store._write import would_resume
 from ...store.migrations import find_obstacle
 from ...track import track
 from ...track._coarse import decide_relief
@@ -40,7 +40,7 @@ from ...track.blocks import BATCH
 from .._fallbacks import warn_of_fallbacks
 from .._steps.extension import IsMatched, Matcher, StoredMatches
 from .._steps.only_copy import make_only_copy_error
-from .._steps.rematch import assert_scenes_found, write_draft
+from .._steps.rematch import announce_rematch, assert_scenes_found, list_lost_scenes
 from .._steps.stored_pairs import PairIds, list_pair_ids
 from ..config import RunConfig
 from ._ice import select_shapes
@@ -246,8 +246,9 @@ def match_unit(
         stored.extend(matcher, cube, choose, keep_begun=scene_ids.issuperset(np.ravel(stored.begun)))
     elif pairs := _choose_pair_ids(unit, cube, config, lambda _: False):
         matches = matcher.track(cube, pairs, 0, BATCH)
-        if overwrite:  # the unit's record is that of the new matches already
-            remove_if_different(matches, storage_of(path), wanted)
+        # The unit's record is that of the new matches already.
+        if overwrite and not would_resume(matches, storage_of(path), wanted):
+            store.remove(storage_of(path))
         store.write(matches, path, where=wanted, overwrite=True, resume=overwrite, **options)
     elif overwrite:
         store.remove(storage_of(path))
@@ -268,7 +269,12 @@ def _match_again(
     assert_scenes_found(stored.path, set(np.ravel(stored.pairs).tolist()) - set(cube["scene_id"].values))
     matches = matcher.track(cube, [*stored.pairs, *new_pairs], 0, BATCH)
     options = {"where": wanted, "overwrite": True, "resume": True, **matcher.write_options}
-    write_draft(stored.path, lambda: store.write(matches, f"{stored.path}{DRAFT_SUFFIX}", **options))
+    draft = f"{stored.path}{DRAFT_SUFFIX}"
+    announce_rematch(stored.path)
+    store.write(matches, draft, **options)
+    if lost := list_lost_scenes(stored.path, draft):
+        remove_draft(storage_of(stored.path))
+    assert_scenes_found(stored.path, lost)
     recover(storage_of(stored.path))
 
 

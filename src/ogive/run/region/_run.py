@@ -1,7 +1,8 @@
 """The steps of a region's run. Each inspects the output first, so the same call resumes a run and updates it."""
 
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import replace
 from functools import partial
 from importlib.metadata import version
@@ -23,19 +24,16 @@ from ...core._inputs.urls import is_url
 from ...core._runtime.progress import begin_step
 from ...core._runtime.words import format_count
 from ...core._storage import open_ledger, storage_of
-from ...core._storage.lock import only_writer
+from ...core._storage.lock import hold_folder
 from ...core._storage.objects import Folder, Storage
+from ...core._storage.paths import as_path
 from ...core._velocity.period import BORROW_STEP, record_years
 from ...errors import StoreError, command
-from ...products.regional._block import ON_ROCK
 from ...products.regional._cogs import renew_cogs
-from ...products.regional._glaciers import GLACIERS
-from ...products.regional._matches import MATCHES, UNITS
-from ...products.regional._registration.cleaning import DEFAULT_CLEANING, SUNLIGHT
-from ...products.regional._registration.table import REGISTRATION, ROCK, ShiftSource
+from ...products.regional._registration.cleaning import DEFAULT_CLEANING
+from ...products.regional._registration.table import ShiftSource
 from ...products.regional._stac import write_catalog
 from ...products.regional._store import MosaicStore
-from ...products.regional._table import CSV, PARQUET
 from ...products.regional._tasks import STATE, Executor, has_object, hash_values, read_state, write_state
 from ...products.regional._vectors import UnitState, describe_mixed_pairs
 from ...products.regional.build import (
@@ -46,7 +44,6 @@ from ...products.regional.build import (
     renew_rock_checks,
     renew_sunlight,
 )
-from ...products.regional.layout import MOSAIC
 from ...scenes import sensors
 from ...scenes._antimeridian import project_to_lonlat
 from ...scenes._remote.kept import keep_searches
@@ -58,15 +55,17 @@ from .._run import client_of
 from .._schema.region import RUN
 from .._selection import SceneSource
 from .._steps.period import BORROWING_NOTE
-from .._steps.unit_series import remove_other_series, renew_series
+from .._steps.replacement import finish_replacement, is_being_replaced
+from .._steps.unit_series import renew_series
 from ..config import RunConfig
 from ._ice import number_outlines, rasterize_outlines
 from ._logs import only_new_warnings
 from ._matching import Outcome, Watch, assert_units_reproducible, identify_matches, match_units
 from ._notes import describe_step, list_notes
+from ._overwrite import clear_region, prepare_successor, replace_region
 from ._report import write_report
-from ._settings import SETTINGS, find_changes, list_fixed_settings, open_output, read_cleaning, save_settings
-from ._units import RECORD, Unit, load_unit, save_unit
+from ._settings import SETTINGS, list_fixed_settings, open_output, read_cleaning, save_settings
+from ._units import Unit, save_unit
 from .plan import UNIT_NAMES, RegionPlan, make_plan
 from .result import OUTCOMES, RegionResult
 
@@ -110,6 +109,9 @@ def run_region(
         See `make_plan`; the cluster is gone, the output cannot be written, or all units failed. Units that fail beside
         others only warn: see `RegionResult.failed`.
     """
+    if is_being_replaced(as_path(config.output)):
+        with _hold(open_output(config)):
+            finish_replacement(as_path(config.output), clear_region)
     with keep_searches(config.output, renew=overwrite) as searches:
         plan = make_plan(config, outlines=outlines, source=source, overwrite=overwrite)
         searches.will_resume = plan.grid is not None
@@ -129,27 +131,44 @@ def _run_plan(plan: RegionPlan, client: "Client | None", watch: Watch | None, *,
     with client_of(config, client) as client:
         if isinstance(output, Folder):
             output.path.mkdir(exist_ok=True)
-        with only_writer(storage_of(f"{output.name}/{STATE}")) as check_lock:
-            if overwrite:
-                clear_region(plan, output)
-            assert_units_reproducible(plan, output)
-            _record_plan(plan, output)
-            shared_files = [] if is_url(output.name) else [f"{output.name}/{RUN}"]
-            executor = Executor(client, config.workers, shared_files, check_lock)
-            outcomes = match_units(plan, output, executor, watch, overwrite=overwrite)
-            _record_problems(output, {name: outcome.problem for name, outcome in outcomes.items()})
-            matched = [_collect_matches(outcome, plan, output) for outcome in outcomes.values()]
-            is_named = config.stable.rock is not None
-            registered = register_units(
-                output, matched, config.stable.max_offset, executor, years=config.region.list_years(), is_named=is_named
-            )
-            _record_problems(output, {name: outcome.problem for name, outcome in registered.items()})
-            _assert_any_matches(output, registered)
-            result = _write_products(plan, plan.grid, output, outcomes, registered, executor)
+        with _hold(output) as check_lock:
+            map_units = partial(_map_units, client=client, watch=watch, check_lock=check_lock)
+            if overwrite and read_state(output, UNIT_NAMES):
+                successor = prepare_successor(plan)
+                replace_region(plan, map_units(successor, overwrite=True))
+                overwrite = False  # the next call only tidies up, and gives the result its paths
+            result = map_units(plan, overwrite=overwrite)
     for topic in ("Geometry", "Incomplete"):
         if topic in result.notes:
             log.warning("%s", result.notes[topic])
     return result
+
+
+def _hold(output: Storage) -> AbstractContextManager[Callable[[], None]]:
+    return hold_folder(output, storage_of(f"{output.name}/{STATE}"))
+
+
+def _map_units(
+    plan: RegionPlan, *, client: "Client | None", watch: Watch | None, check_lock: Callable[[], None], overwrite: bool
+) -> RegionResult:
+    """Bring the output of a plan up to date. The caller holds the lock."""
+    assert plan.grid is not None
+    config = plan.config
+    output = storage_of(config.output)
+    assert_units_reproducible(plan, output)
+    _record_plan(plan, output)
+    shared_files = [] if is_url(output.name) else [f"{output.name}/{RUN}"]
+    executor = Executor(client, config.workers, shared_files, check_lock)
+    outcomes = match_units(plan, output, executor, watch, overwrite=overwrite)
+    _record_problems(output, {name: outcome.problem for name, outcome in outcomes.items()})
+    matched = [_collect_matches(outcome, plan, output) for outcome in outcomes.values()]
+    is_named = config.stable.rock is not None
+    registered = register_units(
+        output, matched, config.stable.max_offset, executor, years=config.region.list_years(), is_named=is_named
+    )
+    _record_problems(output, {name: outcome.problem for name, outcome in registered.items()})
+    _assert_any_matches(output, registered)
+    return _write_products(plan, plan.grid, output, outcomes, registered, executor)
 
 
 def _write_products(
@@ -344,39 +363,3 @@ def _outline_in_degrees(unit: Unit) -> shapely.Geometry:
     in_degrees = project_to_lonlat(gpd.GeoSeries([polygon], crs=unit.area.crs)).iloc[0]
     rounded: shapely.Geometry = shapely.transform(in_degrees, lambda xy: xy.round(6))
     return rounded
-
-
-def clear_region(plan: RegionPlan, output: Storage) -> None:
-    """Delete an earlier run's products, and its matches if their settings or cells differ. The caller holds the lock.
-
-    Files that no run wrote stay.
-    """
-    names = read_state(output, UNIT_NAMES).get("names", [])
-    if not names:
-        return
-    # Products first: none may outlive the matches that it shows.
-    for name in ("report.html", "map.png", CSV, PARQUET):
-        output.delete(name)
-    store.remove(storage_of(f"{output.name}/{MOSAIC}"))
-    remove_other_series(output, ())
-    for key in storage_of(f"{output.name}/{STATE}").objects():
-        name = key.removesuffix(".json")
-        if name not in (UNIT_NAMES, SETTINGS) and read_state(output, name):
-            output.delete(f"{STATE}/{name}.json")
-    has_other_settings = find_changes(output, list_fixed_settings(plan.config, plan.outlines))
-    for name in names:
-        if has_other_settings or not _has_same_cells(output, plan.members.get(name)):
-            store.remove(storage_of(f"{output.name}/{UNITS}/{name}/{MATCHES}"))
-        for file in (ROCK, REGISTRATION, GLACIERS, SUNLIGHT, ON_ROCK, RECORD):
-            output.delete(f"{UNITS}/{name}/{file}")
-
-
-def _has_same_cells(output: Storage, unit: Unit | None) -> bool:
-    """Return True if the output has a record of this planned unit, with the same grid and masks."""
-    if unit is None:
-        return False
-    try:
-        saved = load_unit(output, unit.name)
-    except StoreError:  # its record is damaged
-        return False
-    return saved is not None and (saved.cells, saved.ice, saved.rock) == (unit.cells, unit.ice, unit.rock)

@@ -25,7 +25,7 @@ from ...track import describe_kernel
 from .._schema.region import RUN, assert_usable_output, is_region, read_saved_run
 from .._steps.series import plan_series
 from .._steps.unit_series import wants_series
-from ..config import ANALYSES, InvertSection, RunConfig, pair_rules
+from ..config import ANALYSES, InvertSection, RunConfig, locate_final, pair_rules
 
 SETTINGS = "settings"
 """The name of the state file with the settings that the matches depend on."""
@@ -155,7 +155,8 @@ def open_output(config: RunConfig) -> Storage:
 
 def save_settings(config: RunConfig, output: Storage) -> None:
     """Write `run.json`, without the passwords and tokens of URLs."""
-    put_if_changed(output, RUN, strip_secrets(config.model_dump_json(indent=2)).encode())
+    saved = config.model_copy(update={"output": locate_final(config.output)})
+    put_if_changed(output, RUN, strip_secrets(saved.model_dump_json(indent=2)).encode())
 
 
 def list_fixed_settings(config: RunConfig, outlines: Outlines) -> dict[str, Any]:

@@ -34,7 +34,7 @@ _GLOBAL_ATTRIBUTES = ("kind", "method", "year_length_days", ground.LENGTHS)
 """Global attributes without which a number cannot be interpreted."""
 _VARIABLE_ATTRIBUTES = ("scale_factor", "add_offset", "positive", "calendar")
 """Attributes that change the meaning of a variable, in addition to unit, flags and coordinate system."""
-_FLAG_ATTRIBUTES = ("flag_masks", "flag_values")
+_FLAG_ATTRIBUTES = ("flag_values", "flag_masks")
 _MEANINGFUL_ATTRIBUTES = ("units", *_VARIABLE_ATTRIBUTES, *_FLAG_ATTRIBUTES, "flag_meanings")
 _OPTIONAL_ENTRIES = dict.fromkeys(("bands", "ice", "prior_crc", "stack"), "none")
 """Entries of the provenance that exist only if a run uses them. Any other missing entry is newer than the store."""
@@ -158,9 +158,11 @@ def merge_attributes(new: Attributes, stored: Attributes) -> dict[Any, Any]:
     bits = _flag_table(new)
     stored_bits = _flag_table(stored)
     if bits.keys() - stored_bits.keys():
-        table = sorted((stored_bits | bits).items())
-        name = next(name for name in _FLAG_ATTRIBUTES if name in new)
-        attrs |= {name: [bit for bit, _ in table], "flag_meanings": " ".join(meaning for _, meaning in table)}
+        table = dict(sorted((stored_bits | bits).items()))
+        attrs["flag_meanings"] = " ".join(table.values())
+        for name in filter(new.__contains__, _FLAG_ATTRIBUTES):
+            entries = dict(zip(bits, np.ravel(new[name]).tolist(), strict=False))
+            attrs[name] = [entries.get(bit, bit) for bit in table]
     if bits or stored_bits:
         attrs.pop("units", None)
     return attrs

@@ -31,6 +31,7 @@ from ...cube._unreadable import is_absent_error, is_readable, list_local_files, 
 from ...cube._window_reader import variables_of
 from ...errors import ReadError, StoreError
 from .._codec import FolderArray
+from .._joined import Joined
 
 log = logging.getLogger("ogive")
 
@@ -185,6 +186,8 @@ def _first_existing(files: Iterable[str]) -> str:
 
 def _zarr_folder(value: Any) -> Path | None:
     """Return the folder of the Zarr store behind a lazy array, if there is one."""
+    if isinstance(value, Joined):
+        return _zarr_folder(value.own)
     if isinstance(value, FolderArray):
         return value.folder.parent
     wrapped = unwrap_lazy(value)

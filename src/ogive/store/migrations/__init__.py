@@ -7,6 +7,8 @@
     up to 0.5.0    `Multipass` has no `half_chips`. The warning in a ledger may be a plain text.
     up to 0.6.0    Matches in metres of the map, and their results, have no attribute `lengths`.
                    The `parameters` of an adaptive series name options without effect.
+                   Schema 3: no groups, and the labels of pairs are data variables. Some variables have the
+                   `FORMER_NAMES`. The attributes of `flag` name only its single bits.
 
 All of them open, but today's code adds blocks only to those whose values it would repeat: see `find_obstacle`.
 """
@@ -21,7 +23,8 @@ from typing import Any
 
 import xarray as xr
 
-from ...core import grid, ground, provenance
+from ... import flags
+from ...core import ground, provenance
 from ...core._attrs import OPTIONAL_LABELS, make_variable
 from ...core._storage import storage_of
 from ...core._storage._ledger import COMPLETE, STATUS, attributes_of, is_store
@@ -34,6 +37,16 @@ CORRECTIONS = "corrections.zarr"
 """The store beside a run's `velocity.zarr` that has the corrections in 0.3.0. From 0.4.0 to 0.6.0, it has none."""
 _RUN_VELOCITY = re.compile(r"(?<![^/\\])velocity\.zarr/?(?=\?|$)")
 """Matches `velocity.zarr`, the store of a run's pairs, at the end of a path or URL."""
+FORMER_NAMES = {
+    "outline": "pace_id",
+    "vx_mean": "mean_vx",
+    "vy_mean": "mean_vy",
+    "v_mean_noise": "mean_v_noise",
+    **{f"mapped_{name}": f"checksum_{name}" for name in ("count", "vx", "vy", "error")},
+}
+"""Today's name of each variable that had another up to schema 3."""
+_LABELS = "labels"
+"""The global attribute that names the coordinates which are stored as data variables."""
 _IDLE_OPTIONS = ("huber", "tukey", "huber_passes")
 _IDLE_KAPPAS = [0.25 * 2 ** (k / 2) for k in range(-10, 7)]
 """The default of `kappas`, of which only the first and the last had an effect."""
@@ -42,8 +55,8 @@ _SAME_MATCHES_SINCE, _SAME_RESULTS_SINCE = (0, 5, 0), (0, 7, 0)
 
 
 def migrate(ds: xr.Dataset) -> xr.Dataset:
-    """Give a dataset of any release today's attributes; that of another program stays as it is."""
-    ds = ds.copy()
+    """Give a dataset of any release today's names and attributes; that of another program stays as it is."""
+    ds = migrate_variables(ds).copy()
     if ("vx" in ds or "v" in ds) and "kernel" in provenance.without_versions(ds.attrs).get("provenance", {}):
         ds.attrs.setdefault(ground.LENGTHS, ground.MAP)
     if ds.attrs.get("method") == "adaptive":
@@ -56,6 +69,23 @@ def migrate(ds: xr.Dataset) -> xr.Dataset:
         for variable in ds.variables.values():
             if variable.attrs.get("units") == "day of year":
                 variable.attrs["units"] = "day"
+    return ds
+
+
+def migrate_variables(ds: xr.Dataset) -> xr.Dataset:
+    """Give the variables of schema 2 or 3 today's names, and today's table of flags."""
+    if ds.attrs.get("schema_version") not in (2, 3):
+        return ds
+    ds = ds.set_coords([name for name in str(ds.attrs.get(_LABELS, "")).split() if name in ds.data_vars])
+    ds.attrs.pop(_LABELS, None)
+    # Only a mean map has made these; a user's own variable of such a name stays.
+    made = {"outline": "pace_gain", "vx_mean": "v_mean_noise", "vy_mean": "v_mean_noise"}
+    names = {old: new for old, new in FORMER_NAMES.items() if {old, made.get(old, old)} <= set(ds) and new not in ds}
+    ds = ds.rename_vars(names)
+    for variable in ds.variables.values():
+        if str(variable.attrs.get("flag_meanings")).startswith("outside_image no_data_or_masked"):
+            variable.attrs.pop("comment", None)
+            variable.attrs |= flags.attributes()
     return ds
 
 
@@ -97,8 +127,8 @@ def drop_newer_labels(ds: xr.Dataset, stored: Container[str]) -> xr.Dataset:
 
 
 def has_old_layout(attrs: Attributes) -> bool:
-    """Test whether a store with these global attributes has a schema that is read, but no longer written."""
-    return attrs.get("schema_version") in range(grid.SCHEMA_VERSION)
+    """Test whether a store with these global attributes has a schema that is read, but not continued."""
+    return attrs.get("schema_version") == 2
 
 
 def find_obstacle(attrs: Attributes) -> str:

@@ -5,15 +5,21 @@ from typing import Any
 import xarray as xr
 from shapely.geometry import shape
 
+from ...core._storage.paths import AnyPath
 from ...core._velocity.corrections import read_findings
 from ...invert import apply_mean_map
 from ...scenes._places.known import find_known
 from . import CORRECTIONS
 
-FORMER_STORES = (CORRECTIONS, "series.next.zarr")
+FORMER_STORES = (CORRECTIONS, "series.next.zarr", "filtered.tmp")
 """Stores that no run writes any more. They belong to the pairs and the series of their time, and go with these."""
 _FORMER_BOXES = {(-65.2, 79.3, -62.8, 79.95): "Humboldt Glacier", (-67.24, -69.7, -65.96, -69.26): "Fleming Glacier"}
 """The boxes that 0.3.0 gave these outlets."""
+
+
+def find_former_file(output: AnyPath, name: str) -> AnyPath | None:
+    """Return an internal file that lies in a run's folder itself, as all did up to 0.6.0. It stays there."""
+    return output / name if (output / name).is_file() else None
 
 
 def upgrade_choices(saved: Any) -> Any:
