@@ -56,6 +56,7 @@ def apply(job, values=None, **keywords) -> xr.Dataset:
 
 def client_with(memory_bytes: int) -> SimpleNamespace:
     return SimpleNamespace(
+        status="running",
         nthreads=lambda: {"worker": 1},
         scheduler=SimpleNamespace(identity=None),
         sync=lambda *_, **__: {"workers": {"worker": {"memory_limit": memory_bytes}}},

@@ -139,6 +139,7 @@ class Workers:
 
     threads: dict[str, int]
     limit: int = 0
+    status: ClassVar[str] = "running"
     scheduler: ClassVar[Any] = SimpleNamespace(identity="who is there")
 
     def nthreads(self) -> dict[str, int]:

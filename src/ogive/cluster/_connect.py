@@ -4,10 +4,13 @@ import logging
 import time
 from collections import defaultdict
 from collections.abc import Collection, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
+from difflib import get_close_matches
 from functools import wraps
 from importlib.metadata import PackageNotFoundError, version
+from inspect import signature
 from multiprocessing import spawn
+from numbers import Integral
 from platform import python_version
 from threading import Event, Thread
 from typing import Any, Protocol
@@ -17,9 +20,12 @@ from dask.system import CPU_COUNT
 
 from .._advice import advise
 from ..core._runtime.memory import read_memory_limit
+from ..core._runtime.progress import is_notebook, show_steps
 from ..core._runtime.retries import IS_WAITING
 from ..core._runtime.words import format_count, format_size
 from ..errors import ClusterError, ParameterError
+from ._dashboard import link_through_hub, show_dashboard
+from ._liveness import close_when_lost
 
 log = logging.getLogger("ogive")
 
@@ -30,7 +36,7 @@ _IMPORTS_GB = 0.3
 SCHEDULER = "scheduler"
 """The name that stands for the scheduler among the addresses of workers."""
 _NOTICE_INTERVAL_S = 30.0
-"""Time between two lines that say that a cluster is still starting [s]."""
+"""Time between two lines that say that a cluster is still starting [s]. A notebook also shows a running clock."""
 
 
 def connect(
@@ -66,7 +72,8 @@ def connect(
     -------
     distributed.Client
         Closing it stops the workers that it started, and no others; so does the end of the program. Its
-        `dashboard_link` leads through the Gateway, where there is one.
+        `dashboard_link`, which a notebook shows, leads through the Gateway or the hub. A client that has lost its
+        scheduler for three seconds closes itself.
 
     Raises
     ------
@@ -87,11 +94,29 @@ def connect(
     Keep cubes lazy and priors small, because arrays in memory are sent with every task. Scripts need no
     `if __name__ == "__main__"`.
     """
-    min_workers, max_workers = workers if isinstance(workers, tuple) else (workers, None)
-    if (min_workers is not None and min_workers < 1) or (
-        max_workers is not None and min_workers is not None and max_workers < min_workers
-    ):
+    min_workers, max_workers = _read_workers(workers)
+    with show_steps("starting the cluster") if is_notebook() else nullcontext():
+        client = _connect(where, min_workers, max_workers, threads, timeout, options)
+    close_when_lost(client)
+    show_dashboard(client)
+    return client
+
+
+def _read_workers(workers: Any) -> tuple[int | None, int | None]:
+    """Return the least number of workers, and the most of an adaptive cluster."""
+    least, most = workers if isinstance(workers, tuple | list) and len(workers) == 2 else (workers, None)
+    given = [number for number in (least, most) if number is not None]
+    if not all(isinstance(number, Integral) for number in given):
+        fix = advise("write {workers=2}", "for a cluster that grows and shrinks {workers=(2, 40)}")
+        raise ParameterError("workers", rule="must be a whole number, or two", value=repr(workers), fix=fix)
+    if given != sorted(given) or any(number < 1 for number in given):
         raise ParameterError("workers", rule="must be at least 1, the most not below the least", value=workers)
+    return least, most
+
+
+def _connect(
+    where: str, min_workers: int | None, max_workers: int | None, threads: int, timeout: float, options: dict[str, Any]
+) -> Any:
     if where == "local":
         client = _start_local(min_workers, max_workers, threads, options)
     elif where == "gateway":
@@ -168,6 +193,8 @@ def _skip_main_script_in_workers() -> None:
 def _start_local(min_workers: int | None, max_workers: int | None, threads: int, options: dict[str, Any]) -> Any:
     from distributed import Client, system
 
+    _check_local_options(options)
+    link_through_hub()
     # Started by the client itself, so that closing the client stops the workers too; a free port for the dashboard.
     options = {"dashboard_address": "127.0.0.1:0", **options}
     if not options.get("processes", True):
@@ -181,6 +208,19 @@ def _start_local(min_workers: int | None, max_workers: int | None, threads: int,
     if max_workers is not None:
         client.cluster.adapt(minimum=min_workers, maximum=max_workers)
     return client
+
+
+def _check_local_options(options: dict[str, Any]) -> None:
+    """Refuse an unknown option. Dask would hand it down to each worker, which then fails to start."""
+    from distributed import Client, LocalCluster, Nanny, Worker
+
+    takers: tuple[Any, ...] = (connect, Client, LocalCluster, Nanny, Worker)
+    known = [name for taker in takers for name in signature(taker).parameters]
+    for name in options:
+        if name not in known:
+            similar = get_close_matches(name, known, 1)
+            fix = f"write {similar[0]}" if similar else "see the options of distributed.LocalCluster"
+            raise ParameterError(name, rule="is no option of a local cluster", fix=fix)
 
 
 def _connect_to_scheduler(address: str, timeout: float) -> Any:

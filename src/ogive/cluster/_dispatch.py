@@ -279,9 +279,9 @@ class Dispatch:
             if submission.n_losses < MAX_WORKER_LOSSES:
                 self._submit(submission, self._least_loaded(math.inf))
             else:
-                failed.append(
-                    (submission.name, ClusterError("block", rule=f"lost all its workers {MAX_WORKER_LOSSES} times"))
-                )
+                rule = f"lost all its workers {MAX_WORKER_LOSSES} times"
+                fix = "give the workers more memory; a function of your own may also have ended them"
+                failed.append((submission.name, ClusterError("block", rule=rule, fix=fix)))
         for submission in list(self._submitted.values()):
             # A task queued on a paused worker may wait for ever, but one that runs there may still finish first.
             if self._slots and submission.workers <= self._paused and submission.name not in self._duplicated:

@@ -13,7 +13,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 from typing import Any
-from urllib.parse import urljoin
 
 import cloudpickle
 import dask
@@ -23,6 +22,7 @@ from .._advice import advise
 from ..core._runtime.extras import assert_installed
 from ..core._runtime.progress import IS_PROGRESS
 from ..errors import ClusterError
+from ._dashboard import complete_link
 
 log = logging.getLogger("ogive")
 
@@ -79,9 +79,8 @@ def connect(min_workers: int | None, max_workers: int | None, timeout: float, op
         raise
     if keeper is not None:
         client.stop_cluster = weakref.finalize(client, keeper.stop_cluster)
-    # On a hub the link is often only a path, which serves the hub's pages; JupyterLab's Dask panel needs the full URL.
-    client.public_dashboard = urljoin(os.environ.get("JUPYTERHUB_PUBLIC_URL", ""), report.dashboard_link or "") or None
-    log.info("gateway cluster %s, dashboard: %s", report.name, client.public_dashboard, extra=IS_PROGRESS)
+    client.public_dashboard = report.dashboard_link and complete_link(report.dashboard_link)
+    log.info("gateway cluster %s", report.name, extra=IS_PROGRESS)
     return client
 
 

@@ -1,6 +1,7 @@
 """The blocks of a dataset, and the task that computes a block, writes it, and then writes its ledger row."""
 
 import io
+import pickle
 import sys
 import time
 import zlib
@@ -42,7 +43,7 @@ from ..core._storage.objects import Bucket, Storage, UnwritableError, is_url, pu
 from ..core.blocks import BlockJob
 from ..cube._io import cache_policy
 from ..cube._window_reader import restrict_to_scenes, stack_behind
-from ..errors import StoreError
+from ..errors import ClusterError, StoreError
 from ._append_state import fill_up_batch
 from ._template import encode_block
 
@@ -144,7 +145,11 @@ class BlockGrid(BlockLayout):
             keys = self.keys(todo[key])
             file = io.BytesIO()
             block_graph = _gather_futures(cull(culled.pop(key), list(keys.values()))[0])
-            _Packer(file, packed_sources, run, _find_scenes_read(block_graph)).dump((block_graph, keys))
+            try:
+                _Packer(file, packed_sources, run, _find_scenes_read(block_graph)).dump((block_graph, keys))
+            except (TypeError, pickle.PicklingError) as error:
+                fix = "create locks, open files and connections inside your function, or compute without a cluster"
+                raise ClusterError("function", rule="must be sent to the workers", value=error, fix=fix) from error
             return key, file.getvalue(), where[key]
 
         return pack

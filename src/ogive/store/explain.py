@@ -15,6 +15,7 @@ from dask.system import CPU_COUNT
 from .._advice import advise
 from ..cluster import assert_room
 from ..cluster._connect import least_memory
+from ..cluster._liveness import assert_client
 from ..core._inputs.arguments import accepts_text
 from ..core._runtime.memory import read_memory_limit
 from ..core._runtime.words import format_count, format_size
@@ -245,7 +246,7 @@ def explain(ds: xr.Dataset, client: Any = None, *, workers: int | None = None, c
             rule="must be the lazy result of track, invert or another BlockJob",
             fix="explain(track(cube, pairs)), before write",
         )
-    _assert_client(client)
+    assert_client(client)
     costs = {context: context.job.cost(context) for context in contexts}
     upstream = {context: _find_upstream(context, contexts) for context in contexts}
     total = replace(_combine(ds, costs, upstream), allowed_gigabytes=_memory_limit(client))
@@ -282,7 +283,7 @@ def assert_fits(ds: xr.Dataset, client: "Client | None", workers: int | None = N
     ClusterError
         A worker has too little memory.
     """
-    _assert_client(client)
+    assert_client(client)
     if not find_jobs(ds):
         return None
     cost = explain(ds, client, workers=workers)
@@ -312,12 +313,6 @@ def duration(minutes: float) -> str:
     if minutes < 90:
         return f"{minutes:.0f} minutes"
     return f"{minutes / 60:.1f} hours"
-
-
-def _assert_client(client: object) -> None:
-    if client is not None and not hasattr(client, "nthreads"):
-        fix = advise("pass {cluster.get_client()}", "leave it out for threads")
-        raise ParameterError("client", rule="must be a distributed.Client", value=type(client).__name__, fix=fix)
 
 
 def _fit_threads(cost: Explanation) -> int:
