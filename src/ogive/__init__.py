@@ -18,6 +18,9 @@ from .core._runtime.garbage import collect_less
 _load, __dir__, __all__ = lazy_loader.attach_stub(__name__, __file__)
 __getattr__ = collect_less()(_load)
 
+if "IPython" in sys.modules and (_shell := sys.modules["IPython"].get_ipython()) is not None:
+    import_module("._notebook", __name__).register(_shell)
+
 # lazy_loader gives this package a class of its own, so that the folder `track` does not hide the function. But
 # cloudpickle sends only plain modules by name, and a user's function for the workers may mention `og`.
 copyreg.pickle(type(sys.modules[__name__]), lambda module: (import_module, (module.__name__,)))

@@ -20,6 +20,7 @@ from ogive.catalog import _fetch
 from ogive.errors import OgiveError, ParameterError, ReadError, WriteError
 from ogive.scenes._places.inventory import read_downloads
 from support.mirror import ALPS_6, ALPS_7, TUTORIAL, empty_home, make_inventory, mirror, zip_inventory
+from support.rhone import NEEDS_DATA, accepting_stand_in, serve_study
 from support.servers import Faults, Server
 
 INVENTORIES = {
@@ -211,6 +212,27 @@ def test_a_file_with_another_checksum_is_not_kept(server: Server, tmp_path: Path
     with pytest.raises(ReadError, match="SHA-256"):
         og.fetch_tutorial(tmp_path / "work")
     assert [name[:10] for name in list_files(tmp_path / "work")] == ["yahtse/LC8"] * 4
+
+
+@pytest.mark.slow
+@pytest.mark.real
+@NEEDS_DATA
+@pytest.mark.parametrize("name", ["tutorial", "rhone"])
+def test_a_download_follows_redirects_and_goes_on_after_it_broke(tmp_path, monkeypatch, capsys, name):
+    fetch, files = getattr(og, f"fetch_{name}"), sorted(read_downloads(name)["files"])
+    with mirror(tmp_path, faults=Faults(0.3, ("short", "reset"))) as server, accepting_stand_in():
+        serve_study(tmp_path / "files")
+        monkeypatch.setenv("OGIVE_MIRROR", f"{server.url}/moved")
+        with og.options.using(attempts=1), pytest.raises(ReadError, match="cannot be downloaded"):
+            fetch(tmp_path / "work", progress=False)
+        assert set(list_files(tmp_path / "work")) < set(files)
+        with og.options.using(attempts=30):
+            fetch(tmp_path / "work")
+    assert list_files(tmp_path / "work") == files
+    for file in files:
+        assert (tmp_path / "work" / file).read_bytes() == (tmp_path / "files" / Path(file).name).read_bytes()
+        assert 302 in server.statuses(f"/moved/{Path(file).name}")
+    assert ".tif" not in capsys.readouterr().err.lower()  # one line of progress, not one for each file
 
 
 def test_the_study_downloads_nothing_if_a_file_of_the_user_is_in_its_way(server: Server, tmp_path: Path) -> None:

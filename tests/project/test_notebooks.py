@@ -122,6 +122,32 @@ def test_progress_is_one_line_and_a_refusal_is_its_message(tmp_path: Path) -> No
     assert "ncc.py" in "".join(traceback["traceback"])
 
 
+PLANNED = """
+import ogive as og
+sample = og.sample({folder!r})
+cube = og.open_cube(og.search(sample.outlines, "2022", source=sample.catalog), aoi=sample.outlines)
+og.track(cube, og.make_pairs(cube, days=(10, 60)))
+"""
+COMPILING = """
+import time
+from ogive.core._runtime.progress import show_compiling
+show_compiling()
+time.sleep(1.5)
+"""
+
+
+@pytest.mark.long
+def test_a_plan_says_what_it_is_and_compiling_shows_a_clock() -> None:
+    planned = PLANNED.format(folder=str(shared_sample().folder))
+    notebook, seen = run_cells(planned, "_.isel(x=0, y=0)", "import xarray\nxarray.Dataset()", COMPILING)
+    plan, point, foreign = (cell.outputs[-1]["data"]["text/html"] for cell in notebook.cells[:3])
+    assert re.search(r"Place: 46\.\d+° N.*Period: 2022.* pairs<br>Unit: meter/year, of v, .*Nothing is computed", plan)
+    assert "Period: " in point
+    assert "Period: " not in foreign
+    assert any(re.match(r"1 s  compiling", text) for text in seen)
+    assert notebook.cells[3].outputs[0]["data"]["text/plain"].startswith("finished in ")
+
+
 CLEAN = """
 import os, tempfile
 os.chdir({folder!r})
@@ -237,8 +263,10 @@ def executed(tmp_path_factory: pytest.TempPathFactory, downloads: dict[str, str]
     kernel.wait_for_ready(timeout=300)
 
     @functools.cache
-    def run(name: str) -> Any:
+    def run(name: str, twice: bool = False) -> Any:
         notebook = nbformat.read(PATHS[name], as_version=4)
+        if twice:
+            notebook.cells = [nbformat.v4.new_code_cell(cell.source) for cell in code(notebook) for _ in range(2)]
         folder = tmp_path_factory.mktemp("notebook")
         shutil.copytree(shared_sample().folder, folder / "ogive-sample")
         for cell in code(notebook):
@@ -259,7 +287,7 @@ def executed(tmp_path_factory: pytest.TempPathFactory, downloads: dict[str, str]
             client.execute()
         finally:
             client.kc.stop_channels()
-        if os.environ.get("OGIVE_SAVE_NOTEBOOKS") and name != REAL:
+        if os.environ.get("OGIVE_SAVE_NOTEBOOKS") and name != REAL and not twice:
             save(name, notebook)
         return notebook
 
@@ -303,6 +331,16 @@ def test_runs_without_error_or_warning(executed: Callable[[str], Any], name: str
     assert [cell.execution_count for cell in code(notebook)] == list(range(1, len(code(notebook)) + 1))
     assert "error" not in [output.output_type for cell in code(notebook) for output in cell.outputs]
     assert [re.split("[,.]", line)[0] for line in list_warnings(notebook)] == ANNOUNCED.get(name, [])
+
+
+@pytest.mark.long
+@pytest.mark.real(EVEREST)
+@NEEDS_DATA
+@pytest.mark.parametrize("name", PATHS)
+def test_every_cell_can_be_run_again(executed: Callable[..., Any], name: str) -> None:
+    cells = code(executed(name, twice=True))
+    assert [cell.execution_count for cell in cells] == list(range(1, len(cells) + 1))
+    assert "error" not in [output.output_type for cell in cells for output in cell.outputs]
 
 
 @pytest.mark.long

@@ -11,8 +11,9 @@ def said(notebook: Any, start: str) -> str:
 
 
 def drop_progress(outputs: list[Any]) -> list[Any]:
-    """Leave out the line that says how long a step has taken."""
-    return [o for o in outputs if not o.get("data", {}).get("text/plain", "").startswith("finished in ")]
+    """Leave out the line that says how long a step has taken, and the link to a dashboard."""
+    passing = ("finished in ", "Dashboard: ")
+    return [o for o in outputs if not o.get("data", {}).get("text/plain", "").startswith(passing)]
 
 
 def check_scaling_out(notebook: Any, where: str, output: str) -> None:
@@ -22,7 +23,7 @@ def check_scaling_out(notebook: Any, where: str, output: str) -> None:
     assert problems == []
     assert [cell.execution_count for cell in cells] == list(range(1, len(cells) + 1))
     assert said(notebook, "import ogive").endswith(f"on a {where} cluster, into {output}\n")  # after the download
-    assert said(notebook, "cluster.connect").endswith("2 workers, 2 threads\n")  # a slow start is announced before
+    assert "2 workers, 2 threads\n" in said(notebook, "cluster.connect")
     # As without a cluster, in docs/first-map.md.
     (fastest,) = re.findall(r"Speed: +(\d+) ± \d+ m/yr", said(notebook, "og.measure"))
     assert abs(int(fastest) - 7414) < 80

@@ -60,14 +60,19 @@ def accepting_stand_in() -> Iterator[None]:
         yield
 
 
+def serve_study(files: Path) -> None:
+    """Put the files of the study among those of a mirror."""
+    for file in PUBLISHED.glob("*/*"):
+        shutil.copyfile(file, files / file.name)
+    (files / "stakes.sql").write_bytes(make_stand_in())
+
+
 @once.shared
 def run_study() -> Study:
     """Download the files with the command of the page, and run its code."""
     with once.place("rhone-study") as root, mirror(root / "mirror"), accepting_stand_in():
-        served, folder = root / "mirror/files", root / "work"
-        for file in PUBLISHED.glob("*/*"):
-            shutil.copyfile(file, served / file.name)
-        (served / "stakes.sql").write_bytes(make_stand_in())
+        serve_study(root / "mirror/files")
+        folder = root / "work"
         folder.mkdir(exist_ok=True)
         with chdir(folder):
             fetched = CliRunner().invoke(cli.app, ["fetch", "rhone"])

@@ -258,6 +258,8 @@ class _RangeHandler(_Handler):
         elif self.fault.isdigit():
             wait = {"Retry-After": str(self.faults.retry_after)} if self.faults.retry_after else {}
             self.answer(int(self.fault), headers=wait if self.fault in ("429", "503") else None)
+        elif self.path.startswith("/moved/"):
+            self.answer(302, headers={"Location": self.path.removeprefix("/moved")})
         elif self.secret and self.path.startswith("/token/"):
             end = time.time() + self.life
             stamp = datetime.fromtimestamp(end, UTC).isoformat()
@@ -343,7 +345,7 @@ def range_server(
 ) -> Iterator[Server]:
     """Serve a folder over HTTP with range requests, as object stores do.
 
-    For readers in one thread; see `remote_range_server`.
+    For readers in one thread; see `remote_range_server`. `/moved/PATH` redirects to `/PATH`.
 
     Parameters
     ----------

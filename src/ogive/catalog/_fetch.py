@@ -29,7 +29,7 @@ from ..core._files import expand_home, replacing
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.urls import is_http, strip_secrets
 from ..core._runtime.extras import assert_installed
-from ..core._runtime.progress import is_notebook, print_remark
+from ..core._runtime.progress import count_parts, is_notebook, print_remark, show_steps
 from ..core._runtime.retries import BusyError, Retries, raise_if_busy
 from ..errors import ParameterError, ReadError, WriteError, quote_value
 from ..scenes._places.inventory import CACHE, locate_cache, read_downloads, read_versions
@@ -112,7 +112,7 @@ def fetch_tutorial(folder: str | Path = ".", *, progress: bool = True) -> Path:
     folder : path
         The folder for the files. It is created if it does not exist.
     progress : bool
-        Show progress bars and the credit on standard error.
+        Show the progress and the credit on standard error.
 
     Returns
     -------
@@ -145,7 +145,7 @@ def fetch_rhone(folder: str | Path = ".", *, progress: bool = True) -> Path:
     folder : path
         The folder in which `rhone/` is made. It is created if it does not exist.
     progress : bool
-        Show progress bars and the credit on standard error.
+        Show the progress and the credit on standard error.
 
     Returns
     -------
@@ -164,16 +164,16 @@ def _fetch_files(name: str, folder: str | Path, *, progress: bool) -> Path:
         if os.path.lexists(target) and not _has_checksum(target, entry["sha256"]):
             rule = "exists, and differs from the published file"
             raise WriteError(str(target), rule=rule, fix="move it away, or choose another folder")
-    with requests.Session() as session:
-        for target, entry in files.items():
-            if not target.exists():
-                url = _choose_url(target.name, entry["url"])
-                _make_folder(target.parent)
-                with (
-                    _download(url, target.name, entry["sha256"], session, progress=progress) as file,
-                    replacing(target) as draft,
-                ):
-                    shutil.copyfile(file, draft)
+    missing = [target for target in files if not target.exists()]
+    with requests.Session() as session, show_steps("downloading", progress and bool(missing)):
+        for target in count_parts(missing, len(missing)):
+            url = _choose_url(target.name, files[target]["url"])
+            _make_folder(target.parent)
+            with (
+                _download(url, target.name, files[target]["sha256"], session, progress=False) as file,
+                replacing(target) as draft,
+            ):
+                shutil.copyfile(file, draft)
     if progress:
         print_remark(catalog["credit"])
     return root

@@ -11,6 +11,7 @@ import xarray as xr
 
 from ..core._datasets import apply_fill_values, check_directions
 from ..core._inputs.arguments import accepts_text
+from ..core._runtime.progress import explain_interrupt
 from ..core._storage import storage_of
 from ..core._storage._ledger import (
     COMPUTATION,
@@ -48,6 +49,7 @@ if TYPE_CHECKING:
 
 
 @accepts_text
+@explain_interrupt()
 def write(
     ds: xr.Dataset,
     path: "str | Path | icechunk.Repository",

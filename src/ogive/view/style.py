@@ -16,7 +16,7 @@ from matplotlib.axes import Axes
 from matplotlib.cm import ScalarMappable
 from matplotlib.colorbar import Colorbar
 from matplotlib.colors import LogNorm, Normalize
-from matplotlib.dates import AutoDateLocator, ConciseDateFormatter, date2num
+from matplotlib.dates import DAILY, AutoDateLocator, ConciseDateFormatter, date2num
 from matplotlib.figure import Figure, SubFigure
 from matplotlib.patches import FancyBboxPatch, Polygon, Rectangle
 from matplotlib.ticker import FuncFormatter, MaxNLocator
@@ -328,6 +328,8 @@ def date_axis(ax: Axes, which: Literal["x", "y"] = "x") -> None:
     """Label an axis with dates, without repeated years and months."""
     axis = ax.xaxis if which == "x" else ax.yaxis
     locator = AutoDateLocator()  # type: ignore[no-untyped-call]
+    # Ticks every second day would fall on both the 31st and the 1st, and their labels would overlap.
+    locator.intervald[DAILY] = [1, 4, 7, 14]
     axis.set_major_locator(locator)
     formatter = ConciseDateFormatter(locator)  # type: ignore[no-untyped-call]
     # Ticks of days name their month. By default the axis would name only the last month, as "2022-Sep".

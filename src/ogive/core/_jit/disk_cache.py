@@ -26,6 +26,7 @@ from numba.core import event, serialize
 from numba.core.compiler import CompileResult
 from numba.misc.appdirs import AppDirs
 
+from .._runtime.progress import show_compiling
 from .function import Compiled
 from .sharing import fetch_from_cluster, lock_on_machine, send_to_cluster
 from .target import SHIPPED, TARGET
@@ -54,6 +55,7 @@ class CodeCache:
         context.refresh()
         name = self._name_file(signature)
         if not (data := self._read(name)):
+            show_compiling()
             with event.trigger_event("ogive:cache miss"):
                 data = self._wait_for_others(name)
         if data:

@@ -10,7 +10,7 @@ import math
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
 from threading import Event, Thread
 from typing import Any, TypeVar
@@ -27,6 +27,7 @@ _MIN_FRACTION_OF_STEP = 0.2
 """The interval grows to this fraction of the step's duration, so that a run of hours does not fill its log."""
 _MIN_PARTS_FOR_ESTIMATE = 10
 """The fewest finished parts that tell the remaining time. The workers of a cluster start and compile unseen."""
+_INTERRUPTED = "Interrupted. Finished blocks are kept: run the cell again to go on."
 
 
 class Progress:
@@ -185,13 +186,61 @@ def print_remark(text: str) -> None:
 _step_progress: ContextVar[_StepProgress | None] = ContextVar("ogive_step_progress", default=None)
 
 
+_open_steps: list[object] = []
+"""One entry for each `show_steps` that is open in any thread, and one for the line of `show_compiling`."""
+
+
 @contextmanager
 def show_steps(first_step: str, show: bool = True) -> Iterator[None]:
     """Show the steps of this context, from `first_step` on, then its duration. Nested ones use the outermost clock."""
-    if not show or _step_progress.get() is not None:
-        begin_step(first_step)
+    _open_steps.append(first_step)
+    try:
+        if show and _step_progress.get() is None:
+            with _show_outermost_steps(first_step):
+                yield
+        else:
+            begin_step(first_step)
+            yield
+    finally:
+        _open_steps.pop()
+
+
+@contextmanager
+def explain_interrupt() -> Iterator[None]:
+    """Let IPython show one line for an interrupt of work that can be resumed, in place of a traceback."""
+    try:
         yield
+    except KeyboardInterrupt as interrupt:
+        vars(interrupt)["_render_traceback_"] = lambda: [_INTERRUPTED]
+        raise
+
+
+def show_compiling() -> None:
+    """In a running cell that shows no steps, show a clock from now until the cell ends."""
+    if _open_steps or not is_notebook():
         return
+    from IPython.core.getipython import get_ipython
+
+    shell: Any = get_ipython()
+    if shell.displayhook.exec_result is None:  # a widget is at work
+        return
+    _open_steps.append(shell)
+    progress = _NotebookProgress()
+    progress.begin("compiling and working; only the first run compiles", "")
+    clock = ExitStack()
+    clock.enter_context(progress.show())
+
+    def end(_: object) -> None:
+        shell.events.unregister("post_run_cell", end)
+        _open_steps.pop()
+        clock.close()
+        progress.print_duration()
+
+    shell.events.register("post_run_cell", end)
+
+
+@contextmanager
+def _show_outermost_steps(first_step: str) -> Iterator[None]:
     progress = _NotebookProgress() if is_notebook() else _StepProgress()
     token = _step_progress.set(progress)
     begin_step(first_step)
