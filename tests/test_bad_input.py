@@ -201,8 +201,11 @@ def test_a_missing_file(desk: Desk) -> None:
 @pytest.mark.slow
 def test_a_missing_file_is_told_of_and_its_pairs_are_flagged(desk: Desk) -> None:
     desk.own_files()
-    desk.path(0).unlink()
-    matches, lost = finished(desk, report=True), desk.items[0].id
+    # Two scenes share an orbit. Without their pair the run would have no vector, and fail.
+    orbits = [item.properties["sat:relative_orbit"] for item in desk.items]
+    lone = min(range(3), key=lambda k: orbits.count(orbits[k]))
+    desk.path(lone).unlink()
+    matches, lost = finished(desk, report=True), desk.items[lone].id
     code, _ = desk.command("status", matches)
     assert code == 0
     velocity = store.open_velocity(matches).load()
@@ -219,7 +222,7 @@ def test_nothing_but_missing_files(desk: Desk) -> None:
     desk.own_files()
     for k in range(3):
         desk.path(k).unlink()
-    desk.refuse("at least two", "usable pixels", desk.items[0].id)
+    desk.refuse("its pixels must be readable", desk.items[0].id, code=1)
 
 
 @pytest.mark.long
@@ -306,7 +309,7 @@ def test_scenes_without_data(desk: Desk) -> None:
     desk.own_files()
     for k in range(3):
         desk.fill(k, 0)
-    desk.refuse("at least two", "usable pixels", desk.items[0].id)
+    desk.refuse("its pixels must be readable", desk.items[0].id, code=1)
 
 
 @pytest.mark.slow

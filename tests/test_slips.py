@@ -1,5 +1,8 @@
 """What newcomers type by mistake works, or gets advice that fits."""
 
+from pathlib import Path
+from unittest.mock import Mock
+
 import pytest
 
 import ogive as og
@@ -49,3 +52,36 @@ def test_start_and_end_and_the_folder_of_a_run_and_its_methods(tmp_path, monkeyp
     assert "Stable ground was selected from the matches themselves" in og.methods(result).text
     with pytest.raises(OgiveError, match="start and end: stand for the dates"):
         og.measure(None, "2022", source=images, start="2022-06")
+
+
+@pytest.mark.parametrize(
+    ("slip", "advice"),
+    [
+        ({"dates": "2019"}, r"read as 2019-01-01 to 2019-12-31.*the scenes are from 2022-06-01 to 2022-07-01"),
+        ({"pairs": (10, 60)}, r"pairs: .*such as \{'days': \(10, 60\)\}, not \[10, 60\]"),
+        ({"pairs": {"day": (10, 60)}}, "has no field day. Fix: write days"),
+        ({"overwite": True}, r"perhaps overwrite.*help\(og.measure\)"),
+        ({"kernel": og.Multipass}, r"not its class \(found Multipass\). Fix: add brackets"),
+    ],
+)
+def test_a_slip_in_measure_names_what_would_do(tmp_path, slip, advice):
+    images = Valley(tmp_path, [], (30, 30)).images(0, 30)
+    with pytest.raises(OgiveError, match=advice):
+        og.measure(source=images, output=tmp_path / "out", progress=False, **slip)
+
+
+def test_an_output_that_cannot_be_made_is_named(tmp_path, monkeypatch):
+    images = Valley(tmp_path, [], (30, 30)).images(0, 30)
+    monkeypatch.setattr(Path, "mkdir", Mock(side_effect=PermissionError(13, "Permission denied")))
+    with pytest.raises(OgiveError, match=r"out: cannot be made \(found Permission denied\). Fix: get write access"):
+        og.measure(source=images, output=tmp_path / "out", progress=False)
+
+
+@pytest.mark.slow
+def test_deleted_images_are_named_in_place_of_the_dates(tmp_path):
+    items = og.search(None, source=Valley(tmp_path, [], (60, 60)).images(0, 30, 60))
+    for image in tmp_path.rglob("*.tif"):
+        image.unlink()
+    with pytest.raises(OgiveError, match=r"\.tif") as caught:
+        og.measure(source=items, output=tmp_path / "out", progress=False)
+    assert "widen" not in str(caught.value)

@@ -135,7 +135,8 @@ os.kill(os.getpid(), signal.SIGTERM)
 """
 )
 RUN = """
-from ogive.run import RunConfig, client_of
+from ogive.run import RunConfig
+from ogive.run._scheduler import client_of
 with client_of(RunConfig(output="nowhere", cluster="gateway", workers=1)):
     raise KeyError("mine")
 """

@@ -12,7 +12,7 @@ import xarray as xr
 import ogive as og
 from ogive import run
 from ogive.invert._mean_fit.blocks import CellFitter
-from ogive.run._run import client_of
+from ogive.run._scheduler import client_of
 from ogive.run._steps.mean import estimate_run_map
 from ogive.testing.velocity_cubes import velocity_cube
 

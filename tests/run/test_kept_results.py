@@ -152,7 +152,7 @@ def test_a_series_that_an_update_did_not_reach_stays_and_is_called_older(result,
     with failing, pytest.raises((og.OgiveError, MemoryError)):
         og.update("out", progress=False)
     xr.testing.assert_identical(series, before)
-    result.open_map()
+    og.open_velocity("out/map.zarr")
     assert "is older" not in caplog.text
     xr.testing.assert_identical(result.open_series(), before)
     assert "series.zarr: is older than the pairs" in caplog.text

@@ -129,3 +129,16 @@ def test_a_run_that_has_lost_its_lock_writes_no_result(output, step):
     ):
         life.run(output, Settings(has_lake=True))
     assert states == [{key: data for key, data in read_files(output).items() if ".zarr/" in key}]
+
+
+def test_the_result_of_a_replaced_run_says_so_and_opens_nothing(output):
+    first = life.overwrite(output, OTHER)
+    assert "Replaced" not in repr(first)
+    second = life.overwrite(output, Settings())
+    assert repr(first).startswith("Replaced:")
+    assert first.summary["Speed"] in repr(first)
+    assert "<img" not in first._repr_html_()
+    for read in (first.open_map, first.open_velocity, first.open_series):
+        with pytest.raises(StoreError, match="was replaced"):
+            read()
+    assert life.read_speed(second.open_map()) == read_speed(output)

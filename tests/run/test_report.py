@@ -102,7 +102,8 @@ def test_page_needs_nothing_else(tmp_path: Path, frame: pd.DataFrame) -> None:
     text = write(tmp_path / "report.html", frame)
     page = Page(text)
     tags = {tag for tag, _ in page.tags}
-    assert not tags & {"script", "link", "iframe", "object", "base"}
+    assert not tags & {"script", "link", "iframe", "object"}
+    assert [attrs for tag, attrs in page.tags if tag == "base"] == [{}]  # it points nowhere
     assert not re.search(r"url\(|@import|https?://", text)
     (image,) = [attrs for tag, attrs in page.tags if tag == "img"]
     assert image["alt"] == 'Speed "map"'

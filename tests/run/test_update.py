@@ -78,7 +78,7 @@ class Extended:
 def extended(finished: Path, tmp_path_factory: pytest.TempPathFactory) -> Extended:
     job = copied(finished, tmp_path_factory.mktemp("extended") / "job")
     title = "scenes of https://me:password@host.org/search?token=signature"
-    with counted_run(), skip_error_check(), mock.patch.object(run._run, "connect", return_value=Workers()):
+    with counted_run(), skip_error_check(), mock.patch.object(run._scheduler, "connect", return_value=Workers()):
         update(run_file(job, [*FIRST, LATE], title=title, cluster="local"))
         return Extended(job / "result", list(READER.reads), (Workers.opened, Workers.closed))
 
@@ -292,7 +292,7 @@ def test_the_cluster_of_a_run_ends_with_it_and_secrets_are_not_kept(
     assert "https://host.org/search" in text
     assert "password" not in text
     assert "signature" not in text
-    monkeypatch.setattr(run._run, "connect", lambda *_, **__: Workers())
+    monkeypatch.setattr(run._scheduler, "connect", lambda *_, **__: Workers())
     job = copied(extended.result, tmp_path / "job")
     with pytest.raises(StoreError, match="was extended since"):
         run.run(run.load(run_file(job, FIRST, cluster="local")), progress=False)

@@ -22,7 +22,8 @@ from ._defaults.choices import UserKernel
 from ._prepare import check_output, prepare_for_output
 from ._reporting import report_run
 from ._rerun import Rerun, has_finished_matches, prepare_rerun, search_again
-from ._run import choose_destination, client_of, find_and_save_ground, match_pairs, write_series
+from ._run import choose_destination, find_and_save_ground, match_pairs, write_series
+from ._scheduler import client_of, compute_on
 from ._steps.cleaning import correct_and_filter
 from ._steps.mean import write_map
 from ._steps.output import hold_output
@@ -91,6 +92,7 @@ def run_area(
     """
     check_output(config)
     with ExitStack() as stack:
+        stack.enter_context(compute_on(client))
         stack.enter_context(hold_output(as_path(config.output)))
         # Preparing already matches a few pairs, to learn the speed of the ice.
         stack.enter_context(compile_in_background(has_series=config.invert is not None))
@@ -115,4 +117,5 @@ def run_area(
             written = as_path(rerun.config.output)
             results = stores["velocity"], stores["mean"], stores["series"]
             result = report_run(written, rerun.matches, *results, tabulate_extra(written))
-        return move_result(result, as_path(config.output))
+        output = as_path(config.output)
+        return result if written == output else move_result(result, output)

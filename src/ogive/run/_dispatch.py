@@ -8,7 +8,7 @@ import pystac
 
 from .. import store
 from .._advice import advise_in
-from ..core._runtime.progress import show_steps
+from ..core._runtime.progress import explain_interrupt, show_steps
 from ..core._storage.paths import as_path
 from ..errors import ParameterError, command
 from ..store._ages import assert_same_age
@@ -16,6 +16,7 @@ from ._advice import RUN_FILE
 from ._analyses.steps import prepare_analyses, write_analyses, write_masks
 from ._chain import run_area
 from ._defaults.choices import UserKernel
+from ._scheduler import compute_on
 from ._search import find, select_usable_items
 from ._steps.fronts import has_current_flags
 from ._steps.outlines import restore_outlines
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
 log = logging.getLogger("ogive")
 
 
+@explain_interrupt()
 def run(
     config: RunConfig,
     *,
@@ -97,7 +99,11 @@ def analyse(config: RunConfig, *, client: "Client | None" = None, progress: bool
     OgiveError
         The velocity is missing or unfinished, or an input is wrong.
     """
-    config = restore_outlines(config)
+    with compute_on(client):
+        _analyse(restore_outlines(config), client=client, progress=progress)
+
+
+def _analyse(config: RunConfig, *, client: "Client | None", progress: bool) -> None:
     output = as_path(config.output)
     velocity = store.open_store(output / VELOCITY)
     analyses = prepare_analyses(config, velocity, lambda: select_usable_items(config, find(config)))

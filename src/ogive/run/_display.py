@@ -7,11 +7,13 @@ This module also formats the cost that a run prints before matching, and lets a 
 import base64
 import html
 import os
+import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from io import BytesIO
 from pathlib import Path
+from urllib.parse import quote
 
 from ..core._inputs.urls import is_url
 from ..core._runtime.words import format_count, format_size
@@ -102,10 +104,16 @@ def embed_report(path: str | Path) -> str:
     content = read_file(as_path(path)) if is_url(path) else None
     if content is None:
         return ""
-    # Without the base, a link within the report would load the notebook's page.
-    page = html.escape(content.decode("utf-8").replace("<head>", '<head><base href="about:srcdoc">', 1))
+    page = html.escape(fit_for_frame(content.decode("utf-8")))
     frame = f'<iframe sandbox title="Report" style="width:100%;height:80vh;border:0" srcdoc="{page}"></iframe>'
     return f"<details><summary>The report</summary>{frame}</details>"
+
+
+def fit_for_frame(report: str) -> str:
+    """Return a report for the `srcdoc` of a frame, where it has no neighbours: links to files become plain names."""
+    report = re.sub(r'<a href="[^#"][^"]*">(.*?)</a>', r"\1", report)
+    # Without the base, a link within the report would load the page around it.
+    return report.replace("<head>", '<head><base href="about:srcdoc">', 1)
 
 
 def shorten_path(path: str | Path) -> str:
@@ -127,4 +135,12 @@ def _shrink(picture: bytes) -> bytes:
 
 
 def _format_table(rows: Mapping[str, str]) -> str:
-    return f"<table>{''.join(_ROW.format(*map(html.escape, row)) for row in rows.items())}</table>"
+    lines = (_ROW.format(html.escape(name), _format_cell(name, text)) for name, text in rows.items())
+    return f"<table>{''.join(lines)}</table>"
+
+
+def _format_cell(name: str, text: str) -> str:
+    """Escape a text. A report below the working folder becomes a link, which Jupyter resolves against the notebook."""
+    if name != "Report" or is_url(text) or Path(text).is_absolute():
+        return html.escape(text)
+    return f'<a href="{quote(Path(text).as_posix())}">{html.escape(text)}</a>'

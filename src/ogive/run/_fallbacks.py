@@ -99,6 +99,8 @@ def preview_run(
         scenes = [previews.replacements.get(item.id, item) for item in items]
         items = pystac.ItemCollection(scenes, extra_fields=items.extra_fields, clone_items=False)
     fractions = {**previews.fractions, **known}
+    if previews.errors and sum(scene not in previews.errors for scene in fractions) < 2:
+        raise next(iter(previews.errors.values()))
     ids = [new_ids.get(scene, scene) for scene in cube["scene_id"].values]
     in_cube_order = {scene: fractions[scene] for scene in ids if scene in fractions}
     return items, pd.Series(in_cube_order, name="usable", dtype=float)

@@ -2,7 +2,7 @@
 
 import logging
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, nullcontext
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -11,7 +11,7 @@ import xarray as xr
 
 from .. import store
 from ..clean._pixel_sizes import split_by_pixel
-from ..cluster import assert_room, connect
+from ..cluster import assert_room
 from ..core import provenance
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.urls import strip_secrets
@@ -33,7 +33,7 @@ from ._steps.alignment import Alignment, load_alignment, save_alignment
 from ._steps.cleaning import apply_filters
 from ._steps.ice import has_lost_mask, rasterize_ice, save_mask
 from ._steps.mean import write_map
-from ._steps.memory import explain_run, limit_threads
+from ._steps.memory import explain_run
 from ._steps.only_copy import assert_vectors
 from ._steps.outlines import withdraw_outlines
 from ._steps.overwrite import replacing_run
@@ -67,7 +67,7 @@ from .config import (
 )
 
 if TYPE_CHECKING:
-    from distributed import Client
+    pass
 
 log = logging.getLogger("ogive")
 
@@ -197,22 +197,6 @@ def write_series(
     series, where = leave_out_empty_columns(series, velocity)
     store_series(config, series, where=where, **options)
     return store.open_velocity(as_path(config.output) / SERIES)
-
-
-@contextmanager
-def client_of(config: RunConfig, client: "Client | None" = None) -> Iterator["Client | None"]:
-    """Yield `client` if given; otherwise connect to the cluster of the run file, and close that client on exit.
-
-    Without a client and a cluster, None is yielded. Within the context, Dask computes on that client.
-    """
-    use_as_is = client is not None or not config.cluster
-    connection = nullcontext(client) if use_as_is else connect(str(config.cluster), workers=config.workers)
-    with ExitStack() as stack:
-        active_client = stack.enter_context(connection)
-        stack.enter_context(limit_threads(config))
-        if active_client is not None:
-            stack.enter_context(active_client.as_current())
-        yield active_client
 
 
 @accepts_text

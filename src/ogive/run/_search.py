@@ -94,7 +94,7 @@ def _search_scenes(
         scenes = search(**query, source=selection.narrow())
     except SearchError as error:
         if error.rule == NOTHING_FOUND:
-            if is_archive(source) and error.value == NO_CANDIDATE:
+            if is_archive(source) and str(error.value).startswith(NO_CANDIDATE):
                 error.reword(fix=error.fix + "; " + advise_other_archive(source))
             selection.refuse_unpaid(error)
         raise

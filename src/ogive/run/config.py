@@ -6,7 +6,7 @@ A run file is pure data and names no code. Every field has a line of help that `
 import json
 import logging
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import asdict, fields
 from difflib import get_close_matches
@@ -324,8 +324,10 @@ def load(path: str | Path) -> RunConfig:
     return config
 
 
-def validate_config(content: dict[str, Any], name: str, fix: str = "") -> RunConfig:
+def validate_config(content: dict[str, Any], name: str, fix: str = "", keywords: Sequence[str] = ()) -> RunConfig:
     """Validate the content of a run file, and return its configuration.
+
+    `keywords` are further names that a misspelt one may mean: those of the calling function.
 
     Raises
     ------
@@ -336,23 +338,24 @@ def validate_config(content: dict[str, Any], name: str, fix: str = "") -> RunCon
         return RunConfig.model_validate(content)
     except ValidationError as error:
         errors = error.errors(include_url=False, include_context=False)
-        problems = join_names(map(_describe_error, errors))
+        problems = join_names(_describe_error(error, keywords) for error in errors)
         raise ParameterError(name, rule=f"has a field that is unknown or wrong: {problems}", fix=fix) from None
 
 
-def _describe_error(error: ErrorDetails) -> str:
+def _describe_error(error: ErrorDetails, keywords: Sequence[str]) -> str:
     """Describe one validation error of pydantic in the terms of a run file."""
     *sections, name = map(str, error["loc"])
     field = ".".join([*sections, name])[:80]
     if error["type"] == "extra_forbidden":
-        suggestions = get_close_matches(name.lower(), _list_field_names(), 1)
+        suggestions = get_close_matches(name.lower(), [*_list_field_names(), *keywords], 1)
         if suggestions == [name] and not sections:  # the field exists, but inside a section
             suggestions = [f"{key}.{name}" for key, model in _SECTIONS.items() if name in model.model_fields]
         if suggestions:
             return f"{field}: is not known (perhaps {suggestions[0]})"
         return f"{field}: is not known"
     if error["type"] in ("dict_type", "model_type"):
-        return f"{field}: needs names with values below it"
+        example = ", such as {'days': (10, 60)}" if field == "pairs" else ""
+        return f"{field}: needs names with values below it{example}, not {error['input']!r:.40}"
     if error["type"] == "int_parsing":
         return f"{field}: must be a whole number in digits alone, as 1000, not the text {error['input']!r:.40}"
     if error["type"] == "float_parsing":
@@ -419,6 +422,8 @@ def pair_rules(given: dict[str, Any]) -> PairRules:
     accepted = asdict(PairRules())
     unknown = sorted(set(given) - set(accepted))
     if unknown:
+        if similar := get_close_matches(str(unknown[0]).lower(), accepted, 1):
+            raise ParameterError("pairs", rule=f"has no field {unknown[0]}", fix=f"write {similar[0]}")
         raise ParameterError("pairs", rule=f"has the fields {', '.join(accepted)}", value=unknown)
     rules = {name: several(value) for name, value in given.items()}  # "10, 60" becomes a list
     for name in rules.keys() - {"reference", "exclude_platforms", "season"}:

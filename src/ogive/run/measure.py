@@ -1,9 +1,7 @@
 """`measure`: a whole run in one call, from an area and dates to a map."""
 
-import os
 from collections.abc import Mapping
 from dataclasses import asdict
-from glob import glob
 from os import PathLike, fspath
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -16,7 +14,7 @@ from shapely.geometry import mapping
 
 from .._advice import advise, advise_in
 from ..areas import read_places
-from ..core._runtime.progress import show_steps
+from ..core._runtime.progress import explain_interrupt, show_steps
 from ..core._storage.paths import as_path
 from ..errors import ParameterError, join_names
 from ..kernels import KERNELS, Kernel
@@ -33,7 +31,7 @@ from ..track.pairs import PairRules
 from ._advice import MEASURE
 from ._chain import run_area
 from ._prepare import check_output
-from ._schema.parsing import PATHS, convert_paths
+from ._schema.parsing import make_paths_absolute
 from ._search import find_for_run
 from ._selection import SceneSource
 from ._steps.inputs import Inputs
@@ -46,8 +44,11 @@ if TYPE_CHECKING:
 
 IN_MEMORY_SOURCE = "items given in Python"
 """Placeholder for the source in `run.json` when the scenes were passed as objects."""
+_KEYWORDS = ("area", "dates", "start", "end", "client", "progress", "overwrite")
+"""The keywords of `measure` that are no fields of a run file."""
 
 
+@explain_interrupt()
 def measure(
     area: Any = None,
     dates: Any = None,
@@ -221,19 +222,8 @@ def make_config(settings: dict[str, Any], caller: str) -> RunConfig:
         if isinstance(settings.get(section), Mapping):
             settings[section] = _serialise_areas(settings[section], settings[section])
     content = _serialise(settings)
-    for section, path_fields in PATHS.items():
-        section_fields = content.get(section) if section else content
-        if isinstance(section_fields, dict):
-            for name in path_fields:
-                convert_paths(section_fields, name, _make_absolute)
-    return validate_config(content, caller, fix="use the names of a run file, which `ogive init --full` lists")
-
-
-def _make_absolute(text: str) -> str:
-    """Make a path or a pattern absolute, so that `update` finds it from any folder; a text that names no file stays."""
-    expanded = os.path.expanduser(text)  # noqa: PTH111
-    names_files = os.path.exists(expanded) or ("*" in text and bool(glob(expanded)))  # noqa: PTH110, PTH207
-    return fspath(Path(text).expanduser().absolute()) if names_files else text
+    make_paths_absolute(content)
+    return validate_config(content, caller, f"see help(og.{caller}) for the keywords", _KEYWORDS)
 
 
 def _serialise_areas(value: Any, section: Mapping[str, Any]) -> Any:

@@ -14,10 +14,11 @@ from ..core._storage.paths import AnyPath, read_file
 from ..errors import ParameterError
 from ._display import embed_report, format_html, format_rows, shorten_path
 from ._guide import CONTRADICTED
+from ._replaced import StoreVersions
 from ._schema import elevation, structure
 from ._steps.exports import GLACIERS, is_export
 from ._steps.records import list_results, read_result_table
-from .config import MAP
+from .config import MAP, SERIES, VELOCITY
 from .report import Chapter
 
 CHECK = "Errors"
@@ -61,6 +62,8 @@ SPEED_TABLE = "Speed"
 @dataclass(frozen=True, repr=False)
 class RunResult:
     """The result of a run. Printed, it says how fast the ice flows; a notebook also shows the map.
+
+    Once a later run or an update has changed the folder, the result says so, and refuses to open its files.
 
     Parameters
     ----------
@@ -110,6 +113,10 @@ class RunResult:
     notes: dict[str, str] = field(default_factory=dict)
     files: tuple[AnyPath, ...] = ()
     summary: dict[str, str] = field(default_factory=dict)
+    _versions: StoreVersions = field(init=False, compare=False)
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "_versions", StoreVersions.read(self.report.parent))
 
     @property
     def map(self) -> AnyPath:
@@ -124,18 +131,18 @@ class RunResult:
         ParameterError
             The run has no outlines.
         """
-        path = self.report.parent / GLACIERS
+        path = self._versions.locate(GLACIERS)
         if not is_export(path):
             raise ParameterError(GLACIERS, rule="is no result of this run", fix=advise("name outlines in {ice=}"))
         return read_result_table(path)
 
     def open_velocity(self) -> xr.Dataset:
         """Lazily open all pairs, filtered and corrected by stable ground and by the mean map (`apply_mean_map`)."""
-        return store.open_velocity(self.velocity)
+        return store.open_velocity(self._versions.locate(VELOCITY))
 
     def open_map(self) -> xr.Dataset:
         """Lazily open the mean velocity of the whole period with its errors, as `mean_map` returns it."""
-        return store.open_velocity(self.velocity.parent / MAP)
+        return store.open_velocity(self._versions.locate(MAP))
 
     def open_series(self) -> xr.Dataset:
         """Lazily open the time series.
@@ -148,7 +155,7 @@ class RunResult:
         if self.series is None:
             reason = self.notes.get("Time series", "").rstrip(".") or None
             raise ParameterError("series", rule="this run has none", value=reason, fix=advise("use {open_velocity()}"))
-        return store.open_velocity(self.series)
+        return store.open_velocity(self._versions.locate(SERIES))
 
     def open_dhdt(self) -> xr.Dataset:
         """Lazily open the map of elevation change, as `elevation.trend` returns it."""
@@ -221,7 +228,7 @@ class RunResult:
 
     def _find(self, name: str, setting: str) -> AnyPath:
         """Return the path of a result of an analysis. If the run lacks it, raise an error that names its `setting`."""
-        path = self.report.parent / name
+        path = self._versions.locate(name)
         if path not in list_results(self.report.parent):
             fix = f"set {setting} in the run file, or see the warnings of the report"
             raise ParameterError(name, rule="is no result of this run", fix=fix)
@@ -232,16 +239,22 @@ class RunResult:
         tables = {
             name: json.loads(table.to_json(orient="records", date_format="iso")) for name, table in self.tables.items()
         }
-        return json.dumps({**vars(self), "tables": tables}, default=str)
+        public = {name: value for name, value in vars(self).items() if not name.startswith("_")}
+        return json.dumps(public | {"tables": tables}, default=str)
 
     def __repr__(self) -> str:
         return format_rows(self.list_rows())
 
     def _repr_html_(self) -> str:
-        return format_html(self.list_rows(), read_file(self.map), self.notes) + embed_report(self.report)
+        rows = self.list_rows()
+        if "Replaced" in rows:
+            return format_html(rows, None, self.notes)
+        return format_html(rows, read_file(self.map), self.notes) + embed_report(self.report)
 
     def list_rows(self) -> dict[str, str]:
         """Return what is printed: the summary, and the path of the report."""
+        if replaced := self._versions.describe_change():
+            return replaced | self.summary
         return self.summary | {"Report": shorten_path(self.report)}
 
 

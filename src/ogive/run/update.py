@@ -14,7 +14,7 @@ from ..core._files import expand_home
 from ..core._inputs.arguments import accepts_text
 from ..core._inputs.urls import is_url
 from ..core._runtime.garbage import collect_less
-from ..core._runtime.progress import show_steps
+from ..core._runtime.progress import explain_interrupt, show_steps
 from ..core._storage import storage_of
 from ..core._storage.paths import as_path
 from ..errors import PairError, ParameterError, SearchError
@@ -27,7 +27,7 @@ from ._defaults.choices import UserKernel
 from ._dispatch import run
 from ._reporting import report
 from ._rerun import prepare_update_without_images
-from ._run import client_of
+from ._scheduler import client_of
 from ._schema.region import is_region, read_saved_run
 from ._search import find
 from ._steps.only_copy import list_finished_results
@@ -61,6 +61,7 @@ _NOTHING_NEW = {"Update": "Nothing is new, so the results stay as they are."}
 @accepts_text
 @advise_in(UPDATE)
 @advise_in(RUN_FILE)
+@explain_interrupt()
 def update(
     config: RunConfig | str | Path,
     *,

@@ -244,9 +244,15 @@ def _make_empty_search_error(
     if candidates:
         value = f"{len(candidates)} candidates; removed {_format_removed(removed)}"
         fix = "widen the filter that removed most"
+        if removed.most_common(1)[0][0] == "datetime":
+            first, last = min(map(date_of, candidates)), max(map(date_of, candidates))
+            fix = f"choose other dates: the scenes are from {first:%Y-%m-%d} to {last:%Y-%m-%d}"
     else:
         value = NO_CANDIDATE
         fix = "check area, dates and source"
+    if any(query.interval):
+        start, end = (f"{bound:%Y-%m-%d}" if bound else ".." for bound in query.interval)
+        value += f"; the dates were read as {start} to {end}"
     is_image_search = not _dem_products.is_dem_search(query.sensor)
     if is_image_search and any(_dem_products.is_wanted_item(item, _dem_products.ANY_DEM) for item in candidates):
         fix += "; " + advise("for elevation models, set {sensor='dem'}")

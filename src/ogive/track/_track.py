@@ -232,6 +232,9 @@ def matcher(
     PairError
         No kernel is specified, and radar and optical pairs are mixed.
     """
+    if isinstance(kernel, type):
+        fix = "add brackets after its name"
+        raise ParameterError("kernel", rule="must be a kernel, not its class", value=kernel.__name__, fix=fix)
     if isinstance(kernel, Kernel):
         return kernel
     if kernel is not None:

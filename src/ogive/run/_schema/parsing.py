@@ -10,6 +10,7 @@ import re
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
+from glob import glob
 from pathlib import Path
 from types import UnionType
 from typing import Any, Union, get_args, get_origin
@@ -105,6 +106,21 @@ def _resolve_paths(settings: dict[str, Any], run_file: Path) -> None:
             always = name in _ONLY_PATHS.get(section, ())
             resolve = partial(_resolve_path, folder=folder, always=always, what=f"{run_file}: {key}")
             convert_paths(fields, name, resolve)
+
+
+def make_paths_absolute(settings: dict[str, Any]) -> None:
+    """Make paths and patterns absolute, so that they hold from any folder, in place. Texts that name no file stay."""
+    for section, names in PATHS.items():
+        fields = settings.get(section) if section else settings
+        if isinstance(fields, dict):
+            for name in names:
+                convert_paths(fields, name, _make_absolute)
+
+
+def _make_absolute(text: str) -> str:
+    expanded = os.path.expanduser(text)  # noqa: PTH111
+    names_files = os.path.exists(expanded) or ("*" in text and bool(glob(expanded)))  # noqa: PTH110, PTH207
+    return os.fspath(Path(text).expanduser().absolute()) if names_files else text
 
 
 def convert_paths(section: dict[str, Any], name: str, convert: Callable[[str], str | None]) -> None:

@@ -1,5 +1,6 @@
 """Hold the output of a run or an update: one writer at a time, and refusals that name the files that it has lost."""
 
+import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -8,7 +9,7 @@ from ...core._inputs.untrusted import parse_error_classes
 from ...core._storage import storage_of
 from ...core._storage._ledger import is_finished
 from ...core._storage.lock import hold_folder
-from ...core._storage.objects import folder_or_bucket
+from ...core._storage.objects import UnwritableError, folder_or_bucket
 from ...core._storage.paths import AnyPath
 from ...errors import PairError, SearchError, StoreError
 from ...store._points import POINTS
@@ -16,6 +17,8 @@ from ...store._restore import recover
 from ..config import CHOICES, MAP, MATCHES, SERIES, VELOCITY, has_lost_choices
 from .overwrite import clear_run
 from .replacement import finish_replacement
+
+_WRITE_FIX = "get write access, or choose another output"
 
 
 @contextmanager
@@ -45,11 +48,16 @@ def hold_output(output: AnyPath) -> Iterator[None]:
 @contextmanager
 def _make_folder(output: AnyPath) -> Iterator[None]:
     """Make a missing folder, and remove it again if it stays empty. A bucket needs none."""
+    if isinstance(output, Path) and output.exists() and not os.access(output, os.W_OK):
+        raise UnwritableError(str(output), rule="cannot be written", fix=_WRITE_FIX)
     if not isinstance(output, Path) or output.exists():
         yield
         return
-    with suppress(OSError):  # the lock says what is wrong
-        output.mkdir()
+    try:
+        with suppress(FileExistsError, FileNotFoundError):  # the lock names a missing parent
+            output.mkdir()
+    except OSError as error:
+        raise UnwritableError(str(output), rule="cannot be made", value=error.strerror, fix=_WRITE_FIX) from error
     try:
         yield
     finally:

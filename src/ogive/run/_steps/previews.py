@@ -6,7 +6,6 @@ from functools import partial
 from typing import Any
 
 import cloudpickle
-import dask.config
 import pystac
 import xarray as xr
 
@@ -21,6 +20,7 @@ from ...cube._subset import restrict_scenes
 from ...errors import ReadError
 from ...store._tasks import run_packed
 from ..config import RunConfig
+from .sharing import must_read_here
 
 GetClient = Callable[[], Any]
 """A function that returns the client of a run, or None. It may start the cluster."""
@@ -38,8 +38,7 @@ def preview_on_workers(
 
     The caller reads all other scenes itself. So a worker that lacks a file or a key never makes a scene unreadable.
     """
-    is_local = dask.config.get("scheduler", None) == "threads"  # see `compute_here`
-    client = None if is_local or len(items) < _MIN_SCENES else get_client()
+    client = None if must_read_here(config) or len(items) < _MIN_SCENES else get_client()
     if client is None:
         return {}
     preview = open_previews(items, cube, config.cube.band, config.cube.sign)

@@ -121,10 +121,12 @@ def compute_here(config: RunConfig) -> AbstractContextManager[Any]:
 
     An open client would otherwise send every `compute` to workers that may not see them. `write` still uses the client.
     """
-    may_be_local = config.elevation.wanted or not has_remote_source(config)
-    if is_url(config.output) and may_be_local:
-        return dask.config.set(scheduler="threads")
-    return nullcontext()
+    return dask.config.set(scheduler="threads") if must_read_here(config) else nullcontext()
+
+
+def must_read_here(config: RunConfig) -> bool:
+    """Test whether the output is a bucket, and the inputs may be local rasters that workers do not see."""
+    return is_url(config.output) and (config.elevation.wanted or not has_remote_source(config))
 
 
 def _workers_see(client: "Client", *files: str) -> bool:

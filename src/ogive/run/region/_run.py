@@ -51,7 +51,7 @@ from .._advice import RUN_FILE
 from .._paper import FILES, describe_region
 from .._paper.phrases import name_with_parameters
 from .._paper.rock import describe_rock_of_units
-from .._run import client_of
+from .._scheduler import client_of, compute_on
 from .._schema.region import RUN
 from .._selection import SceneSource
 from .._steps.period import BORROWING_NOTE
@@ -112,7 +112,7 @@ def run_region(
     if is_being_replaced(as_path(config.output)):
         with _hold(open_output(config)):
             finish_replacement(as_path(config.output), clear_region)
-    with keep_searches(config.output, renew=overwrite) as searches:
+    with compute_on(client), keep_searches(config.output, renew=overwrite) as searches:
         plan = make_plan(config, outlines=outlines, source=source, overwrite=overwrite)
         searches.will_resume = plan.grid is not None
         return _run_plan(plan, client, watch, overwrite=overwrite)

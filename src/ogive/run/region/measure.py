@@ -9,7 +9,7 @@ import geopandas as gpd
 
 from ..._advice import advise, advise_in
 from ...core._inputs.urls import is_url
-from ...core._runtime.progress import show_steps
+from ...core._runtime.progress import explain_interrupt, show_steps
 from ...errors import ParameterError
 from .._advice import MEASURE_REGION
 from .._schema.region import RegionSection
@@ -37,6 +37,7 @@ class _Job(NamedTuple):
     """The items; None if the config names their source."""
 
 
+@explain_interrupt()
 def measure_region(
     outlines: str | Path | gpd.GeoDataFrame,
     years: int | str | Sequence[int],

@@ -2,7 +2,7 @@
 
 import json
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -26,6 +26,7 @@ from ...products.regional._tasks import read_state
 from ...products.regional.layout import MOSAIC
 from ...products.regional.ownership import find_owners
 from .._display import embed_report, format_html, format_rows, shorten_path
+from .._replaced import StoreVersions
 from ._report import summarize_region
 from ._units import load_units
 from .plan import UNIT_NAMES
@@ -61,6 +62,10 @@ class RegionResult:
     notes: dict[str, str]
     cleaning: Cleaning = DEFAULT_CLEANING
     years: tuple[int, ...] = ()
+    _versions: StoreVersions = field(init=False, compare=False)
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "_versions", StoreVersions.read(self.output))
 
     @property
     def files(self) -> dict[str, str]:
@@ -87,7 +92,7 @@ class RegionResult:
 
     def open_mosaic(self) -> xr.Dataset:
         """Lazily open the annual velocities."""
-        return store.open_store(self.files["mosaic"])
+        return store.open_store(self._versions.locate(MOSAIC))
 
     def open_unit(self, name: str) -> xr.Dataset:
         """Lazily open the pairs of a unit, corrected and filtered, for a time series of one of its glaciers.
@@ -104,7 +109,7 @@ class RegionResult:
             raise ParameterError(
                 "name", rule="must be a unit with matches", value=repr(name), fix=f"one of {join_names(names)}"
             )
-        raw = store.open_store(f"{self.output}/{UNITS}/{name}/{MATCHES}")
+        raw = store.open_store(self._versions.locate(f"{UNITS}/{name}/{MATCHES}"))
         table = read_table(storage_of(self.output), name, REGISTRATION)
         cleaner = Cleaner(self.output, name, table, self.cleaning)
         pairs = cleaner.clean(raw)
@@ -133,13 +138,18 @@ class RegionResult:
         return format_rows(self.list_rows())
 
     def _repr_html_(self) -> str:
+        rows = self.list_rows()
+        if "Replaced" in rows:
+            return format_html(rows, None, {})
         picture = None
         with suppress(FileNotFoundError):
             picture = storage_of(self.output).get("map.png")
-        return format_html(self.list_rows(), picture, {}) + embed_report(self.files["report"])
+        return format_html(rows, picture, {}) + embed_report(self.files["report"])
 
     def list_rows(self) -> dict[str, str]:
         """Return what is printed: the summary, the notes, and the paths of the products."""
+        if replaced := self._versions.describe_change():
+            return replaced | self.summary | self.notes
         return self.summary | self.notes | {kind.title(): shorten_path(path) for kind, path in self.files.items()}
 
 
