@@ -155,6 +155,19 @@ def try_tile(seen: Watched) -> None:
     seen.page.get_by_label("make a time series").wait_for()
 
 
+def stop_and_reload(seen: Watched) -> None:
+    """A stopped run's settings come back, so that it can go on."""
+    enter(seen, "title", "Glacier velocity of mine")
+    says(seen, ".ogive-run-file", "of mine")
+    press(seen, ".ogive-run")
+    seen.page.locator(".ogive-stop").click()
+    says(seen, ".ogive-status", "Stopped")
+    settings = seen.page.locator(".ogive-run-file").inner_text()
+    seen.page.reload()
+    says(seen, ".ogive-price", "block")
+    assert seen.page.locator(".ogive-run-file").inner_text().splitlines()[:2] == settings.splitlines()[:2]
+
+
 def look(seen: Watched) -> None:
     page = seen.page
     says(seen, ".ogive-legend", r"ice without a value \(\d\.\d %")  # a run opens on its mean map
@@ -174,8 +187,21 @@ def look(seen: Watched) -> None:
     inspect(seen, "first-look")
     with page.context.expect_page() as report:
         press(seen, ".ogive-report")
-    report.value.frame_locator("iframe").get_by_role("heading", name="Glacier velocity").wait_for()
+    frame = report.value.frame_locator("iframe")
+    frame.get_by_role("heading", name="Glacier velocity").wait_for()
+    browser.follow_report(frame)
+    report.value.set_viewport_size({"width": 400, "height": 800})
+    for section in frame.locator("summary").all():
+        section.click()
+    assert frame.locator("html").evaluate("page => page.scrollWidth - page.clientWidth") == 0
     report.value.close()
+
+
+def assert_handles_show(seen: Watched) -> None:
+    """The corners of a shape that is being drawn have marks; a click on the first one closes it."""
+    handle = seen.page.locator(".ogive-areas-map .leaflet-editing-icon").first
+    looks = handle.evaluate("e => { const s = getComputedStyle(e); return [s.backgroundColor, s.borderTopWidth] }")
+    assert looks == ["rgb(255, 255, 255)", "1px"]
 
 
 def draw(seen: Watched, kind: str, corners: list[tuple[int, int]]) -> None:
@@ -187,6 +213,8 @@ def draw(seen: Watched, kind: str, corners: list[tuple[int, int]]) -> None:
         seen.page.mouse.move(*place, steps=3)
         seen.page.wait_for_timeout(300)  # Leaflet ignores clicks in quick succession
         seen.page.mouse.click(*place)
+        if (right, down) == corners[1] != corners[-1]:
+            assert_handles_show(seen)
 
 
 def measure_areas(seen: Watched) -> None:
@@ -257,6 +285,7 @@ def test_from_the_name_of_a_glacier_to_its_downloaded_map(world: World, tmp_path
 
         says(seen, ".ogive-price", "block")
         drawn(seen, ".ogive-run-map .leaflet-image-layer")
+        stop_and_reload(seen)
         press(seen, ".ogive-run")
         says(seen, ".ogive-news", "Done")
         says(seen, ".ogive-news", "Sunlight: .* within their 95 % interval")
@@ -282,7 +311,8 @@ def test_from_the_name_of_a_glacier_to_its_downloaded_map(world: World, tmp_path
         command.send_signal(signal.SIGINT)
         assert command.wait(WAIT) == 0
         assert running_in(tmp_path) == []
-    config = og.run.load(tmp_path / "velocity.yaml")
+    (saved,) = tmp_path.glob("ogive-files/run-*.yaml")
+    config = og.run.load(saved)
     assert (config.search.aoi, config.correct.sunlight) == ("RGI60-00.00001", True)
     assert (set(glaciers["name"]), bool(glaciers["v"].notna().all())) == ({"RGI60-00.00001"}, True)
     assert chosen["name"].tolist() == ["Ogive Glacier", "polygon 1", "line 1"]
@@ -291,6 +321,68 @@ def test_from_the_name_of_a_glacier_to_its_downloaded_map(world: World, tmp_path
     with og.open_velocity(tmp_path / "velocity" / "series.zarr") as series:
         np.testing.assert_allclose(speed, og.export.map_at(series, ["v"])["v"], rtol=1e-6)
     assert np.nanpercentile(speed, 95) == pytest.approx(SPEC.speed, rel=0.3)
+
+
+@pytest.mark.long
+def test_from_a_run_file_and_an_outline_to_downloads_with_dates(world: World, tmp_path: Path) -> None:
+    """The user's file lies beside its output, and is only read."""
+    first, second = (item.id for item in list(world.items)[:2])
+    text = f"# mine\noutput: mine\nsearch:\n  source: {world.items_file}\n  leave_out: [{first}]\n"
+    (tmp_path / "mine.yaml").write_text(text)
+    with (
+        browser.explorer(tmp_path, "--no-browser", "--run=mine.yaml", timeout=WAIT) as (url, _),
+        browser.watched(url, size=(1440, 900), timeout=WAIT) as seen,
+    ):
+        page = seen.page
+        enter(seen, "Glacier or area", str(world.outlines))
+        go_on(seen, ".*km²", "button.ogive-search")
+        press(seen, "button.ogive-search")
+        says(seen, ".ogive-status", "9 of 10")
+        page.get_by_label(f"use {second}").press("Space")
+        for dates, answer in (("2022", ".ogive-status:has-text('8 of 10')"), ("nonsense", ".ogive-error")):
+            page.locator(".ogive-datetime input").fill(dates)
+            page.locator(".ogive-datetime input").press("Enter")
+            says(seen, ".ogive-status", "earlier search")
+            page.locator("button.ogive-search").click()
+            page.locator(answer).wait_for()
+        page.get_by_role("tab", name="5 Run").click()
+        says(seen, ".ogive-run-file", "datetime: '2022'")
+        page.locator(".ogive-run").click()
+        says(seen, ".ogive-news", "Done")
+        go_on(seen, "The result", ".ogive-map")
+
+        drawn(seen, ".ogive-look-picture")
+        for _ in range(2):
+            page.get_by_role("button", name="Clear").first.click()
+            page.locator(".ogive-look-picture").wait_for(state="hidden")
+            page.locator(".ogive-map").click()
+            says(seen, ".ogive-look-words", "m/yr on average")
+        go_on(seen, "", ".ogive-areas-map")
+        says(seen, ".ogive-areas .ogive-map-title", "median speed")
+        page.locator(".ogive-areas-map").click()
+        says(seen, ".ogive-areas-table", "Ogive Glacier")
+        go_on(seen, "The next step downloads", ".ogive-take-map-png")
+        drawn(seen, ".ogive-take-preview img")
+        says(seen, ".ogive-take-said", "Result: mean.*Places: here")
+        places, glaciers = (pd.read_csv(download(seen, name)) for name in ("places.csv", "glaciers.csv"))
+        with Image.open(download(seen, "through-time.gif")) as animation:
+            assert animation.n_frames == len(places) > 1
+        assert glaciers["v"].notna().any()
+        assert seen.errors == []
+    assert (tmp_path / "mine.yaml").read_text() == text
+    assert og.run.load(next(tmp_path.glob("ogive-files/run-*"))).search.leave_out == [first, second]
+
+
+@pytest.mark.long
+def test_the_words_on_the_map_of_one_pair_explain_its_chart(world: World, tmp_path: Path) -> None:
+    og.measure(source=list(world.items)[2:4], output=tmp_path / "one", pairs={"same_orbit": False}, progress=False)
+    with (
+        browser.explorer(tmp_path, "--no-browser", "one", timeout=WAIT) as (url, _),
+        browser.watched(url, size=(1440, 900), timeout=WAIT) as seen,
+    ):
+        drawn(seen, ".ogive-look-picture")
+        seen.page.locator(".ogive-map").click()
+        says(seen, ".ogive-look-words", "from 1 good pair.*The chart shows the pair's own vector")
 
 
 def fills_its_pane(seen: Watched, picture: str) -> None:
@@ -353,6 +445,9 @@ def test_from_a_folder_of_real_pictures_to_downloaded_charts(data: Path, tmp_pat
         drawn(seen, ".ogive-where-map .leaflet-image-layer")
         assert "°" not in page.locator(".ogive-page:visible").inner_text()
         inspect(seen, "folder")
+        page.reload()
+        drawn(seen, ".ogive-where-map .leaflet-image-layer")
+        assert page.get_by_label("Pixel size").input_value() == "10"
         go_on(seen, r"\d images from 2020.*213.1 km²", "button.ogive-search")
         inspect(seen, "folder-scenes")
         go_on(seen, r"\d of \d scenes", ".ogive-pairs-days")
@@ -385,6 +480,7 @@ def test_from_a_folder_of_real_pictures_to_downloaded_charts(data: Path, tmp_pat
         page.get_by_role("button", name="profile", exact=True).click()
         drawn(seen, ".ogive-areas-picture", before)
         inspect(seen, "folder-profile")
+        assert download_chart(seen, "csv").startswith(b"distance,")
         assert b"<svg" in download_chart(seen, "svg")
         go_on(seen, "The next step downloads", ".ogive-take-map-png")
         download(seen, "map.png")

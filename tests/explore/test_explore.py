@@ -28,6 +28,7 @@ from ogive.explore.scenes import Scenes
 from ogive.explore.where import Where
 from ogive.kernels import KERNELS
 from ogive.run.config import MATCHES, pair_rules
+from ogive.run.runfile import dump
 from ogive.testing.plan import WorldSpec
 from ogive.testing.radar import write_rtc
 from ogive.testing.scenes import World, make_world
@@ -400,7 +401,6 @@ def test_a_run_goes_into_a_bucket_and_opens_from_there(tmp_path: Path, monkeypat
         app.finish()
         assert not app.errors
         assert app.session.stores["mean"] == f"{bucket}/elin/mine/map.zarr"
-        assert run.load("mine.yaml").output == f"{bucket}/elin/mine"
         app.running.report.click()
         assert 'data-name="report.html"' in app.running.report_link.value
         again = view.explore(f"{bucket}/elin/mine")
@@ -417,7 +417,8 @@ def test_a_run_from_the_application_is_the_run_of_its_file(finished: App, tmp_pa
     assert finished.running.bar.value == finished.running.bar.max
     assert "blocks" in finished.running.price.value
     assert finished.running.picture.widget.value[:4] == b"\x89PNG"
-    again = run.load(Path(finished.session.config.output).with_suffix(".yaml"))
+    (tmp_path / "run.yaml").write_text(dump(finished.session.config))
+    again = run.load(tmp_path / "run.yaml")
     assert again == finished.session.config
     with counted_run():
         result = run.run(again.model_copy(update={"output": str(tmp_path / "again")}), progress=False)
@@ -536,14 +537,14 @@ def test_a_folder_with_another_run_keeps_its_run_file(tmp_path: Path) -> None:
         app = started(tmp_path / "app")
         app.running.start_button.click()
         app.finish()
-        file = Path(app.session.config.output).with_suffix(".yaml")
-        before = file.read_text()
+        file = Path(app.session.config.output, "run.json")
+        before = file.read_bytes()
         app.parameters.form("ncc").controls["search"].value = 4
         assert app.session.progress["running"][0] == "outdated"
         app.running.start_button.click()
         app.finish()
     assert "result of another job" in app.running.notice.text
-    assert file.read_text() == before
+    assert file.read_bytes() == before
 
 
 @pytest.mark.long

@@ -28,7 +28,7 @@ from .gateway import stop_all
 from .servers import free_ports
 
 if TYPE_CHECKING:
-    from playwright.sync_api import ConsoleMessage, Page, Route
+    from playwright.sync_api import ConsoleMessage, FrameLocator, Page, Route
 
 _NAMES = ("chromium-headless-shell", "chromium", "chromium-browser", "google-chrome")
 _FLAGS = ("--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--force-color-profile=srgb")
@@ -101,6 +101,16 @@ class Watched:
         controls = [node for node in nodes if node["role"]["value"] in _CONTROLS]
         assert controls
         return [node["role"]["value"] for node in controls if not re.search(r"\w", node["name"]["value"])]
+
+
+def follow_report(frame: "FrameLocator") -> None:
+    """Click on the last entry of a report's contents, and see that its section comes into view."""
+    from playwright.sync_api import expect
+
+    section = frame.locator("#provenance")
+    expect(section).not_to_be_in_viewport()
+    frame.get_by_role("link", name="Provenance").click()
+    expect(section).to_be_in_viewport()
 
 
 def chromium() -> str:

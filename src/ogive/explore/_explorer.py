@@ -18,6 +18,7 @@ from ..core._storage.paths import AnyPath, as_path
 from ..errors import OgiveError, ParameterError, get_message
 
 if TYPE_CHECKING:
+    from ..run.config import RunConfig
     from ._session import Session
 
 
@@ -126,8 +127,8 @@ class Explorer:
         self.notice.clear()
         self._show_progress()
         try:
-            if self.session.results and self._current in _NEED_SCENES:
-                self.steps["scenes"]  # it lists the scenes of a finished run
+            if (self.session.results or self.session.is_restored) and self._current in _NEED_SCENES:
+                self.steps["scenes"]  # it lists the scenes of a finished run or an earlier session
             step = self.steps[self._current]
         except Exception as error:  # a click must never end in silence
             self.notice.error(complaint(error, self._current))
@@ -194,7 +195,7 @@ def explore(
     basemap : "relief", "imagery", address with {z}/{x}/{y}, or ipyleaflet layer, optional
         Under the maps of areas. Default: nothing, so that no server is asked for anything.
     config : RunConfig or path of a run file, optional
-        To start from.
+        To start from. The file is only read.
     view : str, optional
         `Explorer.view` of an earlier session, to return to. Default: the address of the page, if Voila serves it.
 
@@ -219,8 +220,7 @@ def explore(
 
     * It searches one archive and one area at a time.
     * A run from an online archive has an image under its map only in the session that computed it.
-    * Reloading the page stops a run, and loses the choices of Areas. It also loses the settings of Scenes to Run,
-      unless a run has finished with them.
+    * Reloading the page stops a run. Your choices come back, from a run file in the folder `ogive-files`.
     * The maps of Where, Scenes and Parameters end at 85 degrees of latitude. Runs and Look have no such limit.
     * A hub's own Voila requests an icon stylesheet from a public server, and works without it.
 
@@ -231,8 +231,10 @@ def explore(
     'Where, Scenes, Pairs, Parameters, Run, Look, Areas, Take away'
     """
     assert_installed("explore", "ipywidgets", "ipyleaflet", extra="explore")
+    from ..run._display import shorten_path
     from ..run.config import RunConfig, load
     from . import _folder, _results
+    from ._saved import SavedChoices
     from ._session import Session
     from ._widgets.basemap import tiles
 
@@ -246,6 +248,7 @@ def explore(
     fields = dict(parse_qsl(os.environ.get("QUERY_STRING", "") if view is None else view))
     fields.pop("token", None)
     opened = fields.pop("step", "")
+    is_reload = bool(opened)
     problem = ""
     if source is None and session.config.region.outlines is not None:
         source = session.config.output
@@ -260,6 +263,13 @@ def explore(
     elif source is not None:
         stores = source if isinstance(source, Mapping) and not hasattr(source, "encoding") else {"velocity": source}
         session.stores = {str(name): _address(expand_home(store)) for name, store in stores.items()}
+    saved = SavedChoices(session.config)
+    if source is None or _results.is_run(source):
+        try:
+            _restore_choices(session, saved.read())
+        except OgiveError as error:
+            problem = "Your earlier choices cannot be restored. " + get_message(error)
+        saved.follow(session)
     try:
         _return_to(session, fields)
     except (OgiveError, OSError, ValueError) as error:
@@ -274,10 +284,13 @@ def explore(
     }
     opened = opened if opened in _STEPS else "look" if session.stores else "where"
     explorer = Explorer(session, _Steps(session, options), opened)
-    if not session.stores and _folder.holds_images(session.config.search.source):
+    images = session.config.search.source
+    if not session.stores and (_folder.holds_images(images) or _folder.read_pixel_size(images)):
         explorer.steps["scenes"]  # it lists the images, which the later steps need
     if problem:
         explorer.notice.error(problem)
+    elif session.is_restored and not is_reload:
+        explorer.notice.news(f"Your earlier choices are back. To start anew, delete {shorten_path(saved.path)}.")
     return explorer
 
 
@@ -302,12 +315,23 @@ def _open_run(session: "Session", folder: AnyPath, *, settings: bool = True) -> 
     session.stores, session.results = {**session.stores, **stores_in(folder)}, str(folder)
 
 
+def _restore_choices(session: "Session", config: "RunConfig | None") -> None:
+    """Take over the saved settings, and the results that a run with them has left on this machine."""
+    from ._results import is_run
+
+    if config is None:
+        return
+    session.config, session.is_restored = config, True
+    if not is_url(config.output) and is_run(config.output) and (as_path(config.output) / "report.html").exists():
+        _open_run(session, as_path(config.output), settings=False)
+
+
 def _return_to(session: "Session", fields: dict[str, str]) -> None:
     """Take over the fields of an address. They name only what lies on this machine, and start no computation."""
     results = fields.pop("results", "")
     area = fields.pop("area", "")
     if results and results != session.results:
-        _open_run(session, Path(results))
+        _open_run(session, Path(results), settings=not session.is_restored)
     if area:
         session.configure(search={"aoi": json.loads(area)})
     session.bookmark = fields

@@ -2,6 +2,7 @@
 
 import hashlib
 import os
+import re
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -63,8 +64,15 @@ def place_pictures(session: Session, folder: Path, text: str) -> pystac.ItemColl
     path = Path(FILES).resolve() / f"{folder.name}-{size:g}m-{digest}.json"
     path.parent.mkdir(exist_ok=True)
     write_items(items, path)
-    session.configure(search={"source": str(path), "files": str(folder), "aoi": None})
+    if session.config.search.source != str(path):  # an area that was drawn at another size lies elsewhere
+        session.configure(search={"source": str(path), "files": str(folder), "aoi": None})
     return items
+
+
+def read_pixel_size(source: str) -> str:
+    """Return the pixel size in the name of a list that `place_pictures` has saved; "" for any other source."""
+    match = re.fullmatch(r".+-([\d.]+)m-[0-9a-f]{6}\.json", Path(source).name)
+    return match[1] if match and Path(source).parent == Path(FILES).resolve() else ""
 
 
 def are_pictures(items: Sequence[pystac.Item]) -> bool:

@@ -206,6 +206,7 @@ class Places(Controls):
 
     def _forget(self) -> None:
         self.points = {}
+        self.session.point = None  # else the next click on the same place would be no change
         self.line = None
         self.figure = None
         self.picture.clear()
@@ -231,6 +232,9 @@ class Places(Controls):
             return
         name, (x, y) = self.last
         words = self.further.describe(x, y) if self.further else self._why(self.source.full, x, y)
+        dated = self._open_dated(self.source)
+        if not self.further and dated is not self.source and dated.dates.size == 1:
+            words += " The chart shows the pair's own vector; the map also averages over neighbouring cells."
         degrees = _format_degrees(x, y, grid.geobox_of(self.source.full))
         text = f"<b>{html.escape(name)}{degrees}:</b> {html.escape(words)}"
         self.words.value = f'<div style="line-height:1.4">{text}</div>'

@@ -16,6 +16,7 @@ from ..products._levels import has_pyramid
 from ..products.regional.layout import MOSAIC
 from ..run._points import choose_points, find_fast_cell
 from ..run._reporting import open_results
+from ..run._steps.outlines import restore_outlines
 from ..run._steps.sharing import restore_settings_files
 from ..run.config import MAP, MATCHES, SERIES, VELOCITY, RunConfig, validate_config
 from ..scenes._places.files import names_file
@@ -109,6 +110,14 @@ def choose_first_point(store: Any, shown: Layer) -> tuple[float, float]:
             return next(iter(points.values()))
     row, column = find_fast_cell(shown.values, shown.errors)
     return apply_affine(shown.geobox.affine, column + 0.5, row + 0.5)
+
+
+def find_outlines(folder: AnyPath) -> str | None:
+    """Return the outlines that a run names, or else those that it has taken from its area or an inventory."""
+    config = config_in(folder)
+    if named := outlines_of(config):
+        return named
+    return restore_outlines(config).stable.ice if config.stable.ice is None else None
 
 
 def outlines_of(config: RunConfig) -> str | None:

@@ -54,6 +54,8 @@ class Session(traitlets.HasTraits):
         The quantity that Look shows in place of the velocity, and its layer.
     results : str
         The folder of the last run.
+    is_restored : bool
+        Whether `config` holds the saved choices of an earlier session.
     bookmark : dict of str to str
         What Look shows, as fields of an address.
     folder : str
@@ -82,6 +84,7 @@ class Session(traitlets.HasTraits):
     drawing = traitlets.Dict()
     further = traitlets.Any(None)
     results = traitlets.Unicode("")
+    is_restored = traitlets.Bool(False)
     bookmark = traitlets.Dict()
     folder = traitlets.Unicode("")
     backdrop = traitlets.Any(None)
@@ -101,6 +104,21 @@ class Session(traitlets.HasTraits):
         """Return the scenes and the named sections of `config`; results are outdated once these differ."""
         return [self.chosen, *(getattr(self.config, name, None) for name in sections)]
 
+    def make_run_file(self) -> RunConfig:
+        """Return `config`, with the choices of the step Areas if any were made."""
+        config: RunConfig = self.config
+        regions = self.get_regions()
+        if regions is None:
+            return config
+        return config.model_copy(update={"areas": regions.areas, "change": regions.change})
+
+    def get_regions(self) -> Any:
+        """Return the choices of the step Areas; None if none were made, and those of the run stay."""
+        regions = self.regions
+        if regions is None or regions.store not in self.stores:
+            return None
+        return regions if regions.areas.polygons or regions.areas.gates or regions.change.wanted else None
+
     def configure(self, **sections: Any) -> None:
         """Change sections or fields of `config`; of a section given as a mapping, only the fields named.
 
@@ -116,12 +134,16 @@ class Session(traitlets.HasTraits):
         >>> session.config.title, session.config.search.max_cloud, session.config.search.source
         ('Aletsch', 40.0, 'earth-search')
         """
+        self.config = self.propose(**sections)
+
+    def propose(self, **sections: Any) -> RunConfig:
+        """Return `config` as `configure` would change it, for a step that must try the settings first."""
         content = (self.config or RunConfig()).model_dump()
         for name, value in sections.items():
             part = content.get(name)
             merged = name in _MERGED and isinstance(value, Mapping) and isinstance(part, dict)
             content[name] = {**(part or {}), **value} if merged else value
-        self.config = validate_config(content, "run file")
+        return validate_config(content, "run file")
 
     def look_at(self, name: str, store: Any) -> None:
         """Add a store to `stores`; observers see a new dict."""

@@ -33,6 +33,7 @@ from ..errors import OgiveError, ParameterError, get_message
 from ..products.fuse import regrid
 from ..run import find
 from ..scenes._places.features import read_features
+from ..scenes._places.files import names_file
 from ..scenes.sensors import cloud_cover
 from ..view import maps, style
 from ..view.layers import Layer, difference, layer
@@ -44,7 +45,7 @@ from ._session import Session
 from ._source import ViewedStore
 from ._widgets.forms import parse_limit
 from ._widgets.notice import complaint, show_errors
-from ._widgets.page import file_link
+from ._widgets.page import report_link
 
 _RESULTS = {"mean": "mean map", "series": "time series", "velocity": "filtered pairs", "matches": "raw matches"}
 _REPORT = "report.html"
@@ -202,15 +203,8 @@ class Look(Places):
         else:
             self._draw_all()
 
-    def _choose_for_areas(self) -> ViewedStore | None:
-        """Return the store that is shown. The mean map has no dates, so the series or the pairs stand in for it."""
-        dated = [name for name in _FIRST if name != "mean" and name in self.session.stores]
-        if self.source is not None and self.source.name == "mean" and dated:
-            return self.open_store(dated[0])
-        return self.source
-
     def _draw_all(self) -> None:
-        self.session.shown = self._choose_for_areas(), self.outlines, self._outlines_file
+        self.session.shown = self.source and self._open_dated(self.source), self.outlines, self._outlines_file
         self._draw()
         self.map.draw_outlines(self.outlines)
         self._pins()
@@ -252,14 +246,14 @@ class Look(Places):
         """Read the outlines onto the grid of a store; the map is shown even if they cannot be read."""
         self.outlines, self._outlines_file, geobox = None, None, grid.geobox_of(source.full)
         try:
-            path = self._outlines_given or (folder and _results.outlines_of(_results.config_in(folder)))
+            path = self._outlines_given or (folder and _results.find_outlines(folder))
             if path:
                 frame = read_features(path, f"outlines {str(path)!r}", geobox, error_class=ParameterError).to_crs(
                     str(geobox.crs)
                 )
                 box = geobox.boundingbox
                 self.outlines = frame.cx[box.left : box.right, box.bottom : box.top]
-                self._outlines_file = str(Path(path).resolve())
+                self._outlines_file = str(Path(path).resolve()) if names_file(path) else path
         except (OgiveError, ValueError) as error:
             self.notice.error("The map has no outlines. " + get_message(error))
 
@@ -302,7 +296,7 @@ class Look(Places):
         """Show the report of the run in a new tab."""
         if self.source is not None and (folder := _results.run_of(self.source.path)):
             with reading(folder / _REPORT) as path:
-                self.report_link.value = file_link(path, show=True)
+                self.report_link.value = report_link(path)
 
     def _other_layer(self) -> None:
         with self._silently():  # the limits of a speed do not fit its error

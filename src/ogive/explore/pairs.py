@@ -69,7 +69,7 @@ class Pairs:
             ),
             "years_apart": areas.choice([("any", None), *((str(k), k) for k in range(11))], rules.years_apart),
             "max_per_scene": ipywidgets.IntSlider(rules.max_per_scene or 0, 0, 30),
-            "reference": areas.choice([("any", None)], None),
+            "reference": areas.choice([(rules.reference or "any", rules.reference)], rules.reference),
         }
         lines = []
         for rule in parameters(PairRules):

@@ -45,7 +45,7 @@ _NAMES = {
 }
 _NOT_FOR_RADAR = ("multipass", "ncc")
 _SET_BY_TRACK = ("prior",)
-_WHOLE = ("title", "stack", "unreadable", "points", "profile", "background")
+_WHOLE = ("stack", "unreadable", "points", "profile", "background")
 """Fields of the run file that are in no section, and in no other step."""
 
 

@@ -160,6 +160,20 @@ class Areas:
         self._draw_map()
         self.map.draw_outlines(glaciers)
         self._take(self.places)
+        if old is None and self.session.is_restored:
+            self._restore()
+
+    def _restore(self) -> None:
+        """Bring back the places and the periods that an earlier session has saved."""
+        section, change = self.session.config.areas, self.session.config.change
+        drawn = {name: place for part in (section.polygons, section.gates) for name, place in _list_named(part)}
+        self.every.value = section.every if section.every in dict(_EVERY).values() else None
+        self.cover.value = round(100 * section.min_cover)
+        if 0 < len(drawn) <= MOST_PLACES:
+            self._add(areas.read_places(drawn, grid.geobox_of(self.dataset), crs=section.crs))
+        if isinstance(change.before, str) and isinstance(change.after, str):
+            self.before.value, self.after.value = change.before, change.after
+            self.compare()
 
     def _suggest_periods(self, dataset: xr.Dataset) -> None:
         """Suggest the two halves of the data as periods, to show how a period is written."""
@@ -236,6 +250,8 @@ class Areas:
     @show_errors
     def forget(self) -> None:
         """Remove all places."""
+        if self.session.is_restored:
+            self.session.configure(areas={"polygons": None, "gates": None})
         self._take({})
 
     @show_errors
@@ -331,7 +347,7 @@ class Areas:
             name = self._lines[-1]
             maps = self.source.coarse()
             if self.what.value == "profile":
-                self.figure = speed_profile(maps, self.places[name])[0]
+                self.figure = speed_profile(maps, self.places[name])
             else:
                 self.figure = hovmoller(maps, self.places[name])
         elif self.means is not None and time_dimension(self.means) is not None:
@@ -357,6 +373,11 @@ class Areas:
             self.session.mark("regions", "done", "The next step downloads these means, all glaciers and the change.")
         else:
             self.session.mark("regions", "open", _HOW)
+
+
+def _list_named(places: Any) -> list[tuple[str, Any]]:
+    """List the places of a field of the run file by name; none if it is a file, or GeoJSON."""
+    return list(places.items()) if isinstance(places, dict) and "type" not in places else []
 
 
 def _find_glaciers(glaciers: gpd.GeoDataFrame, text: str) -> gpd.GeoDataFrame:

@@ -13,7 +13,6 @@ import ipywidgets
 
 from .. import run as runs
 from .._advice import Advice
-from ..core._files import write_file
 from ..core._inputs.urls import strip_secrets
 from ..core._runtime.words import format_count
 from ..core._storage import status
@@ -31,7 +30,7 @@ from ._session import MATCHING, Session
 from ._widgets import areas
 from ._widgets.forms import button, label
 from ._widgets.notice import Notice, complaint, show_errors
-from ._widgets.page import columns, file_link, fill_column, height, line, set_aria_label
+from ._widgets.page import columns, fill_column, height, line, report_link, set_aria_label
 from .scenes import get_chosen_items, prepare_scenes
 
 _REDRAW = 3.0
@@ -80,7 +79,7 @@ class Running:
         self.folder = ipywidgets.Text(config.output, continuous_update=False)
         places = {config.cluster: (str(config.cluster), ""), **_PLACES}
         self.where = areas.choice([(text, place) for place, (text, _) in places.items()], config.cluster)
-        self.threads = ipywidgets.Text("" if config.workers is None else str(config.workers))
+        self.threads = ipywidgets.Text("" if config.workers is None else str(config.workers), continuous_update=False)
         self.where.observe(lambda _: setattr(self.threads, "placeholder", places[self.where.value][1]), "value")
         self.threads.placeholder = places[config.cluster][1]
         if client is not None:
@@ -122,8 +121,8 @@ class Running:
         self._ran: list[Any] = []
         session.observe(self._show_file, "config")
         session.observe(self._mark, ["config", "chosen"])
-        for control in (self.where, self.threads):
-            control.observe(self._mark, "value")
+        for control in fields.values():
+            control.observe(self._on_change, "value")
         self._show_file()
 
     def refresh(self) -> None:
@@ -136,8 +135,12 @@ class Running:
         if self.session.pairs is not None and not self._priced:
             self.explain()
 
+    @show_errors
+    def _on_change(self, _: Any) -> None:
+        self._config()
+
     def _cost_settings(self) -> list[Any]:
-        return [*self.session.settings(*MATCHING), self.where.value, self.threads.value]
+        return self.session.settings(*MATCHING, "cluster", "workers")
 
     def _mark(self, _: Any = None) -> None:
         """Say whether the price and the result still belong to the settings."""
@@ -168,11 +171,6 @@ class Running:
             raise ParameterError("run", rule="has already started", fix="press “Stop” first")
         get_chosen_items(self.session)
         config = self._config()
-        path = as_path(config.output)
-        if isinstance(path, Path) and not path.parent.is_dir():
-            raise ParameterError(
-                "folder", rule="its parent folder must exist", value=str(path.parent), fix="type another “folder”"
-            )
         self._stop.clear()
         self._busy(True)
         self._ran = []
@@ -193,10 +191,10 @@ class Running:
     def open_report(self) -> None:
         """Show the report of the last run in a new tab."""
         with reading(as_path(self.session.results) / "report.html") as path:
-            self.report_link.value = file_link(path, show=True)
+            self.report_link.value = report_link(path)
 
     def _work(self, config: runs.RunConfig, settings: list[Any]) -> None:
-        progress = _Progress(self, config)
+        progress = _Progress(self)
         try:
             result = runs.run(
                 config, client=self.client, progress=False, kernel=self.session.kernel, watch=progress.count_block
@@ -233,9 +231,13 @@ class Running:
         text = self.threads.value.strip()
         if text and not text.isdigit():
             raise ParameterError("workers", rule="must be a whole number, or empty", value=text)
-        folder = str(as_path(os.path.expandvars(self.folder.value.strip())).resolve())
+        folder = as_path(os.path.expandvars(self.folder.value.strip())).resolve()
+        if isinstance(folder, Path) and not folder.parent.is_dir():
+            raise ParameterError(
+                "folder", rule="its parent folder must exist", value=str(folder.parent), fix="type another “folder”"
+            )
         workers = int(text) if text else None
-        self.session.configure(title=self.name.value, output=folder, cluster=self.where.value, workers=workers)
+        self.session.configure(title=self.name.value, output=str(folder), cluster=self.where.value, workers=workers)
         config: runs.RunConfig = self.session.config
         return config
 
@@ -252,9 +254,8 @@ class Running:
 class _Progress:
     """Follows the blocks of a run."""
 
-    def __init__(self, step: Running, config: runs.RunConfig) -> None:
+    def __init__(self, step: Running) -> None:
         self.step = step
-        self.config = config
         self.store = ""
         self.drawn = 0.0
         self.began = 0.0
@@ -266,10 +267,6 @@ class _Progress:
         count = status(store) if row is None else None
         step = self.step
         if count is not None:
-            # Not before: a folder that holds another run is refused, and keeps its run file.
-            output = as_path(store).parent
-            folder = output.parent if isinstance(output, Path) else Path()  # a run file is started from a disk
-            write_file(folder / f"{output.name}.yaml", strip_secrets(dump(self.config)))
             self.store, self.began, self.first, self.failed = store, time.monotonic(), count["done"], 0
             step.bar.max, step.bar.value = count["blocks"], count["done"]
             step.notice.clear()

@@ -3,7 +3,7 @@
 import html
 import math
 import os
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from typing import Any
 
 import ipywidgets
@@ -116,18 +116,17 @@ class Scenes:
         if session.aoi is not None:
             self.map.put_area(session.aoi, 340)
         session.observe(self._search_folder, "folder")
-        if session.results and session.items is None:
+        if (session.results or session.is_restored) and session.items is None:
             self._list_run()
         else:
             self._search_folder()
 
     @show_errors
     def _list_run(self) -> None:
-        """Show the scenes of a finished run. An archive on the network is not searched without a click."""
-        query = self.session.config.search
-        if os.access(query.source, os.F_OK):
-            self._search(left_out=query.leave_out)
-        elif names := sorted(list_matched_scenes(self.session.results)):
+        """Show the scenes of a finished run or an earlier session. An archive is not searched without a click."""
+        if os.access(self.session.config.search.source, os.F_OK):
+            self._search()
+        elif self.session.results and (names := sorted(list_matched_scenes(self.session.results))):
             self.session.mark("scenes", "done", f"The run has matched {format_count(len(names), 'scene')}.")
             text = f"{_MATCHED}<p>{'<br>'.join(map(html.escape, names))}</p>"
             self._show_left(ipywidgets.HTML(text, layout={"max_height": height(110), "overflow": "auto"}))
@@ -147,16 +146,17 @@ class Scenes:
 
     @show_errors
     def search(self) -> None:
-        """Search the archive; every scene that is found is ticked."""
+        """Search the archive; every scene is ticked, but for those that the user has left out."""
         self._search()
 
-    def _search(self, left_out: Collection[str] = ()) -> None:
+    def _search(self) -> None:
         self.notice.news("Searching …")
-        values = {**self.form.values(), "leave_out": []}
-        self.session.configure(search=values)
+        values = self.form.values()
         if self.session.aoi is None and values["source"] in endpoints():
             raise SearchError("area of interest", rule="is not set", fix="choose a “Glacier or area” in step 1")
-        items = find(self.session.config)
+        items = find(self.session.propose(search={**values, "leave_out": []}))
+        self.session.configure(search=values)
+        left_out = self.session.config.search.leave_out
         self.frame = scene_table(items, self.session.aoi).set_index("id")
         self.frame[["cloud", "snow", "usable"]] = math.nan
         self.session.items, self._searched = items, self._query()
@@ -199,7 +199,10 @@ class Scenes:
     def on_tick(self) -> None:
         """Use the ticked scenes."""
         use = [name for name in self.frame.index if name in self.table.ticked]
-        self.session.configure(search={"leave_out": [name for name in self.frame.index if name not in set(use)]})
+        # A later search may find a scene again that this one has not.
+        unlisted = [name for name in self.session.config.search.leave_out if name not in self.frame.index]
+        unticked = [name for name in self.frame.index if name not in use]
+        self.session.configure(search={"leave_out": unlisted + unticked})
         self.session.chosen = tuple(use)
         self._mark()
 

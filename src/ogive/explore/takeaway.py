@@ -23,7 +23,7 @@ from ..errors import ParameterError
 from ..run._schema.sections import AreasSection, ChangeSection
 from ..run._steps.areas import CHANGE_BANDS
 from ..run.runfile import dump
-from ..run.script import Regions, View, script
+from ..run.script import Regions, View, name_dated_store, script
 from ..store import open_velocity
 from ..view import maps, style
 from ..view._quantity_map import draw_quantity
@@ -185,10 +185,17 @@ class TakeAway:
         view = self._view()
         if view is None:
             raise ParameterError("results", rule="there are none yet", fix="run step 5")
-        path = self.session.stores[view.store]
-        if view.store not in self._open or not self._open[view.store].is_current(path):
-            self._open[view.store] = open_source(view.store, path)
-        return view, self._open[view.store]
+        return view, self._open_store(view.store)
+
+    def _open_store(self, name: str) -> ViewedStore:
+        path = self.session.stores[name]
+        if name not in self._open or not self._open[name].is_current(path):
+            self._open[name] = open_source(name, path)
+        return self._open[name]
+
+    def _open_dated(self) -> ViewedStore:
+        """Open the store that is shown; the series or the pairs stand in for a mean map, which has no dates."""
+        return self._open_store(name_dated_store(self._get_view()[0].store, self.session.stores))
 
     def _map(self, path: Path) -> None:
         view, source = self._get_view()
@@ -204,7 +211,7 @@ class TakeAway:
         return layer_map(velocity, view.layer, when=view.when, **self.session.drawing, **image)
 
     def _gif(self, path: Path) -> None:
-        speed_animation(self._get_view()[1].coarse(), path, overwrite=self.replace.value)
+        speed_animation(self._open_dated().coarse(), path, overwrite=self.replace.value)
 
     def _geotiff(self, path: Path) -> None:
         if self.session.further:
@@ -218,14 +225,14 @@ class TakeAway:
         export.to_geotiff(source.full, path, variable=names, when=view.when, overwrite=self.replace.value)
 
     def _netcdf(self, path: Path) -> None:
-        dataset = self.session.further[0].stored if self.session.further else self._get_view()[1].full
+        dataset = self.session.further[0].stored if self.session.further else self._open_dated().full
         export.to_netcdf(dataset, path, overwrite=self.replace.value)
 
     def _points(self, path: Path) -> None:
-        view, source = self._get_view()
+        view, _ = self._get_view()
         if not view.points:
             raise ParameterError("places", rule="there are none yet", fix="click on the map in Look")
-        export.to_points(source.full, path, view.points, overwrite=self.replace.value)
+        export.to_points(self._open_dated().full, path, view.points, overwrite=self.replace.value)
 
     def _regions(self, *, change: bool) -> tuple[Regions, xr.Dataset]:
         """Return the choices of the step Areas and their store; without any, the glaciers in Look's store."""
@@ -263,21 +270,10 @@ class TakeAway:
         change = areas.change(dataset, **dict(regions.change), min_cover=regions.areas.min_cover).compute()
         export.to_geotiff(change, path, variable=CHANGE_BANDS, overwrite=self.replace.value)
 
-    def _get_regions(self) -> Regions | None:
-        """Return the choices of the step Areas, if any were made; else those of the run stay."""
-        regions: Regions | None = self.session.regions
-        if regions is None or regions.store not in self.session.stores:
-            return None
-        return regions if regions.areas.polygons or regions.areas.gates or regions.change.wanted else None
-
     def _run_file(self, path: Path) -> None:
         if self.session.config is None:
             raise ParameterError("run file", rule="needs a run", fix="press “Python program” instead")
-        config = self.session.config
-        regions = self._get_regions()
-        if regions is not None:
-            config = config.model_copy(update={"areas": regions.areas, "change": regions.change})
-        self._write(path, strip_secrets(dump(config)))
+        self._write(path, strip_secrets(dump(self.session.make_run_file())))
 
     def _script(self, path: Path) -> None:
         config = self.session.config
@@ -285,7 +281,7 @@ class TakeAway:
         # Stores in the folder of the run were made by it; others were opened as they are.
         home = None if config is None else as_path(config.output).resolve()
         ran = any(as_path(place).resolve().parent == home for place in stores.values())
-        self._write(path, script(config if ran else None, stores, self._view(), self._get_regions()))
+        self._write(path, script(config if ran else None, stores, self._view(), self.session.get_regions()))
 
     def _write(self, path: Path, text: str) -> None:
         write_file(path, text, overwrite=self.replace.value)

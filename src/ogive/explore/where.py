@@ -127,7 +127,12 @@ class Where:
             self._add_outlines()
         if self.session.config.search.aoi is not None:
             self.choose(self.session.config.search.aoi)
-        if _folder.holds_images(source := self.session.config.search.source):
+        query = self.session.config.search
+        if size := _folder.read_pixel_size(query.source):
+            self._images = Path(query.files)
+            self._sizing.layout.display = ""
+            self.pixel_size.value = size
+        elif _folder.holds_images(source := query.source):
             self._images = Path(source).resolve()
             items = _folder.find_scenes(self.session)
             if items is None:

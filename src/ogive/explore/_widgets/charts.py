@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from .areas import Picture
 
-_FORMATS = ("png", "pdf", "svg")
+_FORMATS = ("png", "pdf", "svg", "csv")
 _DPI = 300
 COLUMNS = (500, 410)
 """Least widths of the map and of the chart beside it [pixel]; they grow in proportion."""
@@ -44,7 +44,7 @@ class ChartDownloads:
         self._chart = chart
         self.link = ipywidgets.HTML(layout={"display": "none"})
         self.buttons = {end: button(end.upper(), f"chart-{end}", partial(self.download, end)) for end in _FORMATS}
-        self.widget = line(label("Download chart"), *self.buttons.values(), self.link)
+        self.widget = line(label("Download"), *self.buttons.values(), self.link)
 
     @show_errors
     def download(self, suffix: str) -> None:
@@ -53,5 +53,10 @@ class ChartDownloads:
         if figure is None:
             raise ParameterError("chart", rule="there is none yet", fix="choose a place on the map")
         file = BytesIO()
-        figure.savefig(file, format=suffix, dpi=_DPI, bbox_inches="tight")
+        if suffix != "csv":
+            figure.savefig(file, format=suffix, dpi=_DPI, bbox_inches="tight")
+        elif (table := getattr(figure, "table", None)) is not None:
+            table.to_csv(file, index=False)
+        else:
+            raise ParameterError("table", rule="is here only for a profile", fix="the last step has the other tables")
         self.link.value = content_link(f"{name.replace(' ', '-')}.{suffix}", file.getvalue())

@@ -10,6 +10,7 @@ from urllib.parse import quote
 import ipywidgets
 
 from ...core._runtime.words import format_size
+from ...run._display import fit_for_frame
 
 EMPTY_PICTURE = "data:image/gif;base64,R0lGODlhAQABAAAAACH5BAEKAAEALAAAAAABAAEAAAICTAEAOw=="
 LARGEST_DOWNLOAD = 50_000_000
@@ -66,13 +67,18 @@ def line(*children: Any) -> ipywidgets.HBox:
     return ipywidgets.HBox(children, layout={"flex_flow": "row wrap", "align_items": "center"})
 
 
-def file_link(path: Path, *, show: bool = False) -> str:
-    """Return HTML that makes the browser download a file, or `show` it in a new tab; the link does so again."""
+def report_link(path: Path) -> str:
+    """Return HTML that makes the browser show a report in a new tab; the link does so again."""
+    return content_link(path.name, fit_for_frame(path.read_text(encoding="utf-8")).encode(), show=True)
+
+
+def file_link(path: Path) -> str:
+    """Return HTML that makes the browser download a file; the link does so again."""
     name = html.escape(path.name)
     if path.stat().st_size > LARGEST_DOWNLOAD:
         limit = format_size(LARGEST_DOWNLOAD / 1e9)
         return f"{name} is too large for a download (over {limit}). Copy it from {html.escape(str(path.resolve()))}."
-    return content_link(path.name, path.read_bytes(), show=show)
+    return content_link(path.name, path.read_bytes())
 
 
 def content_link(file_name: str, data: bytes, *, show: bool = False) -> str:
