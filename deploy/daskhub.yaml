@@ -66,6 +66,7 @@ jupyterhub:
               source=/opt/ogive/notebooks
               full="$HOME/THE DISK IS FULL - delete something"
               rm -f "$full"
+              [ -e "$HOME/docs" ] || ln -s "$source/../docs" "$HOME/docs"  # the manual, to which the notebooks link
               for notebook in "$source"/*.ipynb; do
                 mine="$HOME/ogive/$(basename "$notebook")"
                 if [ -f "$notebook" ] && [ ! -s "$mine" ]; then

@@ -43,7 +43,7 @@ c.SimpleLocalProcessSpawner.home_dir_template = str(Path("home").resolve() / "{u
 c.Spawner.cmd = [str(programs / "jupyterhub-singleuser")]
 c.Spawner.args = ["--allow-root"] if os.getuid() == 0 else []
 # What ogive is, and where to begin.
-c.Spawner.default_url = "/lab/tree/1_quickstart.ipynb"
+c.Spawner.default_url = "/lab/tree/ogive/1_quickstart.ipynb"
 c.Spawner.start_timeout = c.Spawner.http_timeout = told["timeout"]
 c.Spawner.environment = {
     "DASK_GATEWAY__ADDRESS": gateway,
@@ -62,12 +62,15 @@ c.Spawner.environment = {
 
 
 def bring_notebooks(spawner):
-    """Copy the notebooks that a user does not have yet, whole or not at all."""
+    """Copy the notebooks that a user does not have yet, whole or not at all, and link the manual beside them."""
     home = Path(spawner.home_dir)
+    folder = home / "ogive"
     try:
-        home.mkdir(parents=True, exist_ok=True)
+        folder.mkdir(parents=True, exist_ok=True)
+        if not os.path.lexists(home / "docs"):
+            (home / "docs").symlink_to(Path(told["notebooks"]).with_name("docs"))
         for ours in Path(told["notebooks"]).glob("*.ipynb"):
-            mine, part = home / ours.name, home / f".{ours.name}.part"
+            mine, part = folder / ours.name, folder / f".{ours.name}.part"
             if not mine.exists() or not mine.stat().st_size:
                 try:
                     shutil.copy(ours, part)

@@ -459,6 +459,7 @@ def test_notebooks_come_whole_or_not_at_all(room: bool, tmp_path: Path) -> None:
     assert (home / "ogive" / ours[0].name).read_text() == "mine"
     there = {path.name: path.stat().st_size for path in (home / "ogive").iterdir()}
     assert (home / said).exists() is not room
+    assert (home / "docs/trust.md").is_file()
     if room:
         assert there == {path.name: path.stat().st_size for path in ours} | {ours[0].name: 4}
     else:
@@ -471,11 +472,11 @@ def test_make_hub_brings_notebooks_whole_or_says_why_not(tmp_path: Path, monkeyp
     (tmp_path / "hub.json").write_text(json.dumps({**told, "environment": {}, "notebooks": str(ROOT / "notebooks")}))
     config = Config()
     program = runpy.run_path(str(DEPLOY / "local" / "jupyterhub_config.py"), {"get_config": lambda: config})
-    ours, home = sorted((ROOT / "notebooks").glob("*.ipynb")), tmp_path / "home"
-    home.mkdir()
+    ours, home = sorted((ROOT / "notebooks").glob("*.ipynb")), tmp_path / "home" / "ogive"
+    home.mkdir(parents=True)
     (home / ours[0].name).write_text("mine")
     (home / ours[1].name).write_text("")  # a full disk had room for its name only
-    spawner = SimpleNamespace(home_dir=str(home))
+    spawner = SimpleNamespace(home_dir=str(home.parent))
 
     def full(source: Path, target: Path) -> None:
         target.write_text("part", encoding="utf-8")
@@ -493,6 +494,7 @@ def test_make_hub_brings_notebooks_whole_or_says_why_not(tmp_path: Path, monkeyp
         *(path.read_bytes() for path in ours[1:]),
     ]
     assert (home / Path(config.Spawner.default_url).name).is_file()
+    assert (home / "../docs/trust.md").is_file()
 
 
 def serialised(pod: Any) -> Any:

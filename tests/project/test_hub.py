@@ -130,8 +130,8 @@ def test_a_day_in_the_browser(hub: hubs.Hub, user: HubUser) -> None:
     with browser.watched(hub.url, size=(1280, 900), scrolls=True, timeout=WAIT) as seen:
         page = seen.page
         log_in(page, hub, "elin")
-        assert page.url.endswith("/user/elin/lab/tree/1_quickstart.ipynb")
-        page.goto(f"{hub.url}/user/elin/lab/tree/3_scaling_out.ipynb?reset")  # without the notebook that was open
+        assert page.url.endswith("/user/elin/lab/tree/ogive/1_quickstart.ipynb")
+        page.goto(f"{hub.url}/user/elin/lab/tree/ogive/3_scaling_out.ipynb?reset")  # without the notebook that was open
         page.get_by_role("heading", name="Scaling out on Dask Gateway").click()
         run_all(page)
         page.get_by_text("into s3://scratch/elin/yahtse-2016").wait_for()  # the notebook came with other outputs
@@ -140,7 +140,7 @@ def test_a_day_in_the_browser(hub: hubs.Hub, user: HubUser) -> None:
         page.get_by_text("(ipykernel) | Idle").wait_for()
         with page.expect_response(lambda answer: answer.request.method == "PUT" and "scaling_out" in answer.url):
             page.keyboard.press("Control+s")
-        notebook = nbformat.read(hub.folder / "home" / "elin" / "3_scaling_out.ipynb", as_version=4)
+        notebook = nbformat.read(hub.folder / "home" / "elin" / "ogive/3_scaling_out.ipynb", as_version=4)
         check_scaling_out(notebook, "gateway", "s3://scratch/elin/yahtse-2016")
         assert seen.outside == []
     log = hub.log.read_text()
@@ -164,7 +164,7 @@ def test_a_day_in_the_browser(hub: hubs.Hub, user: HubUser) -> None:
 def test_from_outlines_to_the_map_of_a_range(hub: hubs.Hub, user: HubUser) -> None:
     """On a Gateway cluster, which ends with the cell that started it."""
     before = set(running_in(hub.folder))
-    check_whole_range(user.run_notebook("6_whole_range.ipynb"), "gateway")
+    check_whole_range(user.run_notebook("ogive/6_whole_range.ipynb"), "gateway")
     assert re.search(f"Created cluster .*{user.name}", hub.log.read_text())
     assert sum(key.endswith("/range/glaciers.csv") for key in list_bucket(hub, f"{user.name}/")) == 1
     ends_with(hub, before)
@@ -234,7 +234,8 @@ def test_a_worker_has_the_size_that_was_asked_for_and_shares_only_the_bucket(hub
 def test_a_run_file_gets_a_cluster_whose_scheduler_ends_at_a_gigabyte(hub: hubs.Hub, user: HubUser) -> None:
     source = """
 import time
-from ogive.run import RunConfig, client_of
+from ogive.run import RunConfig
+from ogive.run._scheduler import client_of
 with client_of(RunConfig(output="nowhere", cluster="gateway", workers=1)) as client:
     print(client.submit(sum, [1, 2]).result())
     client.run_on_scheduler(lambda dask_scheduler: setattr(dask_scheduler, "ballast", b"x" * 2**30))
@@ -323,6 +324,83 @@ def test_a_running_a_finished_and_a_refused_cell_in_the_browser(hub: hubs.Hub, t
         page.screenshot(path=tmp_path / "finished.png")
         assert seen.outside == []
     with HubUser(hub, "nora", timeout=WAIT):  # her server ends with this
+        pass
+    ends_with(hub, before)
+
+
+DAY = [
+    """import dask_gateway, xarray as xr
+import ogive as og
+sample = og.sample()
+def measure(dates="2022", **more):
+    return og.measure(sample.outlines, dates, source=sample.catalog, pairs={"days": (10, 40)}, **more)
+client = og.cluster.connect("gateway", workers=1)""",
+    'first = measure(output="home run")\nfirst',
+    "first.open_map()",
+    """import time
+gateway = dask_gateway.Gateway()
+gateway.stop_cluster(gateway.list_clusters()[0].name)
+while client.status == "running":
+    time.sleep(0.1)
+measure(output="nowhere", client=client)""",
+    """print("cells:", int(xr.open_zarr("home run/map.zarr")["v"].count().load()))
+local = og.cluster.connect("local", workers=1)""",
+]
+
+
+def run_cell(page: Any, position: int) -> Any:
+    """Run a code cell by the keyboard, and return its outputs."""
+    cell = page.locator(".jp-CodeCell").nth(position)
+    cell.locator(".cm-content").click()
+    page.keyboard.press("Control+Enter")
+    return cell.locator(".jp-OutputArea")
+
+
+def open_dashboard(page: Any, outputs: Any, hub: hubs.Hub) -> None:
+    with page.context.expect_page() as opened:
+        outputs.get_by_role("link", name="Dashboard of the cluster").click()
+    opened.value.locator("canvas").first.wait_for()
+    assert opened.value.url.startswith(hub.url)
+    opened.value.close()
+
+
+@pytest.mark.long
+def test_links_lead_somewhere_and_an_ended_cluster_blocks_nothing(hub: hubs.Hub, tmp_path: Path) -> None:
+    """A local run beside an open Gateway client, which then ends."""
+    before = set(running_in(hub.folder))
+    with browser.watched(hub.url, size=(1280, 900), scrolls=True, timeout=WAIT) as seen:
+        page = seen.page
+        log_in(page, hub, "ida")
+        page.get_by_role("link", name="Can I trust this map?").first.click()
+        page.locator(".lm-TabBar-tabLabel", has_text="trust.md").wait_for()
+        kernel = {"kernelspec": {"name": "python3", "display_name": "Python 3"}}
+        cells = [new_markdown_cell("# A day"), *map(new_code_cell, DAY)]
+        nbformat.write(new_notebook(cells=cells, metadata=kernel), hub.folder / "home" / "ida" / "day.ipynb")
+        page.goto(f"{hub.url}/user/ida/lab/tree/day.ipynb?reset")
+        page.get_by_role("heading", name="A day").click()
+        page.get_by_text("(ipykernel) | Idle").wait_for()
+        open_dashboard(page, run_cell(page, 0), hub)
+
+        outputs = run_cell(page, 1)
+        outputs.get_by_text(re.compile("reading and matching")).wait_for()
+        page.get_by_role("button", name="Interrupt the kernel").click()
+        outputs.get_by_text("Finished blocks are kept").wait_for()
+        assert "Traceback" not in outputs.inner_text()
+        run_cell(page, 1).get_by_role("link", name="home run/report.html").click()
+        browser.follow_report(page.frame_locator(".jp-HTMLViewer iframe"))
+        page.screenshot(path=tmp_path / "report.png")
+        page.locator(".lm-DockPanel .lm-TabBar-tabLabel", has_text="day.ipynb").click()
+
+        run_cell(page, 2).get_by_text(re.compile("Place: .*Period: 2022.*Unit: meter/year")).wait_for()
+        page.screenshot(path=tmp_path / "map.png")
+        run_cell(page, 3).get_by_text("cluster: has ended").wait_for()
+        outputs = run_cell(page, 4)
+        outputs.get_by_text(re.compile("cells: |Error")).first.wait_for()
+        assert re.match(r"cells: \d+", outputs.inner_text().strip())
+        open_dashboard(page, outputs, hub)
+        page.screenshot(path=tmp_path / "ended.png")
+        assert seen.outside == []
+    with HubUser(hub, "ida", timeout=WAIT):  # her server ends with this
         pass
     ends_with(hub, before)
 
