@@ -4,6 +4,7 @@ import subprocess
 import sys
 import threading
 import time
+from contextlib import closing
 
 import dask.array as da
 import pytest
@@ -54,6 +55,13 @@ def test_a_run_without_a_client_sends_nothing_to_an_open_one(tmp_path):
         assert da.ones(4).sum().compute() == 4
         assert client.cluster.scheduler.n_tasks > 0
     assert result.open_map()["v"].notnull().any()
+
+
+@pytest.mark.slow
+def test_a_cluster_that_ends_during_a_local_run_does_not_stay_the_default(tmp_path):
+    with closing(og.cluster.connect("local", workers=1, processes=False)) as client, counted_run():
+        og.run.run(og.run.load(run_file(tmp_path, DATES)), progress=False, watch=lambda *_: client.close())
+        assert da.ones(4).sum().compute() == 4
 
 
 def test_a_slip_in_connecting_starts_no_cluster():

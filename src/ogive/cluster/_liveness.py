@@ -9,6 +9,8 @@ import weakref
 from threading import Thread
 from typing import Any
 
+import dask.config
+
 from .._advice import advise
 from ..errors import ClusterError, ParameterError
 
@@ -33,6 +35,22 @@ def _watch(reference: weakref.ref[Any]) -> None:
             client.close()
         del client  # an unused client must be free to end
         time.sleep(_POLL_S)
+    forget_closed_clients()
+
+
+def forget_closed_clients() -> None:
+    """Let Dask use threads again if its settings still ask for a client, and none is open.
+
+    A closing client undoes that setting, but a context or another client that began after it puts it back.
+    """
+    if dask.config.get("scheduler", None) != "dask.distributed":
+        return
+    from distributed import default_client
+
+    try:
+        default_client()  # type: ignore[no-untyped-call]
+    except ValueError:
+        dask.config.set(scheduler=None)
 
 
 def assert_client(client: Any) -> None:

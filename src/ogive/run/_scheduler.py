@@ -1,13 +1,13 @@
 """The one scheduler of a run: the client that it was given, the cluster of its run file, or threads."""
 
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
-from typing import TYPE_CHECKING, Any
+from contextlib import ExitStack, contextmanager
+from typing import TYPE_CHECKING
 
 import dask.config
 
 from ..cluster import connect
-from ..cluster._liveness import assert_answers
+from ..cluster._liveness import assert_answers, forget_closed_clients
 from ._steps.memory import limit_threads
 from .config import RunConfig
 
@@ -15,20 +15,23 @@ if TYPE_CHECKING:
     from distributed import Client
 
 
-def compute_on(client: "Client | None") -> AbstractContextManager[Any]:
-    """Return a context in which Dask computes on this client; without one, in this process, whatever clients are open.
+@contextmanager
+def compute_on(client: "Client | None") -> Iterator[None]:
+    """Let Dask compute on this client; without one, in this process, whatever clients are open.
 
     Raises
     ------
     ClusterError
         The client's cluster has ended.
     """
-    if client is not None:
-        assert_answers(client)
-        current: AbstractContextManager[Any] = client.as_current()
-        return current
-    may_use_client = dask.config.get("scheduler", None) in (None, "distributed", "dask.distributed")
-    return dask.config.set(scheduler="threads") if may_use_client else nullcontext()
+    with ExitStack() as stack:
+        stack.callback(forget_closed_clients)  # a cluster may end during the run
+        if client is not None:
+            assert_answers(client)
+            stack.enter_context(client.as_current())
+        elif dask.config.get("scheduler", None) in (None, "distributed", "dask.distributed"):
+            stack.enter_context(dask.config.set(scheduler="threads"))
+        yield
 
 
 @contextmanager
