@@ -309,7 +309,7 @@ def test_scenes_without_data(desk: Desk) -> None:
     desk.own_files()
     for k in range(3):
         desk.fill(k, 0)
-    desk.refuse("its pixels must be readable", desk.items[0].id, code=1)
+    desk.refuse("at least two", "usable pixels", desk.items[0].id)
 
 
 @pytest.mark.slow
