@@ -59,7 +59,7 @@ def outlines(
     ----------
     source : path, GeoDataFrame, GeoSeries, mask or anything of `areas.read_places`
         Vector file (GeoPackage, Shapefile, GeoJSON, OGR_GMT, ...), a table, an RGI id, a geometry or box in degrees or
-        map coordinates. Closed lines count as polygons, because OGR_GMT files hold their rings as lines. A raster is
+        map coordinates. Lines that meet form a polygon, with the rings inside it as holes. A raster is
         inside where it is not zero; for pictures without a georeference, an image of their size is inside where white.
     grid : xr.Dataset, xr.DataArray or GeoBox
         Cube, velocity, series, mask, or a grid. It may also come first, as in `stable`.

@@ -16,7 +16,7 @@ from odc.geo.geobox import GeoBox
 
 from ..core import grid as grids
 from ..core._crs import read_crs
-from ..errors import MaskError
+from ..errors import MaskError, join_names
 from ..scenes._places.features import is_name
 from ..scenes._places.files import split_layers, wrap_gdal_errors
 from ..scenes._places.labels import ID_COLUMNS, find_columns
@@ -28,6 +28,7 @@ from ..scenes._places.outlines import (
     name_layer,
     read_years,
 )
+from ..scenes._places.rings import check_open_lines
 from ._clip import select_near
 from ._mask_images import is_raster
 from .places import read_frame
@@ -85,7 +86,7 @@ def read_inventory(source: Any, grid: Any, *, crs: Any = None, margin: float = 0
     what = str(source) if isinstance(source, str | PathLike) else f"outlines ({type(source).__name__})"
     if not is_name(source) or _measure_file(source) is None:
         table = read_frame(source, what, geobox, crs=crs, margin=margin).reset_index(drop=True)
-        return _select_glaciers(table, geobox, margin, _find_year(grid))
+        return _select_glaciers(table, what, geobox, margin, _find_year(grid))
     with wrap_gdal_errors(what, MaskError):
         layers = tuple((layer, _stamp_files(layer)) for layer in list_outline_layers(source))
     glaciers, others = _read_layers(layers, geobox, None if crs is None else read_crs(crs), margin, _find_year(grid))
@@ -117,7 +118,8 @@ def _read_layers(
     """Read and concatenate layers. Each comes with the state of its files, which only serves as a key of the cache."""
     names = [layer for layer, _ in layers]
     is_small = len(names) == 1 and (_measure_file(names[0]) or 0) <= _MAX_WHOLE_BYTES
-    return _select_glaciers(_join_layers(names, geobox, crs, None if is_small else margin), geobox, margin, year)
+    table = _join_layers(names, geobox, crs, None if is_small else margin)
+    return _select_glaciers(table, join_names(names), geobox, margin, year)
 
 
 def _join_layers(layers: list[str], geobox: GeoBox, crs: Any, margin: float | None) -> gpd.GeoDataFrame:
@@ -128,7 +130,10 @@ def _join_layers(layers: list[str], geobox: GeoBox, crs: Any, margin: float | No
     return pd.concat([table.to_crs(tables[0].crs) for table in tables], ignore_index=True)
 
 
-def _select_glaciers(table: gpd.GeoDataFrame, geobox: GeoBox, margin: float, year: float | None) -> Inventory:
+def _select_glaciers(
+    table: gpd.GeoDataFrame, what: str, geobox: GeoBox, margin: float, year: float | None
+) -> Inventory:
+    check_open_lines(table, what, MaskError)
     table = table.loc[select_near(table.geometry, geobox, margin).index]
     glaciers = _keep_nearest_surveys(table, year)
     return Inventory(glaciers, table.drop(glaciers.index))

@@ -42,6 +42,7 @@ def mask_inside(
     inventory: Any = None,
     is_ice: bool = False,
 ) -> xr.DataArray:
+    """Return the cells inside outlines, as `masks.outlines` does, or with `is_ice` as `masks.ice` does."""
     geobox = grids.geobox_of(grid)
     name = str(source) if isinstance(source, str | PathLike) else f"outlines ({type(source).__name__})"
     shapes = as_shapes(source, grid, margin=max(buffer, 0.0), inventory=inventory)
@@ -165,5 +166,6 @@ def image_pixel(grid: xr.Dataset | xr.DataArray | GeoBox) -> float:
 
 
 def place_mask(values: Any, geobox: GeoBox, long_name: str) -> xr.DataArray:
+    """Give an array (y, x) the coordinates of a grid."""
     attrs = {"long_name": long_name, "grid_mapping": "mapping"}
     return xr.DataArray(values, grids.georeference(geobox), ("y", "x"), attrs=attrs)

@@ -76,8 +76,9 @@ def read_places(
     places
         A vector file, GeoDataFrame or GeoSeries; a geometry or GeoJSON; an RGI id; a box (west, south, east, north);
         a mask; a list of (x, y); a table of vertices, such as that of `flowline`, or its CSV file; or a mapping of
-        names to any of these. A closed line is a polygon, and a line in parts has the direction of its first part. Of
-        a file the layers of polygons are read, or else those of lines; ``project.gpkg|layername=gates`` names one.
+        names to any of these. Lines that form a ring are a polygon, unless each has its own name. A line in parts has
+        the direction of its first part. Of a file the layers of polygons are read, or else those of lines;
+        ``project.gpkg|layername=gates`` names one.
     geobox : GeoBox, optional
         The places are projected to its map. Without it they are only read and checked.
     names : str, optional
@@ -146,10 +147,9 @@ def read_polygons(source: Any, what: str, geobox: GeoBox, *, margin: float, crs:
     if not ground.is_map(geobox) and geobox.boundingbox.left >= -180 and geobox.boundingbox.right <= 180:
         shapes = project_to_lonlat(shapes)  # cut at 180 degrees, as the grid is
     parts = _parts(select_near(shapes, geobox, margin).to_crs(str(geobox.crs)).to_numpy())
-    polygons = [shapely.Polygon(p) if p.geom_type in ("LineString", "LinearRing") and p.is_closed else p for p in parts]
-    if wrong := sorted({part.geom_type for part in polygons} - {"Polygon"}):
+    if wrong := sorted({part.geom_type for part in parts} - {"Polygon"}):
         raise MaskError(what, rule="must hold polygons or closed lines", value=", ".join(wrong), fix="close the lines")
-    return polygons
+    return parts
 
 
 def name_places(places: Any, geobox: GeoBox, *, prefer: Dimensions = POINTS) -> dict[str, Any]:
@@ -278,7 +278,7 @@ def _read_rows(
     source: Any, what: str, geobox: GeoBox | None, prefer: Dimensions, names: str | None, crs: Any
 ) -> gpd.GeoDataFrame:
     """Read the rows of one source."""
-    frame = read_frame(source, what, geobox, prefer=prefer, crs=crs, names=names)
+    frame = read_frame(source, what, geobox, prefer=prefer, crs=crs, names=names, keep_named=True)
     shapes = shapely.force_2d(frame.geometry.to_numpy())
     if not (shapely.get_dimensions(shapes[~shapely.is_empty(shapes)]) > 0).any():
         kinds = join_names(sorted(set(frame.geom_type.dropna()))) or "nothing"
@@ -320,8 +320,7 @@ def _repair_shapes(shapes: NDArray[Any]) -> tuple[NDArray[Any], list[str]]:
         if shapes[k] is None or shapes[k].is_empty or not finite[k]:
             shapes[k], notes[k] = None, NO_GEOMETRY if shapes[k] is None or shapes[k].is_empty else OUTSIDE
             continue
-        # Closed lines are polygons, as in `masks.outlines`.
-        parts: list[Any] = [shapely.Polygon(p) if _is_ring(p) else p for p in _parts(shapes[k])]
+        parts = _parts(shapes[k])
         areas = [p for p in parts if p.geom_type == "Polygon"]
         lines = [p for p in parts if p.geom_type == "LineString" and p.length > 0]
         if areas:
@@ -334,10 +333,6 @@ def _repair_shapes(shapes: NDArray[Any]) -> tuple[NDArray[Any], list[str]]:
         if shapes[k] is None:
             notes[k] = NO_GEOMETRY
     return shapes, notes
-
-
-def _is_ring(part: Any) -> bool:
-    return bool(part.geom_type in ("LineString", "LinearRing") and part.is_closed and len(part.coords) > 3)
 
 
 def _parts(shapes: Any) -> list[Any]:

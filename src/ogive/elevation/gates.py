@@ -46,7 +46,8 @@ def read_gates(gates: Any, geobox: GeoBox, names: str | None = None, crs: Any = 
         They cannot be read, or one is a polygon.
     """
     frame = read_shapes(gates, geobox, LINES, names=names, crs=crs)
-    if (is_polygon := shapely.get_dimensions(frame.geometry.to_numpy()) == 2).any():
+    shapes = frame.geometry.to_numpy()
+    if (is_polygon := (shapely.get_dimensions(shapes) == 2) | shapely.is_closed(shapes)).any():
         value = join_names(frame["name"][is_polygon])
         fix = "draw an open line across the glacier, from margin to margin"
         raise MaskError("gates", rule="must be lines, not polygons or rings", value=value, fix=fix)

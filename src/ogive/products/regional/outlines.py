@@ -26,6 +26,7 @@ from ...scenes._places.files import read_batches, split_layers, wrap_gdal_errors
 from ...scenes._places.glims import cut_rock_islands
 from ...scenes._places.labels import ID_COLUMNS, find_columns, list_ids
 from ...scenes._places.outlines import LAYER, SURVEY_COLUMNS, keep_glaciers, list_outline_layers, subtract_water
+from ...scenes._places.rings import check_open_lines, close_rings
 
 log = logging.getLogger("ogive")
 
@@ -181,6 +182,9 @@ def _read_batches(source: Any) -> Iterator[gpd.GeoDataFrame]:
         fix = "give the path of a GeoPackage or a Shapefile, or in Python a GeoDataFrame"
         raise ParameterError(_WHAT, rule="must be an existing vector file", value=f"{source!s:.200}", fix=fix)
     for frame in frames:
+        if isinstance(frame, gpd.GeoDataFrame):
+            frame = close_rings(frame)
+            check_open_lines(frame, _WHAT, ParameterError)
         rows = frame.reset_index(drop=frame.index.name is None or frame.index.name in frame)
         yield from (rows.iloc[first : first + _BATCH_OUTLINES] for first in range(0, len(rows), _BATCH_OUTLINES))
 

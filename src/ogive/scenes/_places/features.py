@@ -25,8 +25,10 @@ from ...errors import MaskError, OgiveError
 from .files import JSON_SUFFIXES, POLYGONS, Dimensions, parse_geojson, read_vector, split_layers
 from .glims import cut_rock_islands
 from .inventory import find_rgi_outline, is_rgi_id
+from .rings import close_rings
 from .systems import CRS_FIX, bounds_in_crs, choose_crs, touches_grid
 from .tables import is_table, read_table
+from .thinning import thin_out
 
 _FORMS = "a box (west, south, east, north), a list of (x, y), a geometry, GeoJSON, a table, a vector file or an RGI id"
 _MAX_PATH_CHARS = 4096
@@ -43,6 +45,7 @@ def read_features(
     crs: Any = None,
     names: str | None = None,
     margin: float | None = None,
+    keep_named: bool = False,
     error_class: type[OgiveError] = MaskError,
 ) -> gpd.GeoDataFrame:
     """Read places as a table in their own coordinate system.
@@ -57,13 +60,16 @@ def read_features(
     geobox : GeoBox, optional
         The grid for which they are needed, which decides what bare coordinates mean (`choose_crs`).
     prefer : tuple of int
-        Chooses among the layers of a file, and whether the rows of a table are points or vertices.
+        Chooses among the layers of a file, and whether the rows of a table are points or vertices. Where
+        polygons come first, lines that form rings become polygons.
     crs : optional
         Coordinate system of a source that declares none.
     names : str, optional
         The column of a table of coordinates that names its points or lines.
     margin : float, optional
         Features that are farther from the grid [its units] need not be read.
+    keep_named : bool
+        As in `close_rings`.
     error_class : type
 
     Examples
@@ -98,14 +104,16 @@ def read_features(
             is_bare = is_bare and geobox is not None and touches_grid(frame.geometry.to_numpy(), geobox.crs, geobox)
 
         if geobox is not None and ground.is_picture_grid(geobox) and (frame.crs is None or frame.crs.is_geographic):
-            return frame.set_crs(crs or str(geobox.crs), allow_override=True)  # pictures have no degrees
-        if frame.crs is not None:
+            frame = frame.set_crs(crs or str(geobox.crs), allow_override=True)  # pictures have no degrees
+        if frame.crs is None:
+            if is_bare:
+                crs = choose_crs(frame.geometry.to_numpy(), what, geobox, crs, error_class)
+            elif crs is None:
+                raise error_class(what, rule="needs a coordinate system", fix=CRS_FIX)
+            frame = frame.set_crs(crs)
+        if prefer != POLYGONS:
             return frame
-        if is_bare:
-            crs = choose_crs(frame.geometry.to_numpy(), what, geobox, crs, error_class)
-        elif crs is None:
-            raise error_class(what, rule="needs a coordinate system", fix=CRS_FIX)
-        return frame.set_crs(crs)
+        return thin_out(close_rings(frame, keep_named=keep_named), geobox, what, error_class)
 
 
 def is_name(source: Any) -> bool:

@@ -135,7 +135,9 @@ def read_vector(
             for layer in _choose_layers(path, prefer, kind):
                 info = pyogrio.read_info(file, layer=layer, force_total_bounds=True)
                 system = info["crs"] or crs
-                box = None if system is None or exceeds_180(info["total_bounds"], system) else near(system)
+                # The lines of an outline may all lie far from the grid that they enclose.
+                is_whole = system is None or "LineString" in (info["geometry_type"] or "")
+                box = None if is_whole or exceeds_180(info["total_bounds"], system) else near(system)
                 if box is None:
                     check_size()
                 frames.append(_read_layer(file, layer, bbox=box))

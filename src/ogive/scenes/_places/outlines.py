@@ -104,9 +104,9 @@ def keep_glaciers(table: gpd.GeoDataFrame, year: float | None = None) -> gpd.Geo
     year : float, optional
         Of several surveys, the one nearest to this year is kept. By default all are.
     """
-    areas = gpd.GeoSeries(list(map(_keep_areas, table.geometry)), crs=table.crs)
+    table = table[(shapely.get_dimensions(table.geometry.to_numpy()) == 2) & ~table.is_empty.to_numpy()]
+    areas = gpd.GeoSeries(list(map(keep_polygons, table.geometry)), crs=table.crs)
     table = table.assign(**{table.geometry.name: areas.values})
-    table = table[~table.geometry.isna().to_numpy()]
     ids = list_ids(table).to_numpy(object)
     names = list_own_names(table).to_numpy(object)
     layers = _read_column(table, (LAYER,))
@@ -208,21 +208,6 @@ def _read_column(table: pd.DataFrame, wanted: tuple[str, ...]) -> NDArray[Any]:
         is_new = (texts == "") & table[column].notna().to_numpy()
         texts[is_new] = table[column].astype(str).str.strip().to_numpy()[is_new]
     return texts
-
-
-def _keep_areas(shape: Any) -> Any:
-    """Return the polygons and closed lines of a geometry as polygons; None if it has none."""
-    if shape is None or shape.is_empty:
-        return None
-    if shape.geom_type in ("Polygon", "MultiPolygon"):
-        return shape
-    areas = []
-    for part in shapely.get_parts(shapely.get_parts(shape)):
-        if part.geom_type == "Polygon":
-            areas.append(part)
-        elif part.is_closed and shapely.get_num_coordinates(part) > 3:
-            areas.append(shapely.Polygon(part))
-    return None if not areas else areas[0] if len(areas) == 1 else shapely.MultiPolygon(areas)
 
 
 def _measure_cover(shape: Any, others: NDArray[Any]) -> float:

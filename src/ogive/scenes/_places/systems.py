@@ -112,3 +112,8 @@ def bounds_in_crs(geobox: GeoBox, margin: float, crs: Any) -> Box | None:
 def exceeds_180(bounds: Any, crs: Any) -> bool:
     """Check whether longitudes exceed 180 degrees, so that a location may have two."""
     return bool(pyproj.CRS.from_user_input(crs).is_geographic and bounds is not None and np.abs(bounds).max() > 180)
+
+
+def metres_per_unit(crs: pyproj.CRS | None) -> float:
+    """Return roughly the metres in one unit of a coordinate system; for degrees, those of latitude."""
+    return 1.0 if crs is None else 111_000.0 if crs.is_geographic else float(crs.axis_info[0].unit_conversion_factor)
