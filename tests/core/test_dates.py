@@ -14,7 +14,6 @@ from ogive.areas._periods import period, periods_of
 from ogive.core import _dates
 from ogive.core._tables.table import Table
 from ogive.errors import OgiveError, ParameterError
-from ogive.formats._file_names import dates_in
 from ogive.formats._readings import periods
 from ogive.invert._windows import windows
 from ogive.invert.annual import AnnualOptions
@@ -346,9 +345,9 @@ def test_patterns_of_names(tmp_path):
 
 
 def test_times_in_names_of_velocity_maps():
-    first, second = dates_in("20210714T083000_20210715T163000_vx.tif")
+    first, second = _dates.list_dates("20210714T083000_20210715T163000_vx.tif")
     assert second - first == np.timedelta64(32, "h")
-    assert days(np.array(dates_in("20210714T083000_20210715_vx.tif"))) == ["2021-07-14", "2021-07-15"]
+    assert days(np.array(_dates.list_dates("20210714T083000_20210715_vx.tif"))) == ["2021-07-14", "2021-07-15"]
 
 
 def test_zones_in_tables_of_the_field():

@@ -1,5 +1,7 @@
 """Granules and tables of points, the heights of DEMs at them, and the check of a trend."""
 
+import warnings
+
 import geopandas as gpd
 import h5py
 import numpy as np
@@ -261,3 +263,28 @@ def test_icesat_on_hooker_island(data):
     assert differences.count("point").min() >= 41
     # The offsets that the authors list, from their own interpolation and trimming.
     np.testing.assert_allclose(differences.median("point"), [0.075, 0.059, -0.082, 0.025, -0.018], atol=0.1)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("suffix", ["shp", "gpkg"])
+def test_points_from_a_gis_keep_their_flags_times_and_datum(tmp_path, suffix):
+    columns = {"h_li": [800.0, 2500], "atl06_quality_summary": [0, 1], "vertical_datum": "EGM96"}
+    time = {"date": "2019-08-15", "time": "10:00"} if suffix == "shp" else {"time_ns": pd.Timestamp("2019-08-15 10:00")}
+    frame = gpd.GeoDataFrame(columns | time, geometry=gpd.points_from_xy([310.5] * 2, [69.1] * 2), crs=4326)
+    with warnings.catch_warnings(action="ignore"):  # the names are cut
+        frame.to_file(tmp_path / f"points.{suffix}")
+    (point,) = elevation.read_altimetry(tmp_path / f"points.{suffix}", aoi=(-50, 69, -49, 70)).itertuples()
+    assert (point.elevation, point.geometry.x, point.vertical_datum) == (800, -49.5, "EGM96")
+    assert point.time == pd.Timestamp("2019-08-15 10:00")
+
+
+def test_headings_in_a_comment_can_be_named_as_the_refusal_says(tmp_path):
+    height = "WGS84_Ellipsoid_Height(m)"
+    headings = f"# UTC_Seconds_Of_Day, Latitude(deg), Longitude(deg), {height}, RMS_Fit(cm)"
+    (path := tmp_path / "atm.csv").write_text(
+        f"# Number of segments: 3\n#\n{headings}\n49253.5, 69.1, 310.5, 818.4, 7\n"
+    )
+    with pytest.raises(ParameterError, match=r"column of heights.*columns=\{'elevation'"):
+        elevation.read_altimetry(path)
+    (point,) = elevation.read_altimetry(path, columns={"elevation": height}, date="2013-03-23").itertuples()
+    assert (point.elevation, point.vertical_datum, point.time) == (818.4, "ellipsoid", pd.Timestamp("2013-03-23"))

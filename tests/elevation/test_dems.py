@@ -9,6 +9,7 @@ import pystac
 import pytest
 from affine import Affine
 from odc.geo.geobox import GeoBox
+from scipy import ndimage
 
 import ogive as og
 from ogive import elevation
@@ -362,3 +363,65 @@ def test_real_folders(data):
     np.testing.assert_allclose(hooker["dem_error"], [0.529, 0.516, 0.477, 0.369, 0.395], atol=1e-3)
     assert days(elevation.open_dems(data / "dem" / "exploradores_aster_20120318")) == ["2012-03-18"]
     assert days(elevation.open_dems(data / "truth" / "srtm_known_shift")) == ["2000-02-16"] * 2
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "2014-08-15/run-DEM_SRTM_nuth_x+1.20_y-0.52_z-5.01_align",
+        "2014-08-15/run-DEM_COP30_nuth_align",
+        "20140815_dem_COP30",
+        "lidar_on_nasadem_20140815",
+    ],
+)
+def test_a_reference_in_the_name_gives_neither_date_nor_datum(tmp_path, name):
+    save(tmp_path / f"{name}.tif")
+    dems = elevation.open_dems(tmp_path)
+    assert (days(dems), datums.datum_of(dems)) == (["2014-08-15"], "unknown")
+
+
+@pytest.mark.parametrize("name", ["2014-08-15/hef_srtm", "srtm_20140815"])
+def test_the_user_decides_between_a_product_and_a_date(tmp_path, name):
+    save(tmp_path / f"{name}.tif")
+    with pytest.raises(ItemError, match=r"2014-08-15, or 2000 for SRTM.*dates="):
+        elevation.open_dems(tmp_path)
+    found = [datums.datum_of(elevation.open_dems(tmp_path, dates=day)) for day in ("2014-08-15", "2000-02-16")]
+    assert found == ["unknown", "EGM96"]
+
+
+@pytest.mark.parametrize(
+    ("name", "datum"),
+    [
+        (f"{STRIP}_dem_geoid", "unknown"),
+        (f"{STRIP}_dem-adj", "unknown"),
+        (f"{STRIP}_dem_SRTM_nuth_align", "unknown"),
+        ("COP30_E", "ellipsoid"),
+        ("cop30_wgs84", "unknown"),
+        ("2023-01-05/Copernicus_DSM_COG_10_N46_00_E010_00_DEM", "EGM2008"),
+    ],
+)
+def test_a_converted_product_loses_its_datum(tmp_path, name, datum):
+    assert datums.datum_of(elevation.open_dems(save(tmp_path / f"{name}.tif"), mask=False)) == datum
+
+
+def test_pictures_among_dems_are_no_dems(tmp_path, caplog):
+    picture = save(tmp_path / "mosaic.tif", plane() % 200, dtype="uint8")
+    assert elevation.open_dems(picture, dates="2016-08-15").sizes["time"] == 1
+    dem = save(tmp_path / "a_20160815.tif")
+    assert elevation.open_dems(tmp_path)["scene_id"].values.tolist() == ["a_20160815"]
+    assert "left out: mosaic" in caplog.text
+    with pytest.raises(ItemError, match=r"pictures of 8 bits.*mosaic"):
+        elevation.open_dems([dem, picture])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("second", "count"), [("lowered", 2), ("resampled", 2), ("independent", 3)])
+def test_a_copy_does_not_confirm_its_original(tmp_path, second, count):
+    noise = ndimage.gaussian_filter(np.random.default_rng(0).normal(0, 3, (3, *GRID.shape)), (0, 0.7, 0.7))
+    resampled = ndimage.shift(ndimage.shift(noise[0], 0.4, mode="reflect"), -0.4, mode="reflect")
+    save(tmp_path / "20160815.tif", plane() + noise[0])
+    save(tmp_path / "20160815_b.tif", plane() + {"lowered": noise[0] - 5, "resampled": resampled}.get(second, noise[2]))
+    save(tmp_path / "20190815.tif", plane() + noise[1])
+    rates = elevation.trend(elevation.open_dems(tmp_path), errors=1.5, robust=False)
+    assert int(rates["count"].max()) == count
+    assert ("copies of other DEMs" in rates.attrs["note"]) == (count == 2)

@@ -171,7 +171,7 @@ def test_the_table_says_what_a_comma_is() -> None:
         ([2018.0, 2018.5], ["2018-01-01", "2018-07-02"]),
         (["2018.12", "2018.455"], ["2018-02-13", "2018-06-16"]),
         (["2018.12", "2018.95"], ["2018-02-13", "2018-12-13"]),
-        (["2018", "2019"], ["2018-01-01", "2019-01-01"]),
+        (["2018", "2019"], ["2018-07-02", "2019-07-02"]),
         ([20210603.0, None], ["2021-06-03", "NaT"]),
         (["03.06.2021", "-"], ["2021-06-03", "NaT"]),
     ],
@@ -207,7 +207,7 @@ def test_dates_and_times_in_two_columns(tmp_path: Path) -> None:
     assert read(given).dates("date")[0][0] == np.datetime64("2021-06-03T12:30")
     assert given["date"][0] == pd.Timestamp("2021-06-03")
     with pytest.raises(ParameterError, match=r"times of the day.*43200"):  # seconds, and no day of Excel
-        saved(tmp_path, "date,time,v\n2021-06-03,43200,1\n2021-06-04,43230,2\n").has_times_of_day("time")
+        saved(tmp_path, "date,time,v\n2021-06-03,43200,1\n2021-06-04,43230,2\n").times_of_day("time")
 
 
 @pytest.mark.parametrize(

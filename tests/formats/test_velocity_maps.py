@@ -121,7 +121,7 @@ def test_no_coordinate_system(tmp_path: Path) -> None:
 @pytest.mark.slow
 def test_dates_are_never_guessed(tmp_path: Path) -> None:
     path = both(tmp_path, "04032018_05042018", units="m/day")
-    with pytest.raises(StoreError, match=r"must name two dates.*found none.*dates="):
+    with pytest.raises(StoreError, match=r"must name two dates.*2018-03-04, 2018-04-03.*dates="):
         og.open_velocity(path)
     with pytest.raises(ParameterError, match=r"dates: .*04/03/2018.*'2018-03-04'"):
         og.open_velocity(path, dates=("04/03/2018", "05/04/2018"))

@@ -216,7 +216,8 @@ def test_partial_traces_have_their_cover_and_a_wider_error():
 def test_dates_are_found_as_people_name_them(columns, tmp_path):
     traces(straight(900), straight(1000), **columns).to_file(tmp_path / "fronts.gpkg")
     series = front_positions(tmp_path / "fronts.gpkg", AXIS)
-    assert series["time"].tolist() == [pd.Timestamp("2020-06-17"), pd.Timestamp("2020-07-03")]
+    assert series["time"].dt.normalize().tolist() == [pd.Timestamp("2020-06-17"), pd.Timestamp("2020-07-03")]
+    assert series["time"].dt.hour.tolist() == ([11, 10] if "Time" in columns else [0, 0])
     np.testing.assert_allclose(series["position"], [1000, 900])
 
 
@@ -224,7 +225,7 @@ def test_dates_are_found_as_people_name_them(columns, tmp_path):
     ("fronts", "message"),
     [
         (traces(straight(900), name=["a"]), "column of dates"),
-        (traces(straight(900), date_start=DATES[:1], date_end=DATES[:1]), "several columns"),
+        (traces(straight(900), date_start=DATES[:1], date_end=DATES[1:2]), "2020-06-01 .* and 2020-06-17 .*date="),
         (traces(straight(9000)), "must cross"),
         (traces(straight(900)).set_geometry([shapely.Point(X, Y)], crs=32607), "must be lines"),
         (traces(straight(900)).set_crs(None, allow_override=True), "coordinate system"),
@@ -364,3 +365,31 @@ def test_fronts_without_velocity_behind_them_say_that_they_are_unchecked(pairs):
         series = front_positions(FJORD.fronts(DATES), LINE, velocity=velocity)
         assert series["note"].str.contains("not checked").all()
         assert (series["position_error"] == 30).all()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("form", ["files", "folders", "layers", "kml", "images"])
+def test_fronts_are_dated_by_their_names(form, tmp_path):
+    fronts = traces(*map(straight, (1000, 900, 800))).rename(columns={"date": "name"})
+    source = tmp_path / {"layers": "all.gpkg", "kml": "all.kml", "images": "all.shp"}.get(form, "")
+    if form == "kml":
+        fronts.to_crs(4326).to_file(source, driver="KML")
+    elif form == "images":
+        ids = "LC08_L1TP_063018_" + fronts.pop("name").str.replace("-", "") + "_20200906_02_T1"
+        fronts.assign(ImageID=ids, year=2020).to_file(source)
+    else:
+        for day, line in zip(fronts["name"], fronts.geometry, strict=True):
+            path = {"files": tmp_path / f"front_{day}.shp", "folders": tmp_path / day / "front.shp"}.get(form, source)
+            path.parent.mkdir(exist_ok=True)
+            gpd.GeoSeries([line], crs=32607).to_file(path, layer=f"front_{day}" if form == "layers" else None)
+    series = front_positions(source, AXIS)
+    assert series["time"].tolist() == list(map(pd.Timestamp, DATES[:3]))
+    np.testing.assert_allclose(series["position"], [1000, 900, 800], atol=1)
+
+
+def test_the_argument_decides_between_columns_of_dates():
+    fronts = traces(straight(900), date=["2023-02-01"], year=[2019], month=[7])
+    with pytest.raises(ParameterError, match=r"2023-02-01 .* 2019 .*date="):
+        front_positions(fronts, AXIS)
+    times = [front_positions(fronts, AXIS, date=column)["time"][0] for column in ("date", "year")]
+    assert times == [pd.Timestamp("2023-02-01"), pd.Timestamp("2019-07-16")]

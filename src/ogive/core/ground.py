@@ -260,6 +260,15 @@ def is_picture_grid(geobox: GeoBox) -> bool:
     return pyproj.CRS.from_user_input(str(geobox.crs)).name == PICTURE_GRID
 
 
+def assert_velocity_map(geobox: GeoBox, what: str) -> None:
+    """Refuse a velocity on a grid in degrees. The y axis of its UTM zone is within 3 degrees of north."""
+    if not is_map(geobox):
+        crs = choose_projection(geobox)
+        fix = f"use the original on its own map, or reproject east and north components with gdalwarp -t_srs {crs}"
+        rule = "must lie on a map in metres or feet, because degrees are no lengths"
+        raise GridError(what, rule=rule, value=geobox.crs, fix=fix)
+
+
 def assert_map(geobox: GeoBox) -> None:
     """Refuse a grid in degrees, where pixels are not square on the ground and a chip's shape varies with latitude.
 

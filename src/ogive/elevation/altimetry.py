@@ -56,8 +56,8 @@ def read_altimetry(
     source : path or DataFrame, or several of them
         Granules (.h5), a folder of them, a pattern, text, Excel, Parquet or vector files, or frames such as those of
         SlideRule. Columns are found by their headings: `elevation`, `h_li`, `h_mean`, `height` or `z`; `lon` and `lat`,
-        or `x` and `y`; `time`, `date`, `delta_time` or a decimal `year`; `elevation_error`, `h_li_sigma` or `sigma`. A
-        heading may carry a unit, as in "height [ft]".
+        or `x` and `y`; `delta_time`, or dates as in `structure.front_positions`; `elevation_error`, `h_li_sigma` or
+        `sigma`. A heading may carry a unit, as in "height [ft]", or be cut to the ten letters of a Shapefile.
     datum : str, optional
         The vertical datum of points whose own is unknown, as in `open_dems`. ICESat-2 has the ellipsoid.
     to_datum, geoid : optional
@@ -102,7 +102,7 @@ def read_altimetry(
         raise ParameterError("heights", rule=rule, value=value, fix="if they are feet, write 'height [ft]' above them")
     if date is not None:
         (times,) = parse_date_columns([pd.Series([date])], [""], "date", ParameterError)
-        points["time"] = points["time"].fillna(times[0])
+        points["time"] = points["time"].fillna(times.to_dates("date")[0])
     return _in_one_datum(points, parse_datum(datum), to_datum, geoid)
 
 

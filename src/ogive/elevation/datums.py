@@ -31,8 +31,10 @@ _SPELLINGS = {
     "EGM96": r"egm[-_ ]?(19)?96",
     "EGM2008": r"egm[-_ ]?(20)?08",
     "NAVD88": r"navd[-_ ]?88",
-    ELLIPSOID: r"ellip|(?<![a-z])hae(?![a-z])",
+    ELLIPSOID: r"ellip|(?<![a-z])hae(?![a-z])|(cop[39]0|gl[13]|aw3d30)_e(?![a-z\d])",
 }
+_CONVERTED = r"geoid|orthometric|(?<![a-z])(m?[am]sl|adj)(?![a-z])"
+"""Words for heights that were converted to or from some geoid."""
 _GRID_FILES = {"EGM96": ("us_nga_egm96_15.tif", "egm96_15.gtx"), "EGM2008": ("us_nga_egm08_25.tif", "egm08_25.gtx")}
 """The names under which PROJ distributes the global geoids, today's first."""
 _SYSTEM_FOLDERS = ("/usr/share/proj", "/usr/local/share/proj", "/opt/homebrew/share/proj")
@@ -46,8 +48,28 @@ def datum_in_name(name: str) -> str:
     >>> [datum_in_name(name) for name in ("srtm_ellipsoid", "dem_EGM08", "dem_wgs84", "egm96_to_ellipsoid")]
     ['ellipsoid', 'EGM2008', 'unknown', 'unknown']
     """
-    named = [datum for datum, pattern in _SPELLINGS.items() if re.search(pattern, name.lower())]
+    named = _list_datums(name)
     return named[0] if len(named) == 1 else UNKNOWN
+
+
+def datum_of_file(name: str, published: Collection[str]) -> str:
+    """Return the datum that a file's name spells out, else that of its product unless the name casts doubt on it.
+
+    `published` holds the datums of all products that the name mentions.
+
+    Examples
+    --------
+    >>> [datum_of_file(name, ["EGM96"]) for name in ("srtm", "SRTMGL1_E", "srtm_wgs84", "srtm_egm96_to_egm08")]
+    ['EGM96', 'ellipsoid', 'unknown', 'unknown']
+    """
+    named = _list_datums(name)
+    is_converted = re.search(_CONVERTED, name.lower()) or ("wgs84" in name.lower() and ELLIPSOID not in published)
+    candidates = named or ([] if is_converted else list(set(published)))
+    return candidates[0] if len(candidates) == 1 else UNKNOWN
+
+
+def _list_datums(name: str) -> list[str]:
+    return [datum for datum, pattern in _SPELLINGS.items() if re.search(pattern, name.lower())]
 
 
 def parse_datum(datum: Any, what: str = "datum") -> str:

@@ -29,10 +29,11 @@ from ..cube._open_stack import add_void, check_arguments, check_grid_arguments, 
 from ..cube._scene_labels import to_datetime64
 from ..cube._stack import Scene
 from ..errors import ItemError, ParameterError, enough_memory, join_names
+from ..scenes._dem_products import list_products
 from ..scenes._remote.signing import Sign
 from ._dems.listing import Dem, list_dems, values_by_dem
 from ._dems.units import check_heights, settle_units
-from .datums import ATTRIBUTE, ELLIPSOID, UNKNOWN, datum_in_name, datum_shift, find_geoids, parse_datum
+from .datums import ATTRIBUTE, ELLIPSOID, UNKNOWN, datum_of_file, datum_shift, find_geoids, parse_datum
 
 log = logging.getLogger("ogive")
 
@@ -75,7 +76,8 @@ def open_dems(
     ----------
     sources : path, URL or pystac.Item, or several of them
         Files, folders, patterns, items, files of items, or the result of `search(..., sensor="dem")`. Of a folder or a
-        pattern, files that are named like results (dhdt, error, slope) or masks are left out.
+        pattern, files that are named like results (dhdt, error, slope) or masks are left out, and so are pictures
+        of 8 bits.
     dates : optional
         As in `open_stack`. Default: a table in the folder with the columns `filename` and `date`, then the product's
         date, the item's, or that in the name. A blend of several years, such as Copernicus DEM, needs one here unless
@@ -83,7 +85,8 @@ def open_dems(
     datum : str or dict, optional
         The vertical datum of the DEMs whose own is unknown: "ellipsoid", "EGM96", "EGM2008", another name, or an EPSG
         code. A mapping of names, or words of names, to datums also overrules what is known. Default: the datum of the
-        coordinate system, the one that the name spells out, or that of the product.
+        coordinate system, the one that the name spells out, or that of the product. It is unknown if the name tells of
+        a conversion, as "_geoid" and "-adj" do.
     to_datum : str, optional
         The datum of the result. Default: that of the DEMs; if they differ, the ellipsoid if any has it, else that of
         most. "unknown" leaves all heights as they are.
@@ -122,6 +125,8 @@ def open_dems(
     ArcticDEM, REMA and EarthDEM are above the ellipsoid, Copernicus DEM above EGM2008, and 3DEP above NAVD88. SRTM,
     NASADEM and ASTER GDEM are above EGM96. SRTM and NASADEM are dated 16 February 2000.
 
+    * A product that a name mentions as a reference (`lidar_2015_on_srtm`, `DEM_SRTM_nuth_align`) gives neither its date
+      nor its datum. Any other name with a product and a date of other years needs `dates=`.
     * Strips. `_dem_10m.tif` takes `_bitmask_10m.tif`, or else `_bitmask.tif`. Of a strip's copies in a folder, the
       finest is read.
     * A year or a month alone (`map_1954.tif`, `"1954-03"`) stands for its middle, with a `time_error` of 0.29 or 0.024
@@ -285,8 +290,8 @@ def _settle_datums(dems: Sequence[Dem], datum: Any) -> list[str]:
 def _own_datum(dem: Dem) -> str:
     if dem.raster.vertical_crs:
         return parse_datum(dem.raster.vertical_crs)
-    named = datum_in_name(dem.name)
-    return dem.product.datum if named == UNKNOWN and dem.product else named
+    products = [dem.product, *(other for other, _ in list_products(dem.name))] if dem.product else []
+    return datum_of_file(dem.name, [product.datum for product in products])
 
 
 def _choose_datum(dems: Sequence[Dem], datums: Sequence[str], to_datum: Any) -> str:

@@ -24,6 +24,7 @@ from ..core.kinds import Kind, register_own_kind
 from ..errors import ParameterError, join_names
 from ._coregistration.blocks import by_windows
 from ._trend import model, noise
+from ._trend.copies import find_copies
 from ._trend.job import MASKS, map_blocks
 from ._trend.model import DAYS_PER_YEAR, Dates, Float, Settings
 
@@ -151,6 +152,8 @@ def trend(
         check_number(name, 0 if value is None else value, 0)
     all_dems = dems.sizes["time"]
     dems = _select_usable(dems.assign_coords(dem_error=("time", _read_errors(dems, errors))))
+    unaligned = all_dems - dems.sizes["time"]
+    dems, copies_note = _drop_copies(dems)
     maps = _select_maps(dems)
     geobox = grids.geobox_of(dems)
     # 1. Describe the DEMs and the fit.
@@ -173,10 +176,10 @@ def trend(
     )
     # 2. Measure the noise, and report the faults of the stack.
     dates, settings, noise_note = _calibrate(maps, dates, settings, is_declared=errors is not None)
-    unaligned = all_dems - dems.sizes["time"]
     notes = [
         "" if "shift_z" in dems.variables else _NOT_COREGISTERED,
         f"{unaligned} of {all_dems} DEMs are not aligned, and are left out" if unaligned else "",
+        copies_note,
         "" if unit_of(dems["elevation"].attrs) else _NO_UNIT,
         noise_note,
         _describe_unknown_days(dates),
@@ -306,6 +309,16 @@ def _select_usable(dems: xr.Dataset) -> xr.Dataset:
         fix = "see the notes of elevation.shift_table" if unaligned else "add a DEM of another date"
         raise ParameterError("dems", rule="must have at least two dates", value=value, fix=fix)
     return dems if np.array_equal(order, np.arange(dems.sizes["time"])) else dems.isel(time=order)
+
+
+def _drop_copies(dems: xr.Dataset) -> tuple[xr.Dataset, str]:
+    """Return the stack with one of all DEMs that have the same day and the same heights, and a note on the others."""
+    copies = find_copies(_select_maps(dems), dems["time"].values)
+    if not copies:
+        return dems, ""
+    names = dems["scene_id"].values if "scene_id" in dems.variables else dems["time"].values.astype("M8[D]")
+    note = f"copies of other DEMs are left out: {join_names(str(names[k]) for k in copies)}"
+    return dems.isel(time=[k for k in range(len(names)) if k not in copies]), note
 
 
 def _select_maps(dems: xr.Dataset) -> dict[str, xr.Variable]:

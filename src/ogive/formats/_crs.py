@@ -41,7 +41,7 @@ def read_crs(raw: xr.Dataset, path: str) -> pyproj.CRS:
     mapping = find_mapping(raw)
     code = read_epsg_code(raw)
     codes = [code] if code else []
-    if crs := _from_text(mapping, codes):
+    if crs := read_crs_text(mapping, codes):
         return crs
     problem = ""
     if "grid_mapping_name" in mapping and not (problem := _check_parameters(raw, mapping)):
@@ -50,7 +50,7 @@ def read_crs(raw: xr.Dataset, path: str) -> pyproj.CRS:
         usual = (32600 + int(zone), 32700 + int(zone)) if zone.is_integer() else _POLAR_CODES
         datum = str(mapping.get("horizontal_datum_name", "unknown"))
         return _identify(crs, [*codes, *usual] if re.search("84|unknown|undefined", datum) else codes)
-    if crs := _from_code(code) or _from_text(raw.attrs, codes):
+    if crs := _from_code(code) or read_crs_text(raw.attrs, codes):
         return crs
     fix = advise("name it: {open_velocity(..., crs='EPSG:32646')}")
     raise GridError(path, rule="has no coordinate system", value=problem or None, fix=fix)
@@ -78,17 +78,17 @@ def _from_code(code: int | None) -> pyproj.CRS | None:
     return None
 
 
-def _from_text(attrs: Mapping[Any, Any], codes: Iterable[int]) -> pyproj.CRS | None:
+def read_crs_text(attrs: Mapping[Any, Any], codes: Iterable[int] = ()) -> pyproj.CRS | None:
     """Return the system that attributes give as WKT, as a code or as a PROJ string, in this order."""
-    for key in ("crs_wkt", "spatial_ref", "spatial_epsg", "proj4text", "proj4"):
-        text = str(attrs.get(key, ""))
+    for key in ("crs_wkt", "spatial_ref", "spatial_epsg", "proj4text", "proj4", "pyproj_srs"):
+        text = str(attrs.get(key, "")).removeprefix("+init=")
         with suppress(pyproj.exceptions.CRSError):
             code = _parse_code(text)
             crs = pyproj.CRS.from_user_input(code or text)
             if not text.startswith("+"):
                 return crs if code else _identify(crs, codes)
-            nearest = crs.to_epsg(min_confidence=20)
-            return _identify(_from_code(nearest) or crs, codes)
+            # The nearest code may be that of another meridian.
+            return _identify(crs, [*codes, *filter(None, [crs.to_epsg(min_confidence=20)])])
     return None
 
 

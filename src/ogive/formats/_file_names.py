@@ -1,4 +1,4 @@
-"""What names say of velocity maps: which component a file, band or variable holds, its dates, the unit of its product.
+"""What names say of velocity maps: which component a file, band or variable holds, and the unit of its product.
 
 Names as in public products: CARST, GoLIVE (NSIDC-0710), MEaSUREs Greenland (NSIDC-0478, 0481, 0725, 0731), ITS_LIVE,
 ice velocity of ESA's Climate Change Initiative and of PROMICE (Sentinel-1).
@@ -7,11 +7,6 @@ ice velocity of ESA's Climate Change Initiative and of PROMICE (Sentinel-1).
 import re
 from pathlib import Path
 from typing import NamedTuple
-
-import numpy as np
-
-from ..core._dates import Span, read_together
-from ..errors import ParameterError
 
 _SPELLINGS = {
     "vx": "vx velx vel_x v_x velocity_x x_velocity vx_masked easting_velocity surface_east_velocity",
@@ -51,15 +46,6 @@ PRODUCTS = (
     Product("PROMICE", re.compile(r"^IV_\d{8}_\d{8}\.nc$"), "m/day"),
 )
 
-_DAY = r"(?:19|20)\d\d(?:0[1-9]|1[0-2])(?:0[1-9]|[12]\d|3[01])"
-_TIME = r"(?:T\d\d(?::?\d\d){1,2})?"
-_DATES = (
-    re.compile(rf"(?<!\d){_DAY}{_TIME}(?!\d)"),
-    re.compile(rf"(?<!\d)(?:19|20)\d\d-\d\d-\d\d{_TIME}(?!\d)"),
-    re.compile(r"(?<![A-Za-z0-9])\d\d[A-Z][a-z]{2}\d\d(?![A-Za-z0-9])"),
-    re.compile(r"(?<!\d)(?:19|20)\d\d_[0-3]\d\d(?!\d)"),
-)
-
 
 class Component(NamedTuple):
     """A component that a name tells."""
@@ -91,38 +77,6 @@ def component_in(stem: str) -> Component | None:
     """
     matches = list(_COMPONENT.finditer(stem))
     return Component(COMPONENTS[matches[-1][0].lower()], matches[-1].span()) if matches else None
-
-
-def dates_in(name: str) -> list[np.datetime64]:
-    """Return all dates in the name of a file, each once, in their order; two are the dates of a pair.
-
-    Their times of day count if all have one.
-
-    Examples
-    --------
-    >>> for name in ("20180304-20180405_velo-raw_vx.tif", "L8_001_005_032_2015_138_2015_170_v1.1.nc",
-    ...              "GL_vel_mosaic_Monthly_01Dec14_31Dec14_vx_v05.0.tif", "greenland_iv_500m_s1_20151223_20160331.nc"):
-    ...     print(*dates_in(name))
-    2018-03-04 2018-04-05
-    2015-05-18 2015-06-19
-    2014-12-01 2014-12-31
-    2015-12-23 2016-03-31
-    """
-    for pattern in _DATES:
-        spans = read_together(pattern.findall(Path(name).name), None, name, ParameterError)
-        if spans and all(spans):
-            return _each_once(list(filter(None, spans)))
-    return []
-
-
-def _each_once(spans: list[Span]) -> list[np.datetime64]:
-    """Return one date for each day, or two instants of the same day."""
-    starts = np.array([span.start for span in spans], "M8[ns]")
-    days = starts.astype("M8[D]")
-    if any(span.start != span.end for span in spans):
-        return list(dict.fromkeys(days))
-    firsts = np.sort(np.unique(days if len(set(starts)) > 2 else starts, return_index=True)[1])
-    return list(starts[firsts].astype("M8[s]"))
 
 
 def product_of(name: str) -> Product | None:

@@ -22,7 +22,7 @@ from odc.geo.geobox import GeoBox
 from .._advice import advise
 from ..core import grid
 from ..core._chunks import max_block_side
-from ..core.ground import GROUND, LENGTHS, MAP
+from ..core.ground import GROUND, LENGTHS, MAP, assert_velocity_map
 from ..errors import GridError
 from ._crs import find_mapping, is_in_kilometres, read_crs, read_epsg_code
 from ._pictures import restore_crs
@@ -83,8 +83,11 @@ def on_grid(raw: xr.Dataset, path: str, crs: Any = None) -> tuple[GeoBox, xr.Dat
     Raises
     ------
     GridError
-        No coordinate system, or coordinates that are not evenly spaced.
+        No coordinate system, a grid that is rotated or in degrees, or coordinates that are not evenly spaced.
     """
+    if "xc" in raw.coords and "x" not in raw.variables:  # as rioxarray opens such a file
+        fix = "resample it with gdalwarp IN.tif OUT.tif; vx and vy must point along the map's axes, not the rows"
+        raise GridError(path, rule="must not have a rotated grid", fix=fix)
     if lacking := [n for n in ("y", "x") if n not in raw.variables]:
         raise GridError(path, rule=f"has no coordinate {' and no '.join(lacking)}", fix="save it with its coordinates")
     raw = upright(raw)
@@ -98,7 +101,9 @@ def on_grid(raw: xr.Dataset, path: str, crs: Any = None) -> tuple[GeoBox, xr.Dat
     kept = {"GeoTransform": attrs["GeoTransform"]} if "GeoTransform" in attrs else {}
     epsg = {"spatial_epsg": code} if (code := system.to_epsg()) else {}
     bare["mapping"] = ((), 0, {"crs_wkt": system.to_wkt("WKT1_GDAL"), **kept, **epsg})
-    return grid.geobox_of(bare), raw
+    box = grid.geobox_of(bare)
+    assert_velocity_map(box, path)
+    return box, raw
 
 
 def upright(raw: xr.Dataset) -> xr.Dataset:

@@ -8,6 +8,7 @@ import xarray as xr
 
 from .._advice import advise
 from ..core._attrs import ESTIMATOR
+from ..core._dates import list_dates
 from ..core._files import expand_home
 from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._inputs.urls import strip_secrets
@@ -15,7 +16,7 @@ from ..errors import StoreError
 from . import _ticoi_files
 from ._cf import name_axes, read_component
 from ._cube_files import is_cube, open_cube
-from ._file_names import component_in, dates_in
+from ._file_names import component_in
 from ._granules import open_granules
 from ._grids import projection_of
 from ._nisar.goff import open_goff
@@ -123,7 +124,7 @@ def _is_pair(raw: xr.Dataset, name: str, given: Given) -> bool:
     if "vx" not in raw or raw["vx"].ndim != 2 or not is_map(raw):
         return False
     timed = {"mid_date", "time"} & set(raw.variables)
-    return given.dates is not None or (not timed and len(dates_in(name)) == 2)
+    return given.dates is not None or (not timed and len(list_dates(Path(name).name)) == 2)
 
 
 _LAYOUTS: dict[Callable[[xr.Dataset], bool], Callable[[xr.Dataset, str, Given], xr.Dataset]] = {

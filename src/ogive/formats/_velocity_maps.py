@@ -19,6 +19,8 @@ from odc.geo.geobox import GeoBox
 
 from .._advice import advise
 from ..core import grid
+from ..core._dates import list_dates, readings
+from ..core._tables.units import metres_per
 from ..core.ground import LENGTHS
 from ..errors import GridError, StoreError
 from ._assembly import ERRORS, assemble
@@ -31,7 +33,7 @@ from ._cf import (
     read_component,
     read_periods,
 )
-from ._file_names import component_in, dates_in, product_of
+from ._file_names import component_in, product_of
 from ._grids import Sheet, common_lengths, common_projection, on_grid, projection_of, stack_maps
 from ._own_rasters import PERIOD as PERIOD
 from ._own_rasters import split_dates
@@ -79,6 +81,8 @@ def open_maps(paths: Sequence[str], given: Given) -> xr.Dataset:
     GridError
         No coordinate system, or files on several grids.
     """
+    is_displacement = metres_per(given.units or "") is not None
+    given = given._replace(units=f"{given.units}/yr") if is_displacement else given
     sheets = []
     dates = []
     for group in _group_files(paths):
@@ -88,6 +92,9 @@ def open_maps(paths: Sequence[str], given: Given) -> xr.Dataset:
             dates += [_dates(group, sheet, len(found)) for sheet in found]
     bounds = np.stack(dates) if given.dates is None else periods(given.dates, len(sheets))
     maps, box = stack_maps(sheets, _TYPES)
+    if is_displacement:
+        years = np.diff(bounds)[..., None] / np.timedelta64(1, "D") / grid.YEAR_DAYS
+        maps = {name: values / (abs(years) if name in ERRORS else years) for name, values in maps.items()}
     if any(sheet.geographic for sheet in sheets):
         maps = _along_axes(maps, box, [sheet.geographic for sheet in sheets])
     products = [product_of(sheet.path) for sheet in sheets]
@@ -184,11 +191,11 @@ def _read_sheets(raw: xr.Dataset, path: str, given: Given) -> list[Sheet]:
     # 2. Their maps on one grid, and how their numbers become velocities.
     box, raw = on_grid(raw.drop_vars(arrays.keys() - set(kept.values())), path, given.crs)
     product = product_of(path)
-    readings = {}
+    conversions = {}
     for component, name in kept.items():
         attrs = {**raw.attrs, **raw[name].attrs}
         unit = product.unit if product else ""
-        readings[component] = reading_of(component, raw[name].variable, path, given, attrs=attrs, default=unit)
+        conversions[component] = reading_of(component, raw[name].variable, path, given, attrs=attrs, default=unit)
     vectors = [raw[kept[component]] for component in ("vx", "vy") if component in kept]
     geographic = any(is_geographic(array.attrs) for array in vectors)
     # Components to true east and north are the same on every map.
@@ -210,7 +217,7 @@ def _read_sheets(raw: xr.Dataset, path: str, given: Given) -> list[Sheet]:
             one = variable.isel({dim: k if dim in along else 0 for dim in variable.dims if dim not in ("y", "x")})
             maps[component] = one.transpose("y", "x")
         period = () if bounds is None else tuple(bounds[k])
-        sheets.append(Sheet(maps, readings, box, path, tags, period, projection, geographic, lengths))
+        sheets.append(Sheet(maps, conversions, box, path, tags, period, projection, geographic, lengths))
     if not sheets:
         raise StoreError(path, rule="has no map", value=f"{along[0]} of length 0", fix="select other dates")
     return sheets
@@ -233,7 +240,7 @@ def _sheet(parts: Sequence[Sheet]) -> Sheet:
     for part in parts:
         if part.box != first.box:
             raise GridError(part.path, rule=f"must have the grid of {first.path}", value=str(part.box)[:200])
-    maps, readings = (
+    maps, conversions = (
         {name: value for part in reversed(parts) for name, value in getattr(part, kind).items()}
         for kind in ("maps", "readings")
     )
@@ -244,22 +251,26 @@ def _sheet(parts: Sequence[Sheet]) -> Sheet:
         field: next(filter(None, (getattr(part, field) for part in parts)), getattr(first, field))
         for field in ("dates", "period", "projection", "geographic", "lengths")
     }
-    return first._replace(maps=maps, readings=readings, **stated)
+    return first._replace(maps=maps, readings=conversions, **stated)
 
 
 def _dates(paths: Sequence[str], sheet: Sheet, count: int) -> NDArray[np.datetime64]:
-    """Return the first and last date of one of `count` maps: from time bounds, else file names, else tags."""
+    """Return the first and last date of one of `count` maps: from time bounds, else from its name and tags."""
     if sheet.period:
         return np.array(sheet.period, "M8[ns]")
     if count > 1:
         fix = advise("say the dates of each: {open_velocity(..., dates=[('2018-03-04', '2018-04-05'), ...])}")
         raise StoreError(paths[0], rule="has several maps, but no time bounds", value=f"{count} maps", fix=fix)
-    dates = list(dict.fromkeys(date for path in paths for date in dates_in(path)))
-    if not dates and len(sheet.dates) == 2:
-        return periods(sheet.dates, 1).reshape(2)
-    if len(dates) != 2:
-        rule = "must name two dates, of the first and the last image"
-        named = ", ".join(map(str, dates)) or "none"
-        fix = advise("say them: {open_velocity(..., dates=('2018-03-04', '2018-04-05'))}")
-        raise StoreError(paths[0], rule=rule, value=named, fix=fix)
-    return np.array(dates, "M8[ns]")
+    name = Path(paths[0].partition("?")[0]).name
+    named = np.array(list_dates(name), "M8[ns]")
+    tagged = periods(sheet.dates, 1)[0] if len(sheet.dates) == 2 else named
+    fix = advise("say them: {open_velocity(..., dates=('2018-03-04', '2018-04-05'))}")
+    if len(tagged) != 2:
+        value = ", ".join(str(day.date()) for day in readings(name)) or "none"
+        raise StoreError(paths[0], rule="must name two dates, of the first and the last image", value=value, fix=fix)
+    if len(named) != 2:
+        return tagged
+    if (np.abs(np.sort(named) - tagged) > np.timedelta64(1, "D")).any() and tagged is not named:
+        value = " and ".join("{} to {}".format(*dates.astype("M8[D]")) for dates in (named, tagged))
+        raise StoreError(paths[0], rule="has other dates in its name than in its tags", value=value, fix=fix)
+    return named

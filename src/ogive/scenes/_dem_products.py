@@ -61,7 +61,7 @@ _PRODUCTS = (
     ),
     DemProduct("ASTER GDEM", r"astgtm|aster[-_]?gdem", "EGM96", years=(2000, 2013)),
     DemProduct("NASADEM, SRTM only", r"nasadem_shhp", "ellipsoid", date=_SHUTTLE),
-    DemProduct("NASADEM", r"nasadem", "EGM96", date=_SHUTTLE),
+    DemProduct("NASADEM", r"nasadem(?!_shhp)", "EGM96", date=_SHUTTLE),
     DemProduct("SRTM", r"(?<![a-z])srtm|^[ns]\d\d_[ew]\d{3}_[13]arc_v\d", "EGM96", date=_SHUTTLE),
     DemProduct("3DEP", r"3dep|^usgs_(1|13|2|1m)_", "NAVD88"),
 )
@@ -78,7 +78,13 @@ def identify_dem(*names: str) -> DemProduct | None:
     >>> identify_dem("drone_2021") is None
     True
     """
-    return next((p for name in names for p in _PRODUCTS if re.search(p.pattern, name.lower())), None)
+    return next((product for name in names for product, _ in list_products(name)), None)
+
+
+def list_products(name: str) -> list[tuple[DemProduct, tuple[int, int]]]:
+    """Return the products that a name mentions, in its order, each with the start and end of its words."""
+    matches = ((product, re.search(product.pattern, name.lower())) for product in _PRODUCTS)
+    return sorted(((product, match.span()) for product, match in matches if match), key=lambda found: found[1][0])
 
 
 def is_dem_search(sensor: str | None) -> bool:

@@ -209,7 +209,7 @@ def open_velocity(
     snapshot : str or datetime, optional
         As in `open_store`.
     units : str, optional
-        Unit of the velocities, such as "m/day"; of displacements, "m".
+        Unit of the velocities, such as "m/day". With "m", maps hold the displacement between their two dates.
     dates : two dates, or a list of two for each map, optional
         First and last day of velocity maps whose file names have no dates.
     crs : str, int or pyproj.CRS, optional
@@ -233,7 +233,7 @@ def open_velocity(
     -----
     PROMICE's "easting" and ESA CCI's "east" mean the x axis of the grid. Components with the standard names
     `eastward_land_ice_velocity` and `northward_land_ice_velocity` point to true east and north, and are turned onto the
-    axes. Grids of latitude and longitude are refused.
+    axes. Rotated grids, and those of latitude and longitude, are refused.
 
     A file that you have reprojected opens on its new map, but its vectors still point along the old axes. If it has
     kept the attribute `projection`, as ITS_LIVE cubes do, steps that need directions refuse it. Use `og.regrid` on the

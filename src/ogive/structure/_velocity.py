@@ -12,7 +12,7 @@ from ..core._datasets.lengths import convert_to_ground
 from ..core._datasets.values import decode_values
 from ..core._velocity import not_asked
 from ..cube.places import read_line
-from ..errors import GridError, ParameterError
+from ..errors import ParameterError
 
 
 def warn_of_line(function: str, velocity: xr.Dataset, line: Any) -> None:
@@ -36,8 +36,6 @@ def read_velocity(velocity: Any) -> xr.Dataset:
 
 def read_map_grid(velocity: xr.Dataset) -> GeoBox:
     """Return the grid of a velocity, and refuse one in degrees."""
-    if not ground.is_map(geobox := grid.geobox_of(velocity)):
-        rule = "must lie on a map in metres or feet, because degrees are no lengths"
-        fix = advise("put it on a projected grid with {ogive.regrid}")
-        raise GridError("velocity", rule=rule, value=geobox.crs, fix=fix)
+    geobox = grid.geobox_of(velocity)
+    ground.assert_velocity_map(geobox, "velocity")
     return geobox

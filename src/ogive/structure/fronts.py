@@ -154,7 +154,7 @@ def front_positions(
     Parameters
     ----------
     fronts : GeoDataFrame or path, or a list of them
-        The result of `find_fronts`, or traced lines with a column of dates.
+        The result of `find_fronts`, or traced lines. A folder stands for all its vector files.
     centreline : line
         Positions count from its start. If it runs from the ice to the water, they grow as the glacier advances.
     velocity : xr.Dataset or path, optional
@@ -165,7 +165,9 @@ def front_positions(
     error : float
         The error of a traced line [m, 1 sigma]; the default is one pixel of Landsat. Found fronts bring their own.
     date : str, optional
-        The column of dates. Default: `time`, `date` or the like, in any case; or `year`, `month` and `day`.
+        The column of dates; "year" includes month and day. By default all columns of dates must agree: `date`, `time`
+        or the like, and `year` with `month`, `day` or `doy`. Without any, the name of each line, layer, file or folder
+        gives the date. A year or a month alone stands for its middle.
 
     Returns
     -------

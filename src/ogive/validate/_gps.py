@@ -15,8 +15,9 @@ from ..core._dates import parse_duration
 from ..core._inputs.arguments import accepts_text
 from ..core._runtime.words import format_count
 from ..core._tables.table import Table
+from ..core._tables.when import list_date_columns, read_dates
 from ..errors import ParameterError, join_names
-from ._tables import find, find_dates, read_table
+from ._tables import find, read_table
 
 log = logging.getLogger("ogive")
 
@@ -37,8 +38,8 @@ def gps(
     Parameters
     ----------
     positions : path or pd.DataFrame
-        A text file or workbook, or a table: columns lon and lat [degree, WGS 84] and time, or year, month and, if
-        there, day (without: the 15th), in any order and under the usual spellings; rows without a position are left
+        A text file or workbook, or a table: columns lon and lat [degree, WGS 84] and time, or year with month and
+        day or day of the year, in any order and under the usual spellings; rows without a position are left
         out, and so are stations with a single one, which the log names. If there: the name of the station, and `sigma`,
         the standard error of a position in each horizontal direction [m, or the unit in its heading].
     crs : optional
@@ -75,10 +76,10 @@ def gps(
     shortest = None if interval is None else parse_duration(interval, "interval")
     table = read_table(positions)
     places = table.require_columns("lon, lat", find(table, "lon", "lat"))
-    times = find_dates(table)
-    table.drop_remarks(places, times[:1])
+    table.drop_remarks(places, table.require_columns("time, or year and month", list_date_columns(table)))
+    times = read_dates(table, "positions", "delete or mend the wrong column").to_dates("positions")
     lon, lat = (table.numbers(column, "degree") for column in places)
-    given = pd.DataFrame({"lon": lon, "lat": lat, "time": _times(table, times)})
+    given = pd.DataFrame({"lon": lon, "lat": lat, "time": times})
     sigma_column = find(table, "sigma")
     if sigma is not None:
         given["sigma"] = float(sigma)
@@ -128,21 +129,6 @@ def _names(table: Table, default: str, station: str | None) -> NDArray[np.object
         log.warning("left out: %s without a name in column %r", format_count((~known).sum(), "position"), column[0])
     names[~known] = None
     return names
-
-
-def _times(table: Table, columns: list[str]) -> NDArray[np.datetime64]:
-    if columns[0] != "year":
-        return table.dates(*columns)[0]
-    parts = pd.DataFrame({column: table.numbers(column) for column in columns}).reindex(
-        columns=["year", "month", "day"]
-    )
-    parts["day"] = parts["day"].fillna(15)
-    stamps = pd.to_datetime(parts, errors="coerce")
-    wrong = parts[stamps.isna() & parts.notna().all(axis=1)]
-    if len(wrong):
-        value = "-".join(f"{part:g}" for part in wrong.iloc[0])
-        raise ParameterError("columns year, month, day", rule="must hold dates", value=value)
-    return np.asarray(stamps, "M8[ns]")
 
 
 def _velocities(positions: pd.DataFrame, shortest: pd.Timedelta | None, crs: Any) -> pd.DataFrame:

@@ -23,6 +23,7 @@ from ..core._datasets.lengths import convert_to_ground
 from ..core._files import expand_home
 from ..core._inputs.off_map import find_coordinate_mistake, is_on_grid, suggest_coordinate_fix
 from ..core._runtime.words import format_count
+from ..core._tables.dates import refuse_future
 from ..core._tables.table import Table
 from ..core._velocity import not_asked
 from ..core._velocity.corrections import LAYERS, read_findings
@@ -215,6 +216,7 @@ def _read(table: str | Path | pd.DataFrame, crs: str) -> tuple[pd.DataFrame, dic
     out["x"] = x
     out["y"] = y
     out["t1"], out["t2"] = given.dates(*ends)
+    refuse_future(out[["t1", "t2"]].to_numpy("M8[ns]"), "stakes", "correct it", ParameterError)
     if second_position:
         out["x0"] = x
         out["y0"] = y

@@ -5,6 +5,7 @@ from pathlib import Path
 import pandas as pd
 
 from ..core._tables.table import Table
+from ..core._tables.when import DATE_COLUMNS
 from ..scenes._places.tables import HEADINGS
 
 SPELLINGS: dict[str, tuple[str, ...]] = {
@@ -13,17 +14,6 @@ SPELLINGS: dict[str, tuple[str, ...]] = {
     "y1": ("y1", "y_1", "northing1", "northing_1"),
     "lon1": ("lon1", "lon_1", "longitude1", "longitude_1"),
     "lat1": ("lat1", "lat_1", "latitude1", "latitude_1"),
-    "time": (
-        "time",
-        "date",
-        "datetime",
-        "timestamp",
-        "date_time",
-        "decimal_year",
-        "decimal_date",
-        "year_decimal",
-        "mjd",
-    ),
     "vx": ("vx", "v_x"),
     "vy": ("vy", "v_y"),
     "v": ("v", "speed", "velocity", "v_h"),
@@ -44,10 +34,9 @@ INTERVALS = (
 )
 
 
-_PARTS = ("year", "month", "day")
-_DATES = {*SPELLINGS["time"], *(name for pair in INTERVALS for name in pair)}
+_DATES = {*DATE_COLUMNS, *(name for pair in INTERVALS for name in pair)}
 _TEXTS = {*SPELLINGS["name"], *_DATES, *(name.replace("date", "time") for name in _DATES)}
-_KNOWN = {*_TEXTS, *_PARTS, *(name for names in SPELLINGS.values() for name in names)}
+_KNOWN = {*_TEXTS, *(name for names in SPELLINGS.values() for name in names)}
 
 
 def read_table(given: str | Path | pd.DataFrame) -> Table:
@@ -66,13 +55,3 @@ def find(table: Table, *names: str) -> list[str]:
     present = set(table.names)
     columns = [next((c for c in SPELLINGS[name] if c in present), None) for name in names]
     return [c for c in columns if c is not None] if None not in columns else []
-
-
-def find_dates(table: Table) -> list[str]:
-    """The columns that say when a position was measured: one of dates, or year, month and, if there, day."""
-    columns = find(table, "time")
-    if columns == ["time"] and "date" in table.names and table.has_times_of_day("time"):
-        columns = ["date"]
-    if not columns and {"year", "month"} <= set(table.names):
-        columns = [part for part in _PARTS if part in table.names]
-    return list(table.require_columns("time, or year and month", columns))

@@ -354,7 +354,8 @@ def _truth_at(
 def _draw_stakes(ax: Axes, stakes: pd.DataFrame, factor: float) -> float:
     if stakes.empty:
         return np.nan
-    start, stop = map(style.day_number, parse_date_columns([stakes["t1"], stakes["t2"]], [], "stakes", ParameterError))
+    ends = parse_date_columns([stakes["t1"], stakes["t2"]], [], "stakes", ParameterError)
+    start, stop = (style.day_number(end.to_dates("stakes")) for end in ends)
     parts = [stakes[c].to_numpy(np.float64) * factor for c in (("v",) if "v" in stakes else ("vx", "vy"))]
     v = np.hypot(*parts) if len(parts) == 2 else parts[0]
     error = stakes["v_error"].to_numpy(np.float64) * factor if "v_error" in stakes else None

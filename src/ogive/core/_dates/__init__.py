@@ -4,8 +4,15 @@ A text is parsed completely or refused; an ambiguous one is refused too. Times a
 zone are taken as UTC. A number is a year or a day (2017, 20170601), never a count of nanoseconds.
 """
 
+from .names import list_dates as list_dates
 from .names import parse_name_date as parse_name_date
+from .names import read_name as read_name
 from .names import readings as readings
+from .periods import MID_MONTH as MID_MONTH
+from .periods import MidPeriod as MidPeriod
+from .periods import find_period as find_period
+from .periods import format_date as format_date
+from .periods import parse_period as parse_period
 from .spellings import DAY_NS as DAY_NS
 from .spellings import Day as Day
 from .spellings import Span as Span
@@ -13,6 +20,7 @@ from .spellings import full_year as full_year
 from .spellings import has_time as has_time
 from .spellings import heading_offset as heading_offset
 from .spellings import midnight as midnight
+from .spellings import parse_month as parse_month
 from .spellings import read_clock as read_clock
 from .spellings import read_days_of_year as read_days_of_year
 from .spellings import tidy as tidy

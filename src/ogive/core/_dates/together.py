@@ -76,7 +76,7 @@ def read_together(
             spans.append(_day_number_span(numbers[text], hints, offset, what, error_class) if in_table else None)
         elif text in numbers and (in_table or numbers[text]["part"]):
             spans.append(
-                _decimal_year_span(int(numbers[text]["whole"]), (numbers[text]["part"] or "") if decimal else "")
+                _decimal_year_span(int(numbers[text]["whole"]), (numbers[text]["part"] or "0") if decimal else "")
             )
         else:
             months = not in_table or re.fullmatch(r"\d{4}-\d\d", text)

@@ -3,7 +3,7 @@
 import re
 import unicodedata
 from collections.abc import Collection, Sequence
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 
 from ...errors import OgiveError, ParameterError, join_names
 from .._dates import Dates
-from .dates import parse_date_columns, parse_times_of_day
+from .dates import DAY, Spans, parse_date_columns, parse_times_of_day
 from .numbers import cell_texts, find_decimal_signs, parse_numbers
 from .sheets import read_sheet
 from .units import factor_to
@@ -33,6 +33,11 @@ _TOTALS = frozenset(
     )
 )  # fmt: skip
 """First words of rows that sum up those above."""
+_DATE_WORDS = ("date", "datum", "time")
+_BOOKKEEPING = ("update", "idate", "edit", "creat", "modif", "digit", "proc", "export", "download", "publi", "submi")
+"""Parts of names of columns that say when a table was made, and of words such as "validated"."""
+_SHAPEFILE_LETTERS = 10
+"""A Shapefile cuts the names of its columns to this length."""
 _FORMULA = re.compile(r"[\s']*[=+\-@＝＋－＠]")
 """The start of a cell that a spreadsheet evaluates as a formula, or of an escaped one."""
 
@@ -55,12 +60,17 @@ def parse_heading(text: object, column_names: Collection[str]) -> Heading:
     Heading(name='speed', notes=('cm/d',))
     >>> parse_heading("Date 1", {"date_1", "date"})
     Heading(name='date_1', notes=())
+    >>> parse_heading("atl06_qual", {"atl06_quality_summary"}).name
+    'atl06_quality_summary'
     """
     # A heading is short; of a long text in its position, only the start is parsed.
     heading = " ".join(unicodedata.normalize("NFC", str(text)[:200]).split()).lstrip("#%\ufeff ")
     before, mark, after = re.fullmatch(r"([^\[({,]*)([\[({,]?)(.*)", heading, re.DOTALL).groups()  # type: ignore[union-attr]
     notes = _GROUP.findall(mark + after) if mark != "," else [after]
     name = _normalize_name(before)
+    if len(heading) == _SHAPEFILE_LETTERS and heading.lower() not in column_names:
+        whole = [known for known in column_names if known.startswith(heading.lower())]
+        name = whole[0] if len(whole) == 1 else name
     words = re.split(r"[\s_]+", before.strip())
     if name not in column_names:
         for count in range(len(words) - 1, 0, -1):
@@ -69,6 +79,23 @@ def parse_heading(text: object, column_names: Collection[str]) -> Heading:
             if start in column_names and (unit := next(filter(_is_unit, (rest, rest.replace(" ", "/"))), None)):
                 return Heading(start, (unit, *notes))
     return Heading(name, tuple(part.strip() for note in notes for part in re.split("[,;]", note) if part.strip()))
+
+
+def is_heading(column_names: Collection[str], text: str) -> bool:
+    """Test whether a cell is the heading of one of some columns; "date" among them stands for any column of dates."""
+    name = parse_heading(text, column_names).name
+    return name in column_names or ("date" in column_names and mentions_date(name))
+
+
+def mentions_date(name: str) -> bool:
+    """Test whether the name of a column may be that of the dates of its measurements.
+
+    Examples
+    --------
+    >>> [mentions_date(name) for name in ("src_date", "time_ns", "digit_date", "validated")]
+    [True, True, False, False]
+    """
+    return any(word in name for word in _DATE_WORDS) and not any(word in name for word in _BOOKKEEPING)
 
 
 class Table:
@@ -113,7 +140,7 @@ class Table:
             self.raw_headings = [str(column) for column in source.columns]
             self._cells = source.set_axis(range(source.shape[1]), axis=1)
         else:
-            sheet = read_sheet(source, lambda text: parse_heading(text, column_names).name in column_names, error_class)
+            sheet = read_sheet(source, partial(is_heading, column_names), error_class)
             self.raw_headings, self._cells, self._separator = sheet
         self._headings = [parse_heading(text, column_names) for text in self.raw_headings]
         self._merge_unit_row()
@@ -129,6 +156,14 @@ class Table:
     def names(self) -> list[str]:
         """The normalized names of the columns."""
         return [heading.name for heading in self._headings]
+
+    def heading(self, column: str) -> str:
+        """Return the heading of a column as it is written."""
+        return self.raw_headings[self._position(column)][:100]
+
+    def cells(self, column: str) -> pd.Series:
+        """Return a column as it is stored."""
+        return self._cells[self._position(column)]
 
     def unit(self, column: str) -> str:
         """Return the unit in a column's heading; "" if there is none."""
@@ -152,7 +187,7 @@ class Table:
 
     def labels(self, column: str) -> NDArray[np.object_]:
         """Return a column of names as they are written, "" where empty; NA, None and 01 are names."""
-        cells = self._column(column)
+        cells = self.cells(column)
         if pd.api.types.is_float_dtype(cells):  # integers, some of them missing
             cells = cells.map(lambda value: f"{value:.0f}" if value == value and value % 1 == 0 else value)
         codes, unique_names = pd.factorize(cells)
@@ -175,8 +210,8 @@ class Table:
         OgiveError
             An entry is not a number, or the table declares a unit of another quantity.
         """
-        what = f"column {self._raw_heading(column)!r}"
-        values = parse_numbers(self._column(column), what, self._error_class, sign=self._decimal_sign)
+        what = f"column {self.heading(column)!r}"
+        values = parse_numbers(self.cells(column), what, self._error_class, sign=self._decimal_sign)
         notes = [note for note in self._notes(column) if not _REMARK.fullmatch(note)]
         if not unit or not notes:
             return values
@@ -203,61 +238,55 @@ class Table:
         OgiveError
             An entry is not a date, or is ambiguous.
         """
-        headings = [self._raw_heading(column) for column in columns]
-        what = f"column {headings[0]!r}" if len(headings) == 1 else f"columns {headings}"
-        stamps = parse_date_columns([self._column(column) for column in columns], headings, what, self._error_class)
-        for k, column in enumerate(columns):
-            time_column = column.replace("date", "time")
-            if time_column != column and time_column in self.names and time_column not in columns:
-                times = self._times_of_day(time_column)
-                if times is None:
-                    self._refuse_partial_times(time_column)
-                else:
-                    is_midnight = stamps[k] == stamps[k].astype("M8[D]")
-                    stamps[k] = stamps[k] + np.where(is_midnight, times, np.timedelta64(0, "ns"))
-        return stamps
+        dates = []
+        for column, spans in zip(columns, self.spans(*columns), strict=True):
+            clock = column.replace("date", "time")
+            timed = self.add_times_of_day(spans, clock) if clock in self.names and clock not in columns else spans
+            dates.append(timed.to_dates(f"column {self.heading(column)!r}"))
+        return dates
 
-    def has_times_of_day(self, column: str) -> bool:
-        """Return whether a column holds times of day instead of dates.
+    def spans(self, *columns: str) -> list[Spans]:
+        """Return the period that each cell of some columns of dates names; they share one order of day and month."""
+        headings = [self.heading(column) for column in columns]
+        what = f"column {headings[0]!r}" if len(headings) == 1 else f"columns {headings}"
+        return parse_date_columns([self.cells(column) for column in columns], headings, what, self._error_class)
+
+    def add_times_of_day(self, spans: Spans, column: str) -> Spans:
+        """Turn days into instants, if a column holds times of day."""
+        if (clocks := self.times_of_day(column)) is None:
+            return spans
+        return Spans(*(np.where(spans.end - spans.start == DAY, spans.start + clocks, bound) for bound in spans))
+
+    def times_of_day(self, column: str) -> NDArray[np.timedelta64] | None:
+        """Return the time since midnight UTC; None for a column that holds something else, such as dates.
 
         Raises
         ------
         OgiveError
-            It holds numbers that may be either.
+            Only some entries are times of day, or they are numbers that may be seconds as well as day numbers.
         """
-        if self._times_of_day(column) is not None:
-            return True
-        self._refuse_partial_times(column)
-        return False
-
-    def _times_of_day(self, column: str) -> NDArray[np.timedelta64] | None:
-        cells = self._column(column)
-        clocks = parse_times_of_day(cells, self._raw_heading(column))
-        if clocks is None and "mjd" not in self._raw_heading(column).lower():
-            numbers = pd.to_numeric(cells, errors="coerce")
-            if numbers.notna().all() and not numbers.between(1800, 2200).all():  # neither are they years
-                rule = "must hold times of the day beside a column of dates"
-                fix = "write them as 12:30"
-                raise self._error_class(
-                    f"column {self._raw_heading(column)!r}", rule=rule, value=cells.iloc[0], fix=fix
-                )
-        return clocks
-
-    def _refuse_partial_times(self, column: str) -> None:
-        """Refuse a column in which only some times of day can be parsed, instead of ignoring all of them."""
-        texts = [text for text in dict.fromkeys(cell_texts(self._column(column))) if text]
-        if any(re.match(r"\d\d?[:h]\d\d", text) for text in texts):
+        cells = self.cells(column)
+        heading = self.heading(column)
+        if pd.api.types.is_datetime64_any_dtype(cells) or "mjd" in heading.lower():
+            return None
+        if (clocks := parse_times_of_day(cells, heading)) is not None:
+            return clocks
+        texts = [text for text in dict.fromkeys(cell_texts(cells)) if text]
+        numbers = pd.to_numeric(pd.Series(texts), errors="coerce")
+        are_dates = numbers.between(1800, 2200) | numbers.between(1800_01_01, 2200_01_01) | (numbers > 1800e8)
+        if any(re.match(r"\d\d?[:h]\d\d", text) for text in texts) or (numbers.notna() & ~are_dates).all():
             invalid = next((text for text in texts if parse_times_of_day(pd.Series([text])) is None), texts[0])
-            rule = "must hold times of the day beside a column of dates"
-            fix = "write them as 12:30 or 12:30+02:00"
-            raise self._error_class(f"column {self._raw_heading(column)!r}", rule=rule, value=repr(invalid), fix=fix)
+            fix = "write them as 12:30 or 12:30+02:00, or rename the column: to 'date' if it holds Excel's day numbers"
+            rule = "must hold times of the day, or dates"
+            raise self._error_class(f"column {heading!r}", rule=rule, value=repr(invalid), fix=fix)
+        return None
 
     def drop_remarks(self, coordinates: Sequence[str], dates: Sequence[str], names: Sequence[str] = ()) -> None:
         """Drop the rows that are not measurements: totals, and rows without name, coordinates and date."""
-        undated = np.logical_and.reduce([_lacks(r"\d", self._column(column)) for column in dates])
+        undated = np.logical_and.reduce([_lacks(r"\d", self.cells(column)) for column in dates])
         if undated.any():
-            lacking = [_lacks(r"\d", self._column(column)[undated]) for column in coordinates]
-            lacking += [_lacks(r"\w", self._column(column)[undated]) for column in names]
+            lacking = [_lacks(r"\d", self.cells(column)[undated]) for column in coordinates]
+            lacking += [_lacks(r"\w", self.cells(column)[undated]) for column in names]
             # Spreadsheets add up coordinates, too.
             rows = (filter(None, cell_texts(row)) for row in self._cells[undated].itertuples(index=False))
             totals = [next(row, "").lower().strip(" :.") in _TOTALS for row in rows]
@@ -304,14 +333,8 @@ class Table:
             )
         return positions[0]
 
-    def _column(self, column: str) -> pd.Series:
-        return self._cells[self._position(column)]
-
     def _notes(self, column: str) -> tuple[str, ...]:
         return self._headings[self._position(column)].notes
-
-    def _raw_heading(self, column: str) -> str:
-        return self.raw_headings[self._position(column)][:100]
 
 
 def escape_formula(text: str) -> str:

@@ -4,6 +4,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
+from ..._advice import advise
 from ...errors import StoreError
 from .. import grid
 
@@ -144,6 +145,12 @@ def factor_of(attrs: Mapping[Any, Any], what: str, *, override: str | None = Non
     365.0
     """
     unit = override or unit_of(attrs, default)
+    if metres_per(unit) is not None:
+        fix = advise(
+            "pass the unit of speed, or {open_velocity(..., units=$unit)} for the motion between two dates",
+            unit=repr(unit),
+        )
+        raise StoreError(what, rule="has the unit of a displacement, not of a speed", value=repr(unit), fix=fix)
     return _require_factor(per_year(unit), unit, what, "m/day", "m/yr")
 
 

@@ -54,12 +54,17 @@ _NO_GRID = GeoBox.from_bbox((0, 0, 1, 1), "EPSG:4326", shape=(1, 1))
 
 @dataclass(frozen=True)
 class DatedRaster:
-    """One time step of a stack; `vertical_crs` is the name of its height system, or "" if it declares none."""
+    """One time step of a stack.
+
+    `vertical_crs` is the name of its height system, or "" if it declares none. `is_8_bit` marks a file of unscaled
+    bytes, as pictures are.
+    """
 
     file: QuantityFile
     time: datetime
     vertical_crs: str
     sign: Sign | None
+    is_8_bit: bool = False
 
 
 def list_rasters(sources: Any, dates: Any, band: int | str | None, sign: Sign | str | None) -> list[DatedRaster]:
@@ -201,7 +206,8 @@ def _from_file(href: str, scene_id: str, dates: Dates, band: int | str | None, s
     def describe(signed_href: str, address: str) -> DatedRaster:
         with open_raster(signed_href, address=address) as source:
             file = _describe_file(source, asset, None if band is None else int(band), what)
-            return DatedRaster(file, time, _vertical_crs(source.crs.to_wkt()), signer)
+            is_8_bit = source.dtypes[0] in ("uint8", "int8") and (file.scale, file.offset) == (1, 0)
+            return DatedRaster(file, time, _vertical_crs(source.crs.to_wkt()), signer, is_8_bit)
 
     def read_header(attempt: int) -> DatedRaster:
         with (

@@ -1,7 +1,7 @@
 """Points with heights in tables: text, Excel, Parquet, vector files and data frames, such as those of SlideRule."""
 
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -16,7 +16,8 @@ from numpy.typing import NDArray
 from ..._advice import advise
 from ...core._crs import read_crs
 from ...core._tables.sheets import read_rows, read_sheet
-from ...core._tables.table import Table, parse_heading
+from ...core._tables.table import Table, is_heading, parse_heading
+from ...core._tables.when import DATE_COLUMNS, PART_COLUMNS, read_dates
 from ...errors import ParameterError, join_names
 from ...scenes._places.files import POINTS, read_vector, split_layers
 from .._dems.units import metres_per
@@ -27,15 +28,24 @@ _ICESAT2_HEIGHTS = ("h_li", "h_mean", "h_corr")
 """ATL06, SlideRule's fits and ATL11: all above the ellipsoid."""
 _HEIGHTS = ("elevation", *_ICESAT2_HEIGHTS, "height", "h", "z", "elev", "altitude", "alt", "ellipsoidal_height")
 _ERRORS = ("elevation_error", "h_li_sigma", "h_sigma", "h_corr_sigma", "error", "sigma", "uncertainty")
-_TIMES = ("date", "datetime", "time", "timestamp", "delta_time", "decimal_year", "year")
+_SECONDS = "delta_time"
+_TIMES = (*DATE_COLUMNS, _SECONDS)
 _DEGREES = (("lon", "lat"), ("longitude", "latitude"), ("long", "lat"))
 _METRES = (("x", "y"), ("easting", "northing"), ("east", "north"))
 _QUALITY = "atl06_quality_summary"
 _GEOLOCATION = "sigma_geo_h"
 _COLUMNS = frozenset(
-    {*_HEIGHTS, *_ERRORS, *_TIMES, _QUALITY, _GEOLOCATION, *(name for pair in _DEGREES + _METRES for name in pair)}
+    {
+        *_HEIGHTS,
+        *_ERRORS,
+        *_TIMES,
+        _QUALITY,
+        _GEOLOCATION,
+        ATTRIBUTE,
+        *(name for pair in _DEGREES + _METRES for name in pair),
+    }
 )
-_CONSUMED = frozenset({"date", "datetime", "time", "elevation", "elevation_error", _QUALITY})
+_CONSUMED = frozenset({"date", "datetime", "time", "elevation", "elevation_error", _QUALITY, ATTRIBUTE})
 """Columns that the result does not keep, so that reading it again changes nothing."""
 _VECTOR_SUFFIXES = (".gpkg", ".shp", ".geojson", ".json", ".fgb", ".zip")
 _NUMBERS_ONLY = re.compile(r"\s*[-+.\d]([-+.,;:|\d\seETZ]|nan|NaN)*")
@@ -51,7 +61,7 @@ def read_table(source: Path | pd.DataFrame, crs: Any, columns: Any, *, best_only
         cells = (cells.rename_axis("time").reset_index() if is_indexed_by_time else cells).reset_index(drop=True)
     geometry = cells.geometry if isinstance(cells, gpd.GeoDataFrame) else None
     plain = cells if geometry is None or isinstance(cells, Path) else pd.DataFrame(cells.drop(columns=geometry.name))
-    table = Table(plain, _COLUMNS, set(_TIMES) - {"delta_time"})
+    table = Table(plain, _COLUMNS, {*DATE_COLUMNS, ATTRIBUTE})
     places = _read_places(table, geometry, crs)
     # 1. Heights, from a column or else from the points themselves.
     height = _first(table, _HEIGHTS)
@@ -71,14 +81,14 @@ def read_table(source: Path | pd.DataFrame, crs: Any, columns: Any, *, best_only
     points = pd.DataFrame(index=table.index)
     if isinstance(plain, pd.DataFrame):
         points = plain.loc[table.index, [name not in _CONSUMED for name in table.names]].copy()
-    points["time"] = _read_times(table)
+    fix = advise("name the right column, as in {columns={'date': 'my heading'}}")
+    points["time"] = read_dates(table, "points", fix, partial(_read_seconds, table)).to_dates("points")
     points["elevation"] = heights
     points["elevation_error"] = errors
-    if ATTRIBUTE not in points or (points[ATTRIBUTE] == UNKNOWN).all():
+    points[ATTRIBUTE] = table.labels(ATTRIBUTE) if ATTRIBUTE in table.names else UNKNOWN
+    if points[ATTRIBUTE].isin([UNKNOWN, ""]).all():
         declared = parse_datum(getattr(cells, "attrs", {}).get(ATTRIBUTE))
-        datums = [declared, datum_of_crs(places.crs), datum_in_name(heading)]
-        if height in _ICESAT2_HEIGHTS:
-            datums.append(ELLIPSOID)
+        datums = [declared, datum_of_crs(places.crs), _datum_of_heading(heading)]
         points[ATTRIBUTE] = next((datum for datum in datums if datum not in (UNKNOWN, "")), UNKNOWN)
     flat = places.force_2d().set_crs(places.crs.to_2d(), allow_override=True)
     points = gpd.GeoDataFrame(points, geometry=flat.to_numpy(), crs=flat.crs)
@@ -99,31 +109,29 @@ def _load(source: Path | pd.DataFrame, columns: Any) -> Path | pd.DataFrame:
             return gpd.read_parquet(source) if has_geometry else pd.read_parquet(source)
         except (pyarrow.ArrowException, OSError) as error:
             raise ParameterError(what, rule="must be Parquet", value=error, fix="write it again") from error
-    if source.suffix.lower() in (".xlsx", ".xlsm", ".xls"):
-        if not isinstance(columns, Mapping):
-            return source
-        sheet = read_sheet(source, partial(_is_heading, named=columns.values()), ParameterError)
-        headings = [str(heading) for heading in sheet[0]]
-        return sheet[1].iloc[:, : len(headings)].set_axis(headings, axis=1)
+    if isinstance(columns, Mapping):
+        sheet = read_sheet(
+            source, lambda text: _strip(text) in columns.values() or is_heading(_COLUMNS, text), ParameterError
+        )
+        headings = [_strip(heading) for heading in sheet.headings]
+        return sheet.cells.reindex(columns=range(len(headings))).set_axis(headings, axis=1)
     with source.open("rb") as file:
-        first_line = file.readline(10_000).decode("latin-1")
-    has_headings = not _NUMBERS_ONLY.fullmatch(first_line)
-    if has_headings and columns is None:
+        has_headings = not _NUMBERS_ONLY.fullmatch(file.readline(10_000).decode("latin-1"))
+    if source.suffix.lower() in (".xlsx", ".xlsm", ".xls") or (has_headings and columns is None):
         return source
     rows = [row for row in read_rows(source, ParameterError) if not row[0].startswith("#")]
-    if isinstance(columns, Mapping) and rows:
-        return pd.DataFrame(rows[1:], columns=rows[0])
     if not isinstance(columns, Sequence) or isinstance(columns, str) or not rows or len(columns) > len(rows[0]):
         fix = advise("name its first columns in their order, as in {columns=['x', 'y', 'elevation']}")
         raise ParameterError(what, rule="needs headings", value=join_names(rows[0] if rows else ()), fix=fix)
     # pandas numbers the columns that have no names.
     is_numbered = (labels := [cell for cell in rows[0] if cell]) == [str(k) for k in range(len(labels))]
-    is_heading = is_numbered or not any(cell[-1:].isdigit() for cell in rows[0])
-    return pd.DataFrame([row[: len(columns)] for row in rows[is_heading:]], columns=list(columns))
+    has_row_of_headings = is_numbered or not any(cell[-1:].isdigit() for cell in rows[0])
+    return pd.DataFrame([row[: len(columns)] for row in rows[has_row_of_headings:]], columns=list(columns))
 
 
-def _is_heading(text: str, named: Collection[str]) -> bool:
-    return text in named or parse_heading(text, _COLUMNS).name in _COLUMNS
+def _strip(heading: str) -> str:
+    """Return a heading without the mark of a comment, in which instruments write their headings."""
+    return heading.lstrip("#% ").rstrip()
 
 
 def _rename(cells: Path | pd.DataFrame, columns: Any) -> Path | pd.DataFrame:
@@ -138,11 +146,22 @@ def _rename(cells: Path | pd.DataFrame, columns: Any) -> Path | pd.DataFrame:
     notes = {heading: parse_heading(heading, ()).notes for heading in columns.values()}
     names = {old: f"{new} [{', '.join(notes[old])}]" if notes[old] else new for new, old in columns.items()}
     rivals = {*columns, *(name for kind in (_TIMES, _HEIGHTS) if set(kind) & set(columns) for name in kind)}
+    if not PART_COLUMNS.isdisjoint(columns):
+        rivals -= PART_COLUMNS - set(columns)  # a year needs its month
     replaced = [c for c in cells.columns if c not in names and parse_heading(c, _COLUMNS).name in rivals]
     renamed = cells.drop(columns=replaced).rename(columns=names)
-    if columns.get("elevation") in _ICESAT2_HEIGHTS:
-        renamed.attrs = {ATTRIBUTE: ELLIPSOID, **cells.attrs}
+    renamed.attrs = {ATTRIBUTE: _datum_of_heading(str(columns.get("elevation"))), **cells.attrs}
     return renamed
+
+
+def _datum_of_heading(heading: str) -> str:
+    named = datum_in_name(heading)
+    return ELLIPSOID if named == UNKNOWN and parse_heading(heading, _COLUMNS).name in _ICESAT2_HEIGHTS else named
+
+
+def _read_seconds(table: Table) -> pd.Series | None:
+    """Return the times of ICESat-2, which counts seconds since 2018."""
+    return pd.Series(to_time(table.numbers(_SECONDS)), name=repr(_SECONDS)) if _SECONDS in table.names else None
 
 
 def _first(table: Table, names: Sequence[str]) -> str | None:
@@ -160,26 +179,6 @@ def _read_heights(table: Table, column: str) -> NDArray[np.float64]:
 
 def _metres_per_height(crs: Any) -> float:
     return float(crs.axis_info[2].unit_conversion_factor) if len(crs.axis_info) == 3 else 1.0
-
-
-def _read_times(table: Table) -> NDArray[np.datetime64]:
-    column = _first(table, _TIMES)
-    if column is None:
-        return np.full(len(table.index), np.datetime64("NaT", "ns"))
-    if column == "year" and "doy" in table.names:
-        return np.asarray(table.dates(column)[0] + pd.to_timedelta(table.numbers("doy") - 1, unit="D").to_numpy())
-    if column == "year" and "month" in table.names:
-        day = table.numbers("day") if "day" in table.names else 15
-        parts = pd.DataFrame({"year": table.numbers(column), "month": table.numbers("month"), "day": day})
-        return np.asarray(pd.to_datetime(parts, errors="coerce"), "M8[ns]")
-    # icepyx has decoded `delta_time` already.
-    if column == "delta_time" and not _holds_dates(table, column):
-        return to_time(table.numbers(column))
-    return table.dates(column)[0]
-
-
-def _holds_dates(table: Table, column: str) -> bool:
-    return any(re.match(r"\d{4}-\d\d", label) for label in table.labels(column)[:100])
 
 
 def _read_places(table: Table, geometry: gpd.GeoSeries | None, crs: Any) -> gpd.GeoSeries:
@@ -209,4 +208,7 @@ def _read_places(table: Table, geometry: gpd.GeoSeries | None, crs: Any) -> gpd.
         value = f"{np.nanmax(np.abs(places.y)):g}"
         fix = advise("swap the columns", "pass {crs=} for coordinates in metres")
         raise ParameterError("latitudes", rule="must be within -90..90", value=value, fix=fix)
+    if places.crs.is_geographic and (places.x > 180).any():
+        x = places.x - 360 * (places.x > 180)
+        return gpd.GeoSeries.from_xy(x, places.y, places.z if places.has_z.all() else None, crs=places.crs)
     return places

@@ -5,29 +5,28 @@ import math
 import re
 from collections import Counter
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from os import PathLike
 from pathlib import Path, PurePosixPath
 from typing import Any, NamedTuple
 
 import numpy as np
-import pandas as pd
 import pystac
 
 from ..._advice import advise
-from ...core._dates import readings
+from ...core._dates import MidPeriod, find_period, format_date, readings
 from ...core._files import expand_home
 from ...core._inputs.urls import is_url
 from ...core._runtime.words import format_count
 from ...core._tables.table import Table
+from ...core._tables.when import DATE_COLUMNS, read_dates
 from ...cube._dem_stack import BitmaskFile
 from ...cube._io import dated_rasters
 from ...cube._io.dated_rasters import DatedRaster, entry_path
 from ...errors import ItemError, OgiveError, ParameterError, SearchError, join_names
-from ...scenes._dem_products import ANY_DEM, DemProduct, identify_dem
+from ...scenes._dem_products import ANY_DEM, DemProduct, identify_dem, list_products
 from ...scenes._files.dates import Dates
-from ...scenes._files.periods import MidPeriod, parse_period
 
 log = logging.getLogger("ogive")
 
@@ -35,15 +34,14 @@ Entry = str | pystac.Item
 
 _NO_HEIGHTS = re.compile(
     r"(?<![a-z])(dh_?dt|dh|ddem|diff(erence)?|err(or)?|uncertainty|count|residual|slope|aspect|thickness|velocity|speed"
-    r"|v[xy])(?![a-z])|_(num|edm|flm|wbm|hem|mindate|maxdate)$|^ast_.*_corr$"
+    r"|v[xy]|hs|drg)(?![a-z])|_(num|edm|flm|wbm|hem|mindate|maxdate)$|^ast_.*_corr$|^ast14dmo(?!.*dem)"
     r"|_(bitmask|matchtag|datamask|ortho)(_\d+m)?$|_dem_\d+m_(shade(_masked)?|coverage)$"
 )
 """Words in the names of results and of auxiliary layers, which often lie beside DEMs."""
 _STRIP_FILE = re.compile(r"(?P<strip>.*)_dem(?P<size>_(?P<metres>\d+)m)?(?P<masked>_masked)?\.tif")
 """PGC's names for a strip, and for its coarser and its masked copies."""
-_ASTER_SCENE = re.compile(r"AST\w*?_00\d(\d{14})(?!\d)")
-"""The time of acquisition, month first. A second time in the name is that of the processing."""
-_OTHER_YEAR = re.compile(r"(?<!\d)(?<!egm)(?!2000)(19|20)\d\d", re.IGNORECASE)
+_AS_REFERENCE = re.compile(r"(?<![a-z])(on|to|vs|ref)[\W_]*\0|\0.*(nuth|align|coreg)", re.IGNORECASE)
+"""The words around a product, marked by \\0, to which a DEM was only aligned."""
 
 _NAME_COLUMNS = ("filename", "file", "file_name", "name", "path", "dem", "scene_id")
 _ERROR_COLUMNS = ("uncertainty", "error", "sigma", "dem_error", "rmse")
@@ -96,28 +94,46 @@ def list_dems(sources: Any, dates: Any, band: int | str | None, sign: Any, *, ma
     entries = [entry for source in inputs for entry in _expand(source)]
     if not entries:
         raise SearchError("sources", rule="must hold at least one DEM", value=0, fix="name files, or a folder")
-    products = [_product_of(entry) for entry in entries]
-    # 1. Dates: the user's, then those of a table beside the files, then those of the product, the item or the name.
+    # 1. Headers. They come first, because a picture needs no date.
+    is_explicit = len(inputs) == len(entries) and not any(map(dated_rasters.is_listing, inputs))
+    rasters = dated_rasters.list_rasters(entries, ["2000-01-01"] * len(entries), band, sign)
+    kept = _find_heights(rasters, is_explicit=is_explicit)
+    entries = [entries[k] for k in kept]
+    # 2. Dates: the user's, then those of a table beside the files, then those of the product, the item or the name.
     folder = dated_rasters.date_folder(inputs, entries)
     rows = find_rows([entry_path(entry) for entry in entries], dates, folder)
-    is_explicit = len(inputs) == len(entries) and not any(map(dated_rasters.is_listing, inputs))
     calendars = dated_rasters.list_calendars(dates, folder, entries, is_explicit=is_explicit, periods=True)
-    dated = [_date_of(*arguments) for arguments in zip(entries, products, calendars, rows, strict=True)]
-    # 2. Headers.
-    rasters = dated_rasters.list_rasters(entries, [time for time, _ in dated], band, sign)
-    return [
-        Dem(
+    dems = []
+    for k, entry, calendar, row in zip(kept, entries, calendars, rows, strict=True):
+        given = calendar.lookup(entry_path(entry)) or row.date
+        product = _product_of(entry, given)
+        time = given or _date_of(entry, product, calendar)
+        raster = replace(rasters[k], time=time)
+        dem = Dem(
             raster,
             product,
             isinstance(entry, pystac.Item),
-            is_dated,
+            bool(given or not (product and product.years)),
             row.error if math.isfinite(row.error) else _read_error(entry),
             _find_mask(entry, raster, sign) if mask and product and product.is_strip else None,
             # Any day of the period is as likely as another.
             time.days / 365.25 / math.sqrt(12) if isinstance(time, MidPeriod) else 0.0,
         )
-        for entry, product, raster, (time, is_dated), row in zip(entries, products, rasters, dated, rows, strict=True)
-    ]
+        dems.append(dem)
+    return dems
+
+
+def _find_heights(rasters: Sequence[DatedRaster], *, is_explicit: bool) -> list[int]:
+    """Return the positions of the rasters that may hold heights: 8 bits among wider rasters are a picture."""
+    kept = [k for k, raster in enumerate(rasters) if not raster.is_8_bit] or list(range(len(rasters)))
+    if len(kept) < len(rasters):
+        pictures = join_names(raster.file.scene for raster in rasters if raster.is_8_bit)
+        fix = "if one holds heights, convert it with gdal_translate -ot Float32"
+        if is_explicit:
+            rule = "must be DEMs, and these are pictures of 8 bits"
+            raise ItemError("sources", rule=rule, value=pictures, fix=f"leave them out; {fix}")
+        log.warning("pictures of 8 bits are no DEMs, and are left out: %s. Fix: %s", pictures, fix)
+    return kept
 
 
 def values_by_dem(value: Any, dems: Sequence[Dem], what: str) -> list[Any]:
@@ -172,7 +188,7 @@ def _expand(source: Any) -> Sequence[Entry]:
 
 def _drop_copies(entries: Sequence[Entry]) -> list[Entry]:
     """Keep the finest file of each strip: its copies would count as independent DEMs, and shrink the errors."""
-    strips = (str(entry) for entry in entries if (product := _product_of(entry)) and product.is_strip)
+    strips = (str(entry) for entry in entries if (product := identify_dem(entry_path(entry).stem)) and product.is_strip)
     files = [match for strip in strips if (match := _STRIP_FILE.fullmatch(strip))]
     files.sort(key=lambda file: (int(file["metres"] or 0), not file["masked"]))
     finest = {file["strip"]: file[0] for file in reversed(files)}
@@ -181,37 +197,53 @@ def _drop_copies(entries: Sequence[Entry]) -> list[Entry]:
     return [entry for entry in entries if entry not in copies]
 
 
-def _product_of(entry: Entry) -> DemProduct | None:
+def _product_of(entry: Entry, given: datetime | None) -> DemProduct | None:
+    """Return the product that a DEM is. A product that its name only mentions, as its reference, is none.
+
+    Raises
+    ------
+    ItemError
+        The name has a product of other years beside its date, and the user gives no date to decide.
+    """
     if isinstance(entry, pystac.Item):
         return identify_dem(entry.collection_id or "", entry.id)
-    stem = entry_path(entry).stem
-    product = identify_dem(stem)
-    # "lidar_2015_on_srtm" is no SRTM.
-    return None if product and product.date and _OTHER_YEAR.search(stem) else product
-
-
-def _date_of(entry: Entry, product: DemProduct | None, calendar: Dates, row: Row) -> tuple[datetime, bool]:
-    """Return the date of a DEM, and whether it is more than the middle of several years."""
     path = entry_path(entry)
-    if time := calendar.lookup(path) or row.date or (product and product.date):
-        return time, True
+    if not (mentioned := list_products(path.stem)):
+        return None
+    product, (start, end) = mentioned[0]
+    before = path.stem[:start]
+    if before and _AS_REFERENCE.search(f"{before}\0{path.stem[end:]}"):
+        return None
+    if product.years and readings(before):  # a blend has no day
+        return None
+    if not (years := product.years or (product.date and (product.date.year,) * 2)):
+        return product
+    # The name of a folder is often the day of a download, so a published name ignores it.
+    for name in (before, path.stem[end:], path.parent.name) if before else (path.stem[end:],):
+        period = find_period(name) if name == before or (product.date and name != path.parent.name) else None
+        named = next(iter(readings(name)), period)
+        if named is None or years[0] <= named.year <= years[1]:
+            continue
+        if name == before or given:
+            return product if given and years[0] <= given.year <= years[1] else None
+        value = f"{format_date(named)}, or {' to '.join(map(str, dict.fromkeys(years)))} for {product.name}"
+        raise ItemError(f"file {path}", rule="has two dates in its name", value=value, fix=advise("pass {dates=}"))
+    return product
+
+
+def _date_of(entry: Entry, product: DemProduct | None, calendar: Dates) -> datetime:
+    """Return the date of a DEM's product, item or name; for a blend, the middle of its years."""
+    if product and product.date:
+        log.info("%s is taken for %s, of %s", entry_path(entry).name, product.name, product.date.date())
+        return product.date
     if product and product.years:
         first, last = product.years
-        return datetime(first + (last + 1 - first) // 2, 7 if (last - first) % 2 == 0 else 1, 1, tzinfo=UTC), False
-    if isinstance(entry, pystac.Item):
-        if time := entry.datetime or entry.common_metadata.start_datetime:
-            return time, True
-        raise ItemError(
-            f"item {entry.id!r}", rule="needs a datetime", fix=advise("pass {dates=}", "leave the item out")
-        )
-    if match := _ASTER_SCENE.search(path.name):
-        try:
-            return datetime.strptime(match[1], "%m%d%Y%H%M%S").replace(tzinfo=UTC), True
-        except ValueError as error:
-            raise ItemError(
-                f"file {path}", rule="must have ASTER's date", value=match[1], fix=advise("pass {dates=}")
-            ) from error
-    return calendar.parse_name(path), True
+        return datetime(first + (last + 1 - first) // 2, 7 if (last - first) % 2 == 0 else 1, 1, tzinfo=UTC)
+    if not isinstance(entry, pystac.Item):
+        return calendar.parse_name(entry_path(entry))
+    if time := entry.datetime or entry.common_metadata.start_datetime:
+        return time
+    raise ItemError(f"item {entry.id!r}", rule="needs a datetime", fix=advise("pass {dates=}", "leave the item out"))
 
 
 def _read_error(entry: Entry) -> float:
@@ -260,25 +292,17 @@ def find_rows(paths: Sequence[Path], dates: Any, folder: Path) -> list[Row]:
 def _read_rows(file: Path, paths: Sequence[Path]) -> list[Row] | None:
     """Read the row of each DEM; None if the file is no table of these DEMs."""
     try:
-        table = Table(file, {*_NAME_COLUMNS, *_ERROR_COLUMNS, "date", "time"}, {*_NAME_COLUMNS, "date", "time"})
+        table = Table(file, {*_NAME_COLUMNS, *_ERROR_COLUMNS, *DATE_COLUMNS}, {*_NAME_COLUMNS, *DATE_COLUMNS})
         (name_column,) = table.require_columns("of names", *([name] for name in _NAME_COLUMNS))
     except OgiveError:
         return None
     positions = _match_names(paths, table.labels(name_column).tolist())
     if all(position is None for position in positions):
         return None
-    count = len(table.index)
     error_column = next((name for name in _ERROR_COLUMNS if name in table.names), None)
-    times = table.dates("date")[0] if "date" in table.names else np.full(count, np.datetime64("NaT", "ns"))
-    errors = table.numbers(error_column, "m") if error_column else np.full(count, np.nan)
-    periods = [parse_period(text) for text in table.labels("date")] if "date" in table.names else [None] * count
-    rows = [
-        Row(
-            None if np.isnat(time) else period or pd.Timestamp(time).round("s").to_pydatetime().replace(tzinfo=UTC),
-            float(error) if error > 0 else math.nan,
-        )
-        for time, period, error in zip(times, periods, errors, strict=True)
-    ]
+    errors = table.numbers(error_column, "m") if error_column else np.full(len(table.index), np.nan)
+    times = read_dates(table, f"table {file}", "delete or mend the wrong column").to_datetimes()
+    rows = [Row(time, float(error) if error > 0 else math.nan) for time, error in zip(times, errors, strict=True)]
     return [Row() if position is None else rows[position] for position in positions]
 
 

@@ -23,6 +23,7 @@ from ...core._tables.units import unit_of
 from ...cube._io.rasters import open_raster
 from ...cube._open_stack import open_stack
 from ...errors import GridError, ParameterError, join_names
+from ...formats._crs import read_crs_text
 from ...formats._own_rasters import read_tags
 from ...formats._velocity_maps import is_geotiff
 from ...store import open_store
@@ -131,9 +132,8 @@ def _find_mapping(maps: xr.Dataset, values: xr.DataArray, what: str) -> xr.Varia
     for name in (declared, "mapping", "spatial_ref", "crs"):
         if name in maps.variables and {"crs_wkt", "spatial_ref"} & set(maps[name].attrs):
             return xr.Variable((), np.int32(0), maps[name].attrs)
-    # Older releases of BedMachine name it only in a global attribute.
-    code = str(maps.attrs.get("proj4", "")).removeprefix("+init=")
-    crs = code.upper() if code.lower().startswith("epsg:") else values.odc.crs
+    # OGGM and older releases of BedMachine name it only in an attribute.
+    crs = read_crs_text(maps.attrs) or read_crs_text(values.attrs) or values.odc.crs
     if crs is None:
         fix = advise("open it with xarray, and call {array.rio.write_crs('EPSG:...')}")
         raise GridError(what, rule="has no coordinate system", fix=fix)

@@ -6,9 +6,12 @@ Ambiguous dates are refused: `01-07-2021` may be in July or in January. The erro
 import re
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
+from itertools import pairwise
 from os import PathLike, fspath
 from pathlib import Path
 from typing import Any
+
+import pandas as pd
 
 from ..._advice import advise
 from ...core._dates import (
@@ -16,11 +19,14 @@ from ...core._dates import (
     FIX_TIME,
     Day,
     Span,
+    format_date,
     full_year,
     is_date_text,
     parse_name_date,
+    parse_period,
     parse_spans,
     read_clock,
+    read_name,
     read_together,
     tidy,
 )
@@ -28,10 +34,10 @@ from ...core._dates import readings as readings
 from ...core._files import expand_home
 from ...core._storage.paths import AnyPath, as_path
 from ...core._tables.sheets import read_rows
+from ...core._tables.table import Table
+from ...core._tables.when import DATE_COLUMNS, PART_COLUMNS, read_dates
 from ...errors import ItemError, OgiveError, ParameterError, join_names
-from .periods import find_period, parse_period
 
-_ONLY_YEAR = r"(?<!\d)((?:18|19|20)\d\d)(?:[-_.](0[1-9]|1[0-2]))?(?!\d)"
 _TABLE_SUFFIXES = (".csv", ".tsv")
 _NAME_HEADING = re.compile("name|file|image|scene|photo|bild|datei", re.IGNORECASE)
 _TABLE_FILE_NAME = re.compile(r"(?<!up)(?<!candi)(?<!vali)dates?(?![a-z])", re.IGNORECASE)
@@ -114,8 +120,7 @@ def _format_date(value: Any) -> str:
     parsed = parse_spans(value, "dates")
     if len(parsed) != 1 or parsed[0].end - parsed[0].start > DAY_NS:
         return str(value)
-    when = parsed[0].to_datetime()
-    return (when.date() if isinstance(when, Day) else when).isoformat()
+    return format_date(parsed[0].to_datetime())
 
 
 class Dates:
@@ -206,33 +211,19 @@ class Dates:
             The names contain no date, or an ambiguous one.
         """
         folders = path.relative_to(self._folder).parent.parts if path.is_relative_to(self._folder) else ()
-        for part in (path.stem if text is None else text, *reversed(folders)):
-            if candidates := readings(part):
-                return require_unambiguous(candidates, f"file {path}", "its name has a date")
-        year = re.search(_ONLY_YEAR, path.stem)
-        for part in (path.stem,) if year else reversed(folders):
-            if self._periods and (middle := find_period(part)):
-                return middle
-        if year:
-            raise ItemError(
-                f"file {path}", rule="needs the day on which it was taken", value=f"only {year[0]}", fix=_FIX_DATES
-            )
-        raise ItemError(
-            f"file {path}", rule="needs a date, and neither its name nor its metadata has one", fix=_FIX_DATES
-        )
+        what = f"file {path}"
+        names = (path.stem if text is None else text, *reversed(folders))
+        if when := read_name(names, what, _FIX_DATES, ItemError, periods=self._periods):
+            return when
+        raise ItemError(what, rule="needs a date, and neither its name nor its metadata has one", fix=_FIX_DATES)
 
 
 def require_unambiguous(candidates: list[datetime], what: str, context: str) -> datetime:
     """Return the only reading of a date; raise ItemError with all readings if there are several."""
     if len(candidates) == 1:
         return candidates[0]
-    raise ItemError(
-        what, rule=f"{context}, which can be read as {_format_readings(candidates) or 'no date'}", fix=_FIX_DATES
-    )
-
-
-def _format_readings(candidates: list[datetime]) -> str:
-    return " or ".join(str(when.date()) for when in candidates)
+    days = " or ".join(str(when.date()) for when in candidates)
+    raise ItemError(what, rule=f"{context}, which can be read as {days}", fix=_FIX_DATES)
 
 
 def _is_key(key: str, name: str) -> bool:
@@ -275,6 +266,9 @@ def _read_date_table(path: AnyPath, periods: bool) -> dict[str, datetime]:
     """Read a table of names and dates. The date column is found by its content, the name column by its heading."""
     what = f"table {path}"
     rows = read_rows(path, ParameterError)
+    for k, (headings, below) in enumerate(pairwise(rows), 1):
+        if sum(heading.lower() in PART_COLUMNS for heading in headings) > 1 and not any(map(is_date_text, below)):
+            return _read_dates_in_parts(pd.DataFrame(rows[k:], columns=headings), what, periods)
     width = len(rows[0]) if rows else 0
     first_rows = {k: first for k in range(width) if (first := _find_first_date(rows, k, periods)) is not None}
     if not first_rows:
@@ -308,6 +302,14 @@ def _read_date_table(path: AnyPath, periods: bool) -> dict[str, datetime]:
                 f"{what}, {row[name_column]!r}", rule="has two dates", value=value, fix="delete one row"
             )
     return _parse_acquisition_times(texts, " ".join(headings[k] for k in (column, *clocks)), what, periods)
+
+
+def _read_dates_in_parts(cells: pd.DataFrame, what: str, periods: bool) -> dict[str, datetime]:
+    """Read a table that has columns such as year, month and day."""
+    names = cells[next((heading for heading in cells if _NAME_HEADING.search(str(heading))), cells.columns[0])]
+    dates = read_dates(Table(cells, DATE_COLUMNS, DATE_COLUMNS), what, "delete the wrong column").to_datetimes()
+    texts = {name: format_date(when) for name, when in zip(names, dates, strict=True) if name and when}
+    return _parse_acquisition_times(texts, "", what, periods)
 
 
 def _find_first_date(rows: list[list[str]], column: int, periods: bool) -> int | None:

@@ -4,6 +4,10 @@ import re
 from datetime import UTC, datetime, timedelta
 from typing import ClassVar
 
+from .spellings import has_time
+
+MID_MONTH = 16
+"""The day that stands for its month."""
 _PERIOD = re.compile(r"(\d{4})(?:-(0[1-9]|1[0-2]))?")
 _YEAR_IN_NAME = re.compile(r"(?<!\d)(?:18|19|20)\d\d(?:-\d\d)?(?!\d)")
 _NO_YEAR = re.compile(
@@ -40,7 +44,7 @@ def parse_period(text: str) -> MidPeriod | None:
     match = _PERIOD.fullmatch(text.strip())
     if not match or (year := int(match[1])) < 1850:
         return None
-    middle = _MidMonth(year, int(match[2]), 16, tzinfo=UTC) if match[2] else _MidYear(year, 7, 2, tzinfo=UTC)
+    middle = _MidMonth(year, int(match[2]), MID_MONTH, tzinfo=UTC) if match[2] else _MidYear(year, 7, 2, tzinfo=UTC)
     return middle if middle <= datetime.now(UTC) + timedelta(days=1) else None
 
 
@@ -52,3 +56,10 @@ def find_period(name: str) -> MidPeriod | None:
     (text,) = texts
     # "2011-12" may be two years, and so may "2003-09".
     return None if text[5:] > text[2:4] else parse_period(text)
+
+
+def format_date(when: datetime) -> str:
+    """Write a date in ISO 8601, and the middle of a year or a month as that year or month."""
+    if isinstance(when, MidPeriod):
+        return f"{when:%Y}" if isinstance(when, _MidYear) else f"{when:%Y-%m}"
+    return (when if has_time(when) else when.date()).isoformat()
