@@ -25,6 +25,7 @@ seeded = settings(max_examples=40, deadline=None, derandomize=True)
 IN_ROWS = [
     lambda day: {"Date": day.isoformat()},
     lambda day: {"datetime": pd.Timestamp(day)},
+    lambda day: {"survey": pd.Timestamp(day)},
     lambda day: {"SRC_DATE": int(f"{day:%Y%m%d}")},
     lambda day: {"Datum": f"{day:%d.%m.%Y}"},
     lambda day: {"mjd": (day - dt.date(1858, 11, 17)).days},
@@ -50,14 +51,14 @@ def read(name):
 @given(DAYS, st.lists(st.sampled_from(IN_ROWS), min_size=1, max_size=3), st.booleans())
 def test_all_that_a_row_says_gives_its_day(day, spellings, has_decimal_year):
     columns = {name: value for spell in spellings for name, value in spell(day).items()}
-    if has_decimal_year and not columns.keys() & {"SRC_DATE", "Datum"}:
+    if has_decimal_year and not columns.keys() & {"survey", "SRC_DATE", "Datum"}:
         columns["decimal_year"] = round(day.year + day.timetuple().tm_yday / 367, 2)
     assert read_row(**columns, last_edited_date="2026-01-01", gps_time=43200.5) == pd.Timestamp(day)
 
 
 @pytest.mark.slow
 @seeded
-@given(DAYS, st.integers(3, 300), st.sampled_from(IN_ROWS[4:]))
+@given(DAYS, st.integers(3, 300), st.sampled_from(IN_ROWS[5:]))
 def test_a_row_with_two_days_is_refused_with_both(day, apart, spell):
     other = day - dt.timedelta(apart)
     with pytest.raises(ParameterError, match="two dates") as error:
@@ -103,8 +104,9 @@ def test_names_that_are_not_sure(name, said):
         read(name)
 
 
-def test_a_path_and_a_row_are_no_pair():
+def test_paths_and_rows_are_no_pair_nor_are_the_ends_of_a_scene():
     assert list_dates("063018_063019_vx") == []
+    assert len(list_dates("S1A_IW_SLC__1SDV_20190101T081234_20190101T081301_025283_vx")) == 1
 
 
 def test_the_year_of_a_dem_must_fit_its_folder(tmp_path):
@@ -147,6 +149,7 @@ READERS = [date_by_fronts, date_by_altimetry, date_by_positions, date_by_dems]
         ({"year": 2019, "month": [3, 7]}, ["2019-03-16", "2019-07-16"]),
         ({"Jahr": 2019, "Monat": ["März", "Juli"], "digit_date": "2023-02-01"}, ["2019-03-16", "2019-07-16"]),
         ({"year": 2019, "DOY": [74, 196]}, ["2019-03-15", "2019-07-15"]),
+        ({"date": ["Mar 2019", "July 2019"]}, ["2019-03-16", "2019-07-16"]),
         ({"year": [2018, 2019]}, ["2018-07-02", "2019-07-02"]),
         ({"year": 2019, "acq_date": ["2019-03-15", "2019-07-15"]}, ["2019-03-15", "2019-07-15"]),
         ({"year": 2019, "month": 3, "day": 15, "hour": [8, 9], "minute": 30}, ["2019-03-15 8:30", "2019-03-15 9:30"]),
@@ -168,6 +171,7 @@ def test_all_tables_are_dated_alike(reader, columns, expected, tmp_path, caplog)
         ({"date": ["2019-03-15", "2071-07-15"]}, "future.*2071-07-15"),
         ({"date": ["2019-03-15", "2019-07-15"], "year": [2019, 2017]}, "2019-07-15 by 'date' and 2017 by 'year'"),
         ({"year": [2019, 2019], "month": [2, 2], "day": [28, 30]}, "'day'.*'30' in 2019-02"),
+        ({"year": [2019, 2019], "day": [5, 20]}, "'day'.*of the month or of the year"),
         ({"time": [43200.5, 43201.5]}, "'time'.*43200.5"),
     ],
     ids=str,

@@ -56,10 +56,10 @@ _DAY_OF_YEAR = _compile_patterns(rf"{_YEAR}[-_.]?(?P<ordinal>\d{{3}})(?!\d)")
 _SIX_DIGITS = _compile_patterns(r"(?P<a>\d\d)(?P<mark>[-_.]?)(?P<b>\d\d)(?P=mark)(?P<c>\d\d)(?!\d)")
 """These two may be tiles or paths and rows, so they count only in a name without another date."""
 _PRODUCT_IDS = {
-    r"(L[12]\w\w_\d{6}_\d{8}|_R\d{3}_T\w{5})_\d{8}(?:T\d{6})?": r"\1",
+    r"(L[12]\w\w_\d{6}_\d{8}|_R\d{3}_T\w{5}|_1S[SD][HV]_\w{15})_\d{8}(?:T\d{6})?": r"\1",
     r"AST\w*?_00\d(\d{4})(\d{4})(\d{6})(?:_\d{14})?(?!\d)": r"\2\1T\3",
 }
-"""The ids of Landsat, Sentinel-2 and ASTER, and what is left without their day of processing."""
+"""The ids of Landsat, Sentinel and ASTER, and what is left without the time of processing, or of the scene's end."""
 _ANY_YEAR = r"(?<!\d)(?:18|19|20)\d\d(?:[-_.](?:0[1-9]|1[0-2]))?(?!\d)"
 _FIRST_IMAGE_NS = (1850 - 1970) * 365 * DAY_NS
 _FIRST_TWO_DIGIT_YEAR = 1951

@@ -79,7 +79,7 @@ def read_together(
                 _decimal_year_span(int(numbers[text]["whole"]), (numbers[text]["part"] or "0") if decimal else "")
             )
         else:
-            months = not in_table or re.fullmatch(r"\d{4}-\d\d", text)
+            months = not in_table or re.fullmatch(r"\d{4}-\d\d|\D+\d{4}", text)
             spans.append(read_unambiguous(text, offset) or (read_months(text) if months else None))
     return spans
 

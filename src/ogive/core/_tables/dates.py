@@ -157,6 +157,7 @@ def parse_times_of_day(column: pd.Series, heading: str = "") -> NDArray[np.timed
 
 def _date_texts(column: pd.Series) -> list[str]:
     """Return the cells as text, "" where empty; integers in a column of floats lose their ".0"."""
-    texts = cell_texts(column)
-    are_integers = pd.api.types.is_float_dtype(column) and not (column.dropna() % 1).any()
-    return [text.removesuffix(".0") for text in texts] if are_integers else texts
+    codes, cells = pd.factorize(column)
+    are_integers = pd.api.types.is_float_dtype(column) and not (cells % 1).any()
+    texts = [text.removesuffix(".0") if are_integers else text for text in cell_texts(cells)]
+    return list(np.array([*texts, ""], object)[codes])

@@ -33,7 +33,7 @@ _TOTALS = frozenset(
     )
 )  # fmt: skip
 """First words of rows that sum up those above."""
-_DATE_WORDS = ("date", "datum", "time")
+_DATE_WORDS = ("date", "datum", "time", "utc", "acqui")
 _BOOKKEEPING = ("update", "idate", "edit", "creat", "modif", "digit", "proc", "export", "download", "publi", "submi")
 """Parts of names of columns that say when a table was made, and of words such as "validated"."""
 _SHAPEFILE_LETTERS = 10
@@ -156,6 +156,10 @@ class Table:
     def names(self) -> list[str]:
         """The normalized names of the columns."""
         return [heading.name for heading in self._headings]
+
+    def list_typed_dates(self) -> list[str]:
+        """Return the names of the columns that are stored as dates, and not as texts or numbers."""
+        return [self.names[k] for k in self._cells if pd.api.types.is_datetime64_any_dtype(self._cells[k])]
 
     def heading(self, column: str) -> str:
         """Return the heading of a column as it is written."""

@@ -22,9 +22,9 @@ _WHOLE = ("date", "datetime", "date_time", "time", "timestamp", "fecha", "dato",
 _DECIMAL = ("decimal_year", "decimalyear", "dec_year", "decyear", "year_decimal", "decimal_date", "dec_date", "decdate")
 _PARTS = {
     "year": ("year", "yr", "yyyy", "jahr", "annee", "année", "ano", "año", "anno"),
-    "month": ("month", "mon", "mm", "monat", "mois", "mes", "mese"),
+    "month": ("month", "mon", "mo", "mm", "monat", "mois", "mes", "mese"),
     "day": ("day", "dd", "tag", "jour", "dia", "día", "giorno"),
-    "doy": ("doy", "day_of_year", "dayofyear", "yday", "yearday", "year_day", "jday", "julian_day", "julianday"),
+    "doy": ("doy", "day_of_year", "dayofyear", "yday", "yearday", "year_day", "jday", "jd", "julian", "julian_day"),
     "hour": ("hour",),
     "minute": ("minute",),
     "second": ("second",),
@@ -104,7 +104,8 @@ def read_dates(table: Table, what: str, fix: str, otherwise: Callable[[], pd.Ser
 
 def list_date_columns(table: Table) -> list[str]:
     """Return the names of the columns that may say when a row was measured."""
-    return [name for name in table.names if name in DATE_COLUMNS or mentions_date(name)]
+    typed = [name for name in table.list_typed_dates() if mentions_date(f"{name}_date")]
+    return [name for name in table.names if name in (*DATE_COLUMNS, *typed) or mentions_date(name)]
 
 
 def _get_first_text(table: Table, column: str) -> str:
@@ -112,9 +113,9 @@ def _get_first_text(table: Table, column: str) -> str:
 
 
 def _looks_like_date(table: Table, column: str) -> bool:
-    """Test the first cell of a column. Numbers under a heading such as "gps_time" are seconds, not day numbers."""
+    """Test the first cell of a column. Numbers under "gps_time" are seconds, and under "datum" a code."""
     text = _get_first_text(table, column)
-    return is_date_text(text) or (text[:4].isdigit() and "time" not in column)
+    return is_date_text(text) or (text[:4].isdigit() and "date" in column)
 
 
 def _have_days(statements: list[_Statement]) -> bool:
@@ -137,7 +138,11 @@ def _read_columns(table: Table, columns: list[str]) -> tuple[list[_Statement], l
 def _read_parts(table: Table, year: _Statement, filled: list[str]) -> list[_Statement]:
     """Join the year with the month and the day, and with the day of the year."""
     columns = {part: name for part, names in _PARTS.items() for name in names if name in filled}
-    if "day" in columns and "month" not in columns and (table.numbers(columns["day"]) > 31).any():
+    if "day" in columns and columns.keys().isdisjoint(("month", "doy")):
+        if not (table.numbers(columns["day"]) > 31).any():
+            fix = "call the column of months 'month', or call this one 'doy'"
+            rule = "may hold days of the month or of the year"
+            raise ParameterError(f"column {table.heading(columns['day'])!r}", rule=rule, fix=fix)
         columns["doy"] = columns.pop("day")
     years = year.spans.start.astype("M8[Y]")
     whole_years = Spans(years.astype("M8[ns]"), (years + 1).astype("M8[ns]"))
@@ -171,8 +176,9 @@ def _narrow(spans: Spans, table: Table, column: str, unit: str) -> Spans:
 def _read_months(table: Table, column: str) -> NDArray[np.float64]:
     """Return the months from their numbers or names; 0 for any other text."""
     codes, texts = pd.factorize(table.labels(column))
-    months = [int(text) if text.isdecimal() else parse_month(text.rstrip(".")) if text else np.nan for text in texts]
-    return np.array(months, np.float64)[codes]
+    named = [parse_month(text.rstrip(".")) if text else np.nan for text in texts]
+    numbers = pd.to_numeric(texts, errors="coerce")
+    return np.asarray(np.where(numbers % 1 == 0, numbers, named), np.float64)[codes]
 
 
 def _add_hours(spans: Spans, table: Table, columns: dict[str, str]) -> Spans:

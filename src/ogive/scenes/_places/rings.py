@@ -66,12 +66,11 @@ def close_rings(table: gpd.GeoDataFrame, *, keep_named: bool = False) -> gpd.Geo
                 is_used[on_ring] = True
     areas = _cut_holes(rings, groups[np.array(owners, int)])
     changed = np.unique(rows[is_used])
-    for row in changed:
-        own = [*parts[(rows == row) & ~is_used], *filter(None, areas[np.equal(owners, row)])]
-        is_polygon = all(part.geom_type == "Polygon" for part in own)
-        shapes[row] = (
-            own[0] if len(own) == 1 else (shapely.MultiPolygon if is_polygon else shapely.GeometryCollection)(own)
-        )
+    remaining: dict[int, list[Any]] = {row: [] for row in changed}
+    for row, part in (*zip(rows[~is_used], parts[~is_used], strict=True), *zip(owners, areas, strict=True)):
+        if row in remaining and part is not None:
+            remaining[row].append(part)
+    shapes[changed] = [_collect(own) for own in remaining.values()]
     is_kept = np.ones(len(table), bool)
     is_kept[changed] = ~shapely.is_empty(shapes[changed])
     return table.assign(**{table.geometry.name: gpd.array.from_shapely(shapes, table.crs)})[is_kept]
@@ -113,6 +112,13 @@ def _explode(shapes: Shapes) -> tuple[Shapes, NDArray[np.intp]]:
     return parts[is_kept], rows[index][is_kept]
 
 
+def _collect(parts: list[Any]) -> Any:
+    if len(parts) == 1:
+        return parts[0]
+    are_polygons = all(part.geom_type == "Polygon" for part in parts)
+    return shapely.MultiPolygon(parts) if are_polygons else shapely.GeometryCollection(parts)
+
+
 def _join(pieces: Shapes, crs: Any) -> list[Any]:
     """Return the rings that open lines form, where they meet at their ends or nearly so."""
     unique = shapely.from_wkb(pd.unique(shapely.to_wkb(shapely.normalize(pieces))))
@@ -138,8 +144,8 @@ def _bridge_gaps(lines: Shapes, crs: Any) -> Shapes:
 
 def _cut_holes(rings: list[Any], groups: NDArray[Any]) -> Shapes:
     """Return the polygon of each ring; None for a hole. Only rings of one group cut each other."""
-    areas = np.array([shapely.Polygon(ring.coords) for ring in rings], object)
-    outer, inner = shapely.STRtree(areas).query(shapely.make_valid(areas), "contains_properly")
+    areas = np.array([shapely.Polygon(shapely.get_coordinates(ring)) for ring in rings], object)
+    outer, inner = shapely.STRtree(areas).query(areas, "contains_properly")
     outer, inner = np.stack([outer, inner])[:, groups[outer] == groups[inner]]
     sizes = shapely.area(areas)
     holes: dict[int, list[Any]] = {}
