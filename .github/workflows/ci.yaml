@@ -49,10 +49,28 @@ jobs:
       - name: Prefer PyTorch's build for the CPU, which is several gigabytes smaller
         run: echo PIP_FIND_LINKS=https://download.pytorch.org/whl/cpu/torch/ >> "$GITHUB_ENV"
       - run: make data
+      - run: helm dependency update deploy/chart
+      - if: env.IS_LONG == 'true'
+        uses: mamba-org/setup-micromamba@v2
       - if: env.IS_LONG == 'false'
         run: .ci/run
       - if: env.IS_LONG == 'true'
         run: make long ARGS=--fail-on-missing
+
+  images:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        file: [Dockerfile, pangeo.Dockerfile]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: docker build -f deploy/${{ matrix.file }} -t ogive .
+      - run: docker run --rm --network none ogive ogive sample
 
   wheel:
     if: github.event_name == 'release'

@@ -12,13 +12,12 @@
 # values and georeferencing (`hash_content`). sources.csv lists in the same way what each converter reads.
 
 charts:
-  content: Values and schemas of the Helm charts of JupyterHub 4.4.0, Dask Gateway 2026.3.0 and daskhub
+  content: Values and schemas of the Helm charts of JupyterHub 4.4.0 and Dask Gateway 2026.3.0
   source: jupyterhub/zero-to-jupyterhub-k8s at 5c5f5df751588a68a7781ead01d0f62e88e2e72f; dask/dask-gateway
-    at 82efdfabf723b0ff382255898a2671ebc57583be; dask/helm-chart at e25bf5116067684b0ca2f99924b3f0b183c2dcfd
-  licence: 'BSD-3-Clause; daskhub: none stated'
+    at 82efdfabf723b0ff382255898a2671ebc57583be
+  licence: BSD-3-Clause
   credit: The JupyterHub and Dask projects
-  converted: Each values.schema.json was made from values.schema.yaml. `helm pull dask/daskhub --untar` gives
-    such charts; name their folder in OGIVE_CHARTS.
+  converted: Each values.schema.json was made from values.schema.yaml.
   converter: charts
 
 cubes/gcnet_gps_positions:

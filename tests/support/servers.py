@@ -523,6 +523,17 @@ def _wait(process: "subprocess.Popen[bytes]", port: int, timeout: float, log: Pa
     raise RuntimeError(f"rustac did not start: {log.read_text(encoding='utf-8')}")
 
 
+@contextlib.contextmanager
+def running_program(command: list[str | Path], folder: Path) -> Iterator[None]:
+    """Run a program in a folder, which gets its messages as NAME.log, and stop it afterwards."""
+    with (folder / f"{Path(command[0]).name}.log").open("wb") as log:
+        process = subprocess.Popen(command, cwd=folder, stdout=log, stderr=log)
+        try:
+            yield
+        finally:
+            _stop(process)
+
+
 def _stop(process: "subprocess.Popen[bytes]") -> None:
     process.terminate()
     try:

@@ -1,6 +1,6 @@
-# On top of daskhub.yaml, for a Kubernetes on one machine (kind, minikube): no certificate, no cloud, small.
+# On top of chart/values.yaml, for a Kubernetes on one machine (kind, minikube): no certificate, no cloud, small.
 # In kubernetes.yaml let the shared folder have accessModes [ReadWriteOnce], storageClassName standard and 1Gi.
-#   helm upgrade --install hub dask/daskhub -n ogive -f deploy/daskhub.yaml -f deploy/daskhub-kind.yaml \
+#   helm upgrade --install hub deploy/chart -n ogive -f deploy/kind.yaml \
 #     --set jupyterhub.hub.config.SharedPasswordAuthenticator.user_password=$(openssl rand -hex 16)
 jupyterhub:
   hub:
@@ -43,7 +43,7 @@ dask-gateway:
         cores: {request: 0.1, limit: 1}
         memory: {request: 500M, limit: 2G}
     extraConfig:
-      30-small: |
+      20-small: |
         c.KubeClusterConfig.cluster_max_workers = 4
         c.KubeClusterConfig.cluster_max_cores = 8
         c.KubeClusterConfig.cluster_max_memory = "16 G"

@@ -1,6 +1,7 @@
-# Values of the Helm chart daskhub: JupyterHub (zero-to-jupyterhub) with Dask Gateway as its service.
+# Values for the charts of JupyterHub (zero-to-jupyterhub) and of Dask Gateway, which is a service of the hub.
 # What only you know stands in capitals; `deploy/README.md` goes through it. Secrets do not belong into this file.
 jupyterhub:
+  enabled: true
   hub:
     config:
       JupyterHub:
@@ -17,6 +18,8 @@ jupyterhub:
     services:
       dask-gateway:
         display: false
+        # Browsers reach the dashboards of clusters through the hub's proxy, which leads here.
+        url: http://traefik-hub-dask-gateway
     # Notebooks may use the Gateway, and not the rest of what their user may.
     loadRoles:
       user:
@@ -51,6 +54,11 @@ jupyterhub:
       OGIVE_SHARED: /home/jovyan/shared
       # Room of each user for what may be deleted; let a rule of the bucket delete it after a week.
       SCRATCH_BUCKET: s3://BUCKET/scratch/$(JUPYTERHUB_USER)
+      # Notebooks talk to the Gateway's own proxy, and show the token of their server.
+      DASK_GATEWAY__ADDRESS: http://traefik-hub-dask-gateway/services/dask-gateway/
+      DASK_GATEWAY__PROXY_ADDRESS: gateway://traefik-hub-dask-gateway:80
+      DASK_GATEWAY__PUBLIC_ADDRESS: /services/dask-gateway/
+      DASK_GATEWAY__AUTH__TYPE: jupyterhub
       # Schedulers and workers have the image of the notebook that starts them.
       DASK_GATEWAY__CLUSTER__OPTIONS__IMAGE: "{{JUPYTER_IMAGE_SPEC}}"
       # Not in the home: a server starts when that is full, too.
@@ -84,7 +92,7 @@ jupyterhub:
       egressAllowRules:
         cloudMetadataServer: false
       egress:
-        # The Gateway's own proxy, through which a notebook reaches its schedulers.
+        # The Gateway's own proxy, through which a notebook reaches the Gateway and its schedulers.
         - to:
             - podSelector:
                 matchLabels: {app.kubernetes.io/name: dask-gateway, app.kubernetes.io/component: traefik}
@@ -124,17 +132,28 @@ jupyterhub:
           mem_limit: 16G
           extra_resource_limits: {nvidia.com/gpu: "1"}
           tolerations: [{key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}]
+  prePuller:
+    # Else the installation would wait until every node has the image with CuPy, which few operators build.
+    pullProfileListImages: false
   cull:
     enabled: true
     timeout: 3600
     every: 300
 
 dask-gateway:
+  # The Gateway's proxy is then called traefik-hub-dask-gateway, whatever the name of the release.
+  fullnameOverride: hub-dask-gateway
+  traefik:
+    service:
+      # The chart's default would put the Gateway on the internet.
+      type: ClusterIP
   gateway:
     prefix: /services/dask-gateway
     auth:
       type: jupyterhub
       jupyterhub:
+        # Only tokens that may use this service, not every token of the hub.
+        jupyterhubServiceName: dask-gateway
         # The hub's chart makes this token and keeps it in its own secret.
         apiTokenFromSecretName: hub
         apiTokenFromSecretKey: hub.services.dask-gateway.apiToken
@@ -230,6 +249,3 @@ dask-gateway:
             Mapping("environment", {}, label="environment of scheduler and workers"),
             handler=handler,
         )
-      20-access: |
-        # Only tokens that may use this service, not every token of the hub.
-        c.JupyterHubAuthenticator.jupyterhub_service_name = "dask-gateway"
