@@ -6,12 +6,12 @@ No base image is pulled. A minimal Debian with Python from conda-forge stands in
 import os
 import re
 import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
 
 from support import ROOT
-from support.changes import list_git_files
 from support.conda import find_micromamba
 from support.dockerfiles import Image, list_context, read_steps
 
@@ -35,7 +35,8 @@ def test_the_images_copy_the_package_and_the_hub_also_its_manual():
 
 @pytest.mark.slow
 def test_a_build_gets_what_it_copies_and_nothing_else_of_a_used_checkout(tmp_path):
-    wanted = list_git_files(ROOT, "ls-files", *list_copied(DOCKERFILE))
+    command = ["git", "ls-files", *list_copied(DOCKERFILE)]
+    wanted = subprocess.check_output(command, cwd=ROOT, encoding="utf-8").splitlines()
     others = [".venv/bin/python", ".git/config", ".hub/users/hub.json", "deploy/chart/values.yaml", *SECRETS]
     results = ["notebooks/ogive-files/scene.tif", "src/ogive/__pycache__/errors.pyc", "run.yaml"]
     for name in wanted + others + results:
