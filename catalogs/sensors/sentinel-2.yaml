@@ -78,7 +78,13 @@ group: S2A_S2B
 registration_error_m: 2.0
 refinement: {since: "2021-08-23", error_before_m: 4.9}
 equator_crossing_h: [10.5, 0.4]
-repeat_cycle: {days: 5, days_to_neighbour: 3, pixel_sizes: [10, 20], launch: 2015-06-23}
+repeat_cycle:
+  days: 5
+  days_to_neighbour: 3
+  pixel_sizes: [10, 20]
+  launch: 2015-06-23
+  # 2C has taken the place of 2A, which now flies 36 degrees from 2B.
+  extra: {platform: sentinel-2a, since: 2025-03-01, days_behind: 2}
 
 other_files:
   mask: msk|cld|snw|clm|clp|cldprb|snwprb|qa[126]0|scene_classification_map|data_mask

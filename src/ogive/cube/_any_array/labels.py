@@ -139,7 +139,7 @@ def _check_overpasses(cube: xr.Dataset) -> None:
             "cube",
             rule="must have one image for each overpass, or its ground would be measured twice",
             value=f"several at {pd.Timestamp(times[is_repeat.argmax()]):%Y-%m-%d %H:%M}",
-            fix='in Python, give odc-stac `groupby="solar_day"`, or join the tiles with '
+            fix='in Python, load each orbit by itself; give odc-stac `groupby="solar_day"`, or join the tiles with '
             '`cube.where(cube != 0).groupby("time.date").first().rename(date="time")`',
         )
 

@@ -108,7 +108,7 @@ class Sensor:
     equator_crossing_h : local mean time at which the sensor crosses the equator southwards, and its error [hours].
         Scenes that have only a date get their time from it.
     repeat_cycle : `days` after which an orbit repeats, `days_to_neighbour` orbit, `pixel_sizes` [m] and `launch` date.
-        Exports that name no orbit get one from it.
+        Exports that name no orbit get one from it. An `extra` `platform` flies `days_behind` the others `since` a day.
     file_names : names of local image files (`FileName`). Products with metadata files have readers in `scenes/_files`.
     other_files : `mask`, `quality`, `angles`, `heights` or `derived` -> pattern of the words, in lower case, that mark
         such a file among the images of a product.
