@@ -21,6 +21,7 @@ from ..core._datasets.variables import CELL_VARIABLE_PATTERN, DATES, restore_lab
 from ..core._storage._ledger import STATUS, WRITING
 from ..core._storage.objects import CONNECTIONS
 from ..core._tables.units import per_year, unit_of
+from ..core._zarr_conventions import drop_conventions
 from ..core.ground import PICTURE_GRID
 from ..errors import GridError, StoreError
 from ._assembly import INTEGERS, microseconds
@@ -67,7 +68,7 @@ def open_other_result(raw: xr.Dataset, name: str, *, partial: bool = False) -> x
 
 
 def _own_attributes(saved: xr.Dataset) -> dict[Any, Any]:
-    return {n: v for n, v in saved.attrs.items() if n != STATUS and FOR_OTHERS.get(str(n)) != v}
+    return {n: v for n, v in drop_conventions(saved.attrs).items() if n != STATUS and FOR_OTHERS.get(str(n)) != v}
 
 
 def open_saved(raw: xr.Dataset, name: str, given: Given, *, partial: bool = False) -> xr.Dataset:

@@ -22,13 +22,13 @@ from ..core._storage._ledger import COMPLETE, STATUS, Ledger, attributes_of, is_
 from ..core._storage.objects import map_keys
 from ..core._storage.replaced import OpenedVersion
 from ..core._tokenize.graphs import STORE_PREFIX
+from ..core._zarr_conventions import drop_conventions
 from ..errors import StoreError
 from .regional._tasks import has_object
 from .regional.layout import BLOCK_CELLS, PYRAMID_VARIABLES, VARIABLES, Tile, grid_of_level, make_empty
 
 LEVEL = "pyramid_level"
 """The attribute of a window that holds the number of its level."""
-_PYRAMID = ("multiscales", "zarr_conventions")
 _CACHE_BYTES = 2**28
 """Blocks that are kept, so that panning and another year read nothing twice."""
 
@@ -66,7 +66,7 @@ class Pyramid:
         with wrap_parse_errors(self.name, StoreError):
             root = zarr.open_group(store, mode="r", zarr_format=3)
             self._attrs: dict[str, Any] = dict(root.attrs)
-            count = len(self._attrs["multiscales"]["layout"])
+            count = _count_levels(self._attrs)
             self._groups: list[Any] = [root, *(root[str(level)] for level in range(1, count))]
             for group in self._groups:
                 assert_codecs(group, self.name)
@@ -123,7 +123,7 @@ class Pyramid:
             name: (("time", "y", "x"), values[name], {**attrs, "grid_mapping": "mapping"})
             for name, (_, attrs) in variables.items()
         }
-        attrs = {name: value for name, value in self._attrs.items() if name not in _PYRAMID}
+        attrs = {name: value for name, value in drop_conventions(self._attrs).items() if name != "multiscales"}
         return xr.Dataset(maps, {**self._dates, **grid.georeference(geobox)}, attrs | {LEVEL: level})
 
     def is_source_of(self, lazy: xr.DataArray) -> bool:
@@ -185,9 +185,14 @@ def has_pyramid(path: Any) -> bool:
     if not is_store(storage) or not is_mosaic(attrs := attributes_of(storage)):
         return False
     try:
-        return len(attrs["multiscales"]["layout"]) == 1 or bool(storage.get("1/zarr.json"))
+        return _count_levels(attrs) == 1 or bool(storage.get("1/zarr.json"))
     except FileNotFoundError:
         return False
+
+
+def _count_levels(attrs: Any) -> int:
+    """Count the levels of a mosaic, with the root. Earlier releases listed the root too, as "."."""
+    return 1 + sum(level["asset"] != "." for level in attrs["multiscales"]["layout"])
 
 
 def is_mosaic(attrs: Any) -> bool:

@@ -1,7 +1,8 @@
 """The layout of a store: which variables are added to those of the user, and how all are stored.
 
 Text has a fixed width, so that Dask can chunk it by itself. Only large blocks are shards. Programs for ITS_LIVE cubes
-get `v_error` and global attributes.
+get `v_error` and global attributes. Maps and series declare the Zarr conventions. Pairs do not: xarray cannot save the
+declaration to netCDF, as programs for such cubes do.
 """
 
 from math import ceil
@@ -16,6 +17,7 @@ from ..core import grid
 from ..core._columns import choose_side
 from ..core._datasets.axes import UNSORTED_DATES
 from ..core._velocity.speed import with_speed_error
+from ..core._zarr_conventions import declare_conventions, drop_conventions
 from ..core.kinds import COMPONENTS, OVERVIEW, PAIR_DIMENSION, VELOCITY, kind_of
 from ..formats._own_exports import FOR_OTHERS
 
@@ -30,6 +32,8 @@ MATCHES_BORROWED = "matches_borrowed"
 """For the matches of a run that may borrow scenes: True for each pair that has one."""
 HIDES_DISORDER = "hides_disorder"
 """True for the matches of a run: unless they are in order of time, `mid_date` is stored as `UNSORTED_DATES`."""
+HAS_LEVELS = "has_levels"
+"""Present for the root of a mosaic that has coarser levels. A copy keeps the attribute `multiscales`, but no level."""
 SERIES_CHUNK_CELLS = 64
 """Side of the chunks of a run's series: a point costs one request, and a map of 256 x 256 cells 16."""
 POINT_CHUNK_CELLS = 8
@@ -61,7 +65,7 @@ def add_derived(ds: xr.Dataset) -> xr.Dataset:
 
 def drop_derived(ds: xr.Dataset) -> xr.Dataset:
     """Drop from an opened store what was added for other programs: filters and corrections would leave it stale."""
-    attrs = {name: value for name, value in ds.attrs.items() if FOR_OTHERS.get(str(name)) != value}
+    attrs = {name: value for name, value in drop_conventions(ds.attrs).items() if FOR_OTHERS.get(str(name)) != value}
     is_velocity = COMPONENTS[0] in ds or kind_of(ds) in (VELOCITY, OVERVIEW)
     derived = ["v_error"] if is_velocity and "v_error" in ds and PAIR_DIMENSION in ds["v_error"].dims else []
     return ds.drop_vars(derived).drop_attrs(deep=False).assign_attrs(attrs)
@@ -77,6 +81,9 @@ def to_stored_form(ds: xr.Dataset) -> xr.Dataset:
         dates = stored.variables[PAIR_DIMENSION].to_base_variable()
         stored = stored.drop_vars(PAIR_DIMENSION).assign_coords({UNSORTED_DATES: dates})
     is_georeferenced = "mapping" in stored.variables
+    stored.attrs = drop_conventions(stored.attrs)
+    if {"y", "x", "mapping"} <= set(stored.variables) and PAIR_DIMENSION not in stored.dims:
+        stored.attrs = declare_conventions(grid.geobox_of(stored), stored.attrs, has_levels=HAS_LEVELS in ds.encoding)
     for name, variable in stored.variables.items():
         # GDAL needs these for the coordinate system, and decoders for the duration.
         expected = {"grid_mapping": "mapping"} if is_georeferenced and {"y", "x"} <= set(variable.dims) else {}

@@ -33,6 +33,7 @@ STAC = "stac"
 Document = dict[str, Any]
 _VERSION = "1.1.0"
 _ZARR = "application/vnd.zarr; version=3"
+_ZARR_FIELDS = {"zarr:zarr_format": 3, "zarr:node_type": "group", "zarr:consolidated": True}
 _FILES = {
     "mosaic": (MOSAIC, _ZARR, "data", "Annual velocities of all years, with a pyramid"),
     "glaciers-csv": ("glaciers.csv", "text/csv", "data", "Speed of each glacier and year"),
@@ -81,6 +82,7 @@ def write_catalog(
         name: {"href": f"../../{file}", "type": kind, "roles": [role], "title": text}
         for name, (file, kind, role, text) in _FILES.items()
     }
+    collections["mosaic"]["assets"]["mosaic"] |= _ZARR_FIELDS
     catalog = {
         "type": "Catalog",
         "stac_version": _VERSION,
@@ -170,6 +172,7 @@ def _describe_unit(unit: dict[str, Any], period: tuple[pd.Timestamp, pd.Timestam
         "type": _ZARR,
         "roles": ["data"],
         "title": "Velocities of all pairs",
+        **_ZARR_FIELDS,
     }
     assets = {"matches": matches} if unit["status"] == "done" else {}
     return _describe_item("units", str(unit["unit"]), unit["geometry"], properties, assets)

@@ -31,6 +31,7 @@ from ...core._storage import storage_of
 from ...core._storage._ledger import ROOT
 from ...core._velocity.map_variables import MAP_VARIABLES, Remark, describe_quality
 from ...invert._mean_fit.passes import RIM
+from ...store._schema import HAS_LEVELS
 from ...store._template import build_template, decode_block, encode_block, to_buffers
 
 MOSAIC = "mosaic.zarr"
@@ -78,12 +79,6 @@ PYRAMID_VARIABLES = VARIABLES | {
     "cells": (np.uint32, {"units": "1", "long_name": "cells of ice at full resolution that were averaged"})
 }
 """Type and attributes of the variables at the coarser levels."""
-_MULTISCALES = {
-    "uuid": "d35379db-88df-4056-af3a-620245f8e347",
-    "name": "multiscales",
-    "schema_url": "https://raw.githubusercontent.com/zarr-conventions/multiscales/refs/tags/v1/schema.json",
-}
-"""The version of the convention for pyramids that the root follows."""
 
 
 def describe_months(months: int) -> str:
@@ -222,7 +217,8 @@ def build_mosaic_template(
     for number in range(n_levels):
         level_grid = grid_of_level(grid, number)
         if number == 0:
-            dataset = _describe(level_grid, years, VARIABLES, {**attrs, **_describe_pyramid(n_levels)})
+            dataset = _describe(level_grid, years, VARIABLES, {**attrs, **_describe_pyramid(grid, n_levels)})
+            dataset.encoding = {HAS_LEVELS: True} if n_levels > 1 else {}
         else:
             dataset = _describe(level_grid, years, PYRAMID_VARIABLES, attrs)
         template = build_template(dataset)
@@ -237,13 +233,22 @@ def build_mosaic_template(
     return levels, objects | {ROOT: buffers[ROOT].to_bytes()}
 
 
-def _describe_pyramid(n_levels: int) -> dict[str, Any]:
-    """Return the attributes by which the root lists its levels."""
-    layout: list[dict[str, Any]] = [{"asset": ".", "transform": {"scale": [1.0, 1.0]}}]
+def _describe_pyramid(grid: GeoBox, n_levels: int) -> dict[str, Any]:
+    """Return the attribute by which the root lists the coarser levels.
+
+    The root itself has no name that Zarr allows, and GDAL would show no overview at all if the list had it as ".".
+    Nor would it if a level stated its `spatial:shape`.
+    """
+    layout = []
     for number in range(1, n_levels):
-        finer = layout[-1]["asset"]
-        layout.append({"asset": str(number), "derived_from": finer, "transform": {"scale": [2.0, 2.0]}})
-    return {"zarr_conventions": [_MULTISCALES], "multiscales": {"layout": layout, "resampling_method": "average"}}
+        level: dict[str, Any] = {
+            "asset": str(number),
+            "spatial:transform": list(grid_of_level(grid, number).affine)[:6],
+        }
+        if number > 1:
+            level |= {"derived_from": str(number - 1), "transform": {"scale": [2.0, 2.0]}}
+        layout.append(level)
+    return {"multiscales": {"layout": layout, "resampling_method": "average"}}
 
 
 def _describe(

@@ -1,0 +1,107 @@
+"""The Zarr conventions `proj`, `spatial` and `multiscales`, in the form of their release v0.1."""
+
+import json
+
+import numpy as np
+import pyproj
+import pytest
+import xarray as xr
+from affine import Affine
+from odc.geo.geobox import GeoBox
+
+import ogive as og
+from ogive.products._levels import Pyramid, has_pyramid
+from ogive.products.regional.layout import build_mosaic_template
+from support.mosaics import GRID, write_mosaic
+from support.velocities import noisy_flow
+
+UUIDS = {
+    "proj": "f17cb550-5864-4468-aeb7-f3180cfb622f",
+    "spatial": "689b58e2-cf7b-45e0-9fff-9cfc0883d6b4",
+    "multiscales": "d35379db-88df-4056-af3a-620245f8e347",
+}
+SCHEMA = "https://raw.githubusercontent.com/zarr-conventions/{}/refs/tags/v0.1/schema.json"
+
+
+def read_attributes(path):
+    return json.loads((path / "zarr.json").read_text())["attributes"]
+
+
+def declare(*names):
+    return [{"uuid": UUIDS[name], "name": name, "schema_url": SCHEMA.format(name)} for name in names]
+
+
+def write_map(path, crs="EPSG:32632"):
+    coords = og.grid.georeference(GeoBox((4, 6), Affine(40, 0, 400_000, 0, -40, 5_200_000), crs))
+    return og.write(xr.Dataset({"h": (("y", "x"), np.ones((4, 6)))}, coords).chunk(), path, progress=False)
+
+
+@pytest.fixture(scope="module")
+def mosaic(tmp_path_factory):
+    return write_mosaic(tmp_path_factory.mktemp("region"))
+
+
+def test_a_map_says_where_it_lies_and_a_part_of_it_where_that_does(tmp_path):
+    write_map(tmp_path / "map.zarr")
+    opened = og.open_store(tmp_path / "map.zarr")
+    assert not [name for name in opened.attrs if ":" in name or name == "zarr_conventions"]
+    opened.to_netcdf(tmp_path / "map.nc")
+    for name, whole in {"own": opened, "plain": xr.open_zarr(tmp_path / "map.zarr")}.items():
+        og.write(whole.isel(y=slice(1, 3), x=slice(2, 5)), tmp_path / f"{name}.zarr", progress=False)
+        expected = {
+            "zarr_conventions": declare("proj", "spatial"),
+            "proj:code": "EPSG:32632",
+            "spatial:shape": [2, 3],
+            "spatial:transform": [40, 0, 400_080, 0, -40, 5_199_960],
+            "spatial:bbox": [400_080, 5_199_880, 400_200, 5_199_960],
+        }
+        assert {key: read_attributes(tmp_path / f"{name}.zarr")[key] for key in expected} == expected
+
+
+def test_a_system_without_a_code_is_spelled_out(tmp_path):
+    crs = "+proj=tmerc +lon_0=8.3 +datum=WGS84"
+    write_map(tmp_path / "map.zarr", crs)
+    attrs = read_attributes(tmp_path / "map.zarr")
+    assert "proj:code" not in attrs
+    assert pyproj.CRS(attrs["proj:wkt2"]) == pyproj.CRS(crs)
+
+
+def test_xarray_can_save_pairs_to_netcdf(tmp_path):
+    og.write(noisy_flow().chunk(), tmp_path / "pairs.zarr", progress=False)
+    plain = xr.open_zarr(tmp_path / "pairs.zarr")[["vx"]].drop_encoding()
+    plain.to_netcdf(tmp_path / "pairs.nc")
+    with xr.open_dataset(tmp_path / "pairs.nc") as saved:
+        np.testing.assert_array_equal(saved["vx"], plain["vx"])
+
+
+@pytest.mark.slow
+def test_a_mosaic_lists_its_groups_with_their_grids(mosaic):
+    attrs = read_attributes(mosaic)
+    assert attrs["zarr_conventions"] == declare("proj", "spatial", "multiscales")
+    assert attrs["spatial:bbox"] == list(GRID.boundingbox.bbox)
+    layout = attrs["multiscales"]["layout"]
+    assert [(level["asset"], level.get("derived_from")) for level in layout] == list(zip("12345", [None, *"1234"]))
+    for level in layout:
+        grid = og.grid.geobox_of(xr.open_zarr(mosaic, group=level["asset"]))
+        own = read_attributes(mosaic / level["asset"])
+        assert level["spatial:transform"] == own["spatial:transform"] == list(grid.affine)[:6]
+        assert own["spatial:shape"] == list(grid.shape)
+        assert "spatial:shape" not in level, "GDAL 3.13 would ignore the level"
+        assert "spatial:dimensions" not in attrs | own, "GDAL 3.13 would crash, because `time` lacks them"
+
+
+def test_a_mosaic_of_one_block_declares_no_pyramid(tmp_path):
+    _, objects = build_mosaic_template(str(tmp_path), GRID[:100, :100], (2021,), {})
+    assert json.loads(objects["zarr.json"])["attributes"]["zarr_conventions"] == declare("proj", "spatial")
+
+
+@pytest.mark.slow
+def test_a_mosaic_that_lists_its_root_as_a_level_has_the_same_levels(tmp_path):
+    path = write_mosaic(tmp_path)
+    grids = Pyramid(path).grids
+    root = json.loads((path / "zarr.json").read_text())
+    root["attributes"]["multiscales"]["layout"].insert(0, {"asset": ".", "transform": {"scale": [1.0, 1.0]}})
+    (path / "zarr.json").write_text(json.dumps(root))
+    assert has_pyramid(path)
+    assert Pyramid(path).grids == grids
+    assert len(grids) == 6
