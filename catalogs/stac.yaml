@@ -1,6 +1,7 @@
 # Where scenes are searched: an intake-2 catalog. `metadata` of each data entry is what ogive.search needs:
 # collections (level of ogive -> collection of this endpoint) and the name of the signer applied when pixels are read.
-# Optional: further (collection -> level), searched beside those; paid (sensor -> the bucket whose reader pays for it).
+# Optional: further (collection -> level), searched beside those, but not for a resumed run that has used none of it;
+# paid (sensor -> the bucket whose reader pays for it).
 # To add an endpoint: one block under `data`, one under `entries`, one alias; a signer, if it needs another one.
 version: 2
 metadata:
@@ -24,7 +25,9 @@ metadata:
       limit: {connections: 4, requests: 2000}
     aws-requester-pays: {kind: s3, endpoint: "https://s3.amazonaws.com", requester_pays: true}
   # Buckets of AWS whose requester pays, and where they are.
-  buckets: {usgs-landsat: us-west-2, sentinel-s2-l1c: eu-central-1, sentinel-s2-l2a: eu-central-1}
+  buckets: {usgs-landsat: us-west-2, sentinel-s2-l1c: eu-central-1}
+  # Buckets of AWS that anybody may read, and that Earth Search names by s3://. They are read by https://, without keys.
+  free_buckets: {sentinel-s2-l2a: eu-central-1, copernicus-dem-30m: eu-central-1, copernicus-dem-90m: eu-central-1}
   # Fields of items that a region asks a server to omit, besides the bands that it does not match.
   unused:
     assets: [
@@ -72,7 +75,8 @@ data:
     datatype: intake.readers.datatypes:STACJSON
     kwargs: {url: "https://stac.dataspace.copernicus.eu/v1"}
     metadata:
-      collections: {sentinel-2-l2a: sentinel-2-l2a, sentinel-2-l1c: sentinel-2-l1c}
+      collections: {sentinel-2-l2a: sentinel-2-l2a, sentinel-2-l1c: sentinel-2-l1c, landsat-c2-l1: landsat-c2-l1-oli-tirs}
+      further: {landsat-c2-l1-oli-tirs: landsat-c2-l1, landsat-c2-l1-oli: landsat-c2-l1}
       signer: cdse
     user_parameters: {}
 entries:

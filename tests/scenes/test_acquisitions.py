@@ -1,7 +1,7 @@
 """One acquisition is one scene, whatever an archive makes of it."""
 
 import logging
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -22,7 +22,7 @@ SQUARE = shapely.box(10, 46, 11, 47)
 
 
 def scene(name: str, second: int = 0, footprint: Any = SQUARE, **properties: Any) -> pystac.Item:
-    date = datetime(2021, 7, 5, 10, 20, second, tzinfo=UTC)
+    date = datetime(2021, 7, 5, 10, 20, tzinfo=UTC) + timedelta(seconds=second)
     return pystac.Item(name, shapely.geometry.mapping(footprint), list(footprint.bounds), date, properties)
 
 
@@ -38,6 +38,22 @@ def test_the_latest_version_of_an_acquisition_is_found(caplog) -> None:
         table = scene_table(found).set_index("id")
         assert table["replaced"].to_dict() == {again: 1, final: 1, half.id: 0}
     assert "2 older versions of scenes" in caplog.text
+
+
+def test_a_reprocessed_scene_is_the_same_pass_though_minutes_apart() -> None:
+    """Earth Search dates the two products of tile 33TWM on 19 December 2017 by 209 s apart."""
+    old = scene("S2B_33TWM_20210705_0_L2A", **{"s2:processing_baseline": "02.06"})
+    new = scene("S2B_33TWM_20210705_1_L2A", 209, **{"s2:processing_baseline": "05.00"})
+    neighbour, next_pass = scene("S2A_33TWM_20210705_0_L2A", 600), scene("S2B_33TWM_20210705_2_L2A", 6040)
+    table = scene_table(search(None, source=[old, new, neighbour, next_pass])).set_index("id")
+    assert table["replaced"].to_dict() == {new.id: 1, neighbour.id: 0, next_pass.id: 0}
+    stored, current = ({item.id: np.datetime64(item.datetime.replace(tzinfo=None))} for item in (old, new))
+    assert find_replacements(stored, current) == {new.id: old.id}
+
+
+def test_exports_of_unnamed_satellites_ten_minutes_apart_are_two_passes() -> None:
+    items = [scene(f"{k}_T33TWM_export", 600 * k, platform="sentinel-2") for k in range(2)]
+    assert len(search(None, source=items)) == 2
 
 
 @pytest.mark.slow

@@ -12,6 +12,7 @@ from shapely import Polygon, box
 
 import ogive as og
 from ogive import run
+from ogive.cube._unreadable import unwrap_lazy
 from ogive.errors import PairError, SearchError
 from ogive.explore._session import Session
 from ogive.explore.scenes import Scenes
@@ -20,6 +21,7 @@ from ogive.run import script
 from ogive.run._steps.scenes import list_matched_scenes
 from ogive.run.region._scenes import find_scenes
 from ogive.scenes import sensors
+from ogive.scenes._acquisitions import asset_href
 from ogive.scenes._remote import kept
 from ogive.scenes._remote.endpoints import endpoints
 from support import ROOT
@@ -151,7 +153,7 @@ def test_a_known_or_excluded_scene_does_not_return_under_another_id(archive):
 
 @pytest.mark.slow
 def test_paid_scenes_are_left_out_everywhere(archive):
-    archive.features[0]["assets"]["nir"]["href"] = "s3://sentinel-s2-l2a/made-up.jp2"
+    archive.features[0]["assets"]["nir"]["href"] = "s3://sentinel-s2-l1c/made-up.jp2"
     step, plan = Scenes(Session(config=configure())), og.plan_region(GLACIERS, 2021)
     step.session.aoi = box(*AREA)
     with mock.patch.object(step, "_show"):
@@ -164,6 +166,23 @@ def test_paid_scenes_are_left_out_everywhere(archive):
     assert "run.prepare_run(config)" in script.script(configure())
     with pytest.raises(SearchError, match=r"3 scenes are left out.*planetary-computer"):
         run.find(configure(sensor="landsat"))
+
+
+def test_files_in_free_buckets_are_read_without_keys(archive, monkeypatch):
+    """Some items have only ESA's own files, from which nobody has subtracted the offset."""
+    original = archive.features[0]
+    original["assets"]["nir"]["href"] = "s3://sentinel-s2-l2a/tiles/32/T/LR/B08.jp2"
+    original["properties"]["s2:processing_baseline"] = "05.00"
+    original["properties"].pop("earthsearch:boa_offset_applied", None)
+    items = run.find(configure())
+    assert collections(items) == [OLD, NEW, NEW]
+    band = unwrap_lazy(og.open_cube(items)["image"].variable).scenes[0].bands[0]
+    assert band.asset.href == "https://sentinel-s2-l2a.s3.eu-central-1.amazonaws.com/tiles/32/T/LR/B08.jp2"
+    assert band.offset == -0.1
+    items[0].assets["nir"].href = "s3://copernicus-dem-30m/N46/N46.tif"
+    assert asset_href(items[0], "nir") == "https://copernicus-dem-30m.s3.eu-central-1.amazonaws.com/N46/N46.tif"
+    monkeypatch.setenv("AWS_ENDPOINT_URL", archive.url)  # a mirror
+    assert asset_href(items[0], "nir") == "s3://copernicus-dem-30m/N46/N46.tif"
 
 
 @pytest.mark.slow

@@ -165,9 +165,9 @@ def open_cube(
     Access to the files:
 
     * `s3://` addresses use `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, `AWS_SESSION_TOKEN` and `AWS_REGION`, or
-      `AWS_PROFILE` (needs boto3). `AWS_NO_SIGN_REQUEST=YES` reads public buckets, and `AWS_ENDPOINT_URL_S3` names
-      another object store. A web server must support range requests. `write` first reads one pixel of each archive, so
-      bad keys fail at once.
+      `AWS_PROFILE`. `AWS_NO_SIGN_REQUEST=YES` or `AWS_SKIP_SIGNATURE=true` reads public buckets, and
+      `AWS_ENDPOINT_URL` or the profile's `endpoint_url` names another object store. A web server must support range
+      requests. `write` first reads one pixel of each archive, so bad keys fail at once.
     * The signers `aws-requester-pays` and `usgs` (which reads `s3://usgs-landsat`) bill your AWS account. `cdse` reads
       `s3://eodata` with your Copernicus keys. `planetary-computer` fetches and renews tokens, also for links that are
       signed already. A function of your own is called with the URL before each attempt, and must be picklable.

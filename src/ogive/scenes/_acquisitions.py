@@ -23,6 +23,7 @@ from ..core._inputs.urls import is_rooted, is_web, normalise_href, scheme_of
 from ..core._runtime.words import format_count
 from ..errors import ItemError, join_names
 from . import _passes, _time_of_day, sensors
+from ._remote.signing import locate_free
 from .sensors._geometry import COPERNICUS_DEM, landsat_collection, name_geometry
 
 log = logging.getLogger("ogive")
@@ -34,7 +35,7 @@ OVERPASS = timedelta(minutes=30)
 """Scenes of one satellite that are closer in time belong to one overpass. Archives date a tile by its own time or by
 the start of its strip, and the satellite returns after 90 minutes or more."""
 _MAX_VERSION_GAP = timedelta(minutes=1)
-"""Two versions of one scene may differ in time by seconds; a satellite returns after 99 minutes or more."""
+"""The most by which two versions of a scene differ in time, unless it is of a known satellite on a fixed track."""
 _MAX_CANDIDATES = 8
 """Most scenes of one platform and tile within that time: halves of a tile, and unrecognised versions."""
 _MIN_FOOTPRINT_IOU = 0.5
@@ -139,7 +140,7 @@ def scene_metadata(item: pystac.Item) -> dict[str, str | float]:
 
 
 def asset_href(item: pystac.Item, asset: str) -> str:
-    """Return the absolute URL or path of an asset, correcting prefixes that an archive is known to have wrong."""
+    """Return the absolute URL or path of an asset, correcting prefixes that are known to be wrong or to need keys."""
     href = normalise_href(item.assets[asset].href)
     self_href = item.get_self_href()
     if not is_rooted(href) or (self_href and is_web(self_href) and not scheme_of(item.assets[asset].href)):
@@ -147,7 +148,7 @@ def asset_href(item: pystac.Item, asset: str) -> str:
     for product in sensors.sensor_of(item).products:
         if product.moved and item.collection_id in product.collections and href.startswith(product.moved[0]):
             return product.moved[1] + href.removeprefix(product.moved[0])
-    return href
+    return locate_free(href)
 
 
 def tile_of(item: pystac.Item) -> str:
@@ -194,11 +195,20 @@ def select_best_versions(items: Iterable[pystac.Item], choose: _Choose = itemget
 
 def is_same_acquisition(item: pystac.Item, other: pystac.Item) -> bool:
     """Return True if two items of one platform and tile are the same acquisition."""
-    if abs(date_of(item) - date_of(other)) > _MAX_VERSION_GAP:
+    if abs(date_of(item) - date_of(other)) > _max_version_gap(item):
         return False
     a = footprint_of(item)
     b = footprint_of(other)
     return a is None or b is None or bool(a.intersection(b).area >= _MIN_FOOTPRINT_IOU * a.union(b).area)
+
+
+def _max_version_gap(item: pystac.Item) -> timedelta:
+    """Return by how much the times of two versions of a scene may differ: reprocessing can move one by minutes.
+
+    Within an overpass, other scenes of the same ground may come from a camera, a stereo pair or another satellite.
+    """
+    sensor = sensors.sensor_of(item)
+    return OVERPASS if sensor.repeat_cycle and sensors.platform_of(item) != sensor.name else _MAX_VERSION_GAP
 
 
 def find_replacements(stored: Mapping[str, np.datetime64], current: Mapping[str, np.datetime64]) -> dict[str, str]:
@@ -215,26 +225,26 @@ def find_replacements(stored: Mapping[str, np.datetime64], current: Mapping[str,
     >>> find_replacements(quick, {"LC08_L1TP_138041_20240314_20240401_02_T1": date})
     {'LC08_L1TP_138041_20240314_20240401_02_T1': 'LC08_L1TP_138041_20240314_20240314_02_RT'}
     """
-    vanished: dict[tuple[str, str], list[str]] = defaultdict(list)
+    vanished: dict[tuple[str, str, timedelta], list[str]] = defaultdict(list)
     for name in set(stored) - set(current):
-        vanished[_platform_and_tile(name)].append(name)
-    tolerance = np.timedelta64(_MAX_VERSION_GAP)
-    return {
-        name: earlier
-        for name, date in current.items()
-        for earlier in (vanished.get(_platform_and_tile(name), ()) if vanished else ())
-        if abs(date - stored[earlier]) <= tolerance
-    }
+        vanished[_parse_id(name)].append(name)
+    replacements = {}
+    for name, date in current.items() if vanished else ():
+        platform, tile, max_gap = _parse_id(name)
+        for earlier in vanished.get((platform, tile, max_gap), ()):
+            if abs(date - stored[earlier]) <= np.timedelta64(max_gap):
+                replacements[name] = earlier
+    return replacements
 
 
-def _platform_and_tile(name: str) -> tuple[str, str]:
-    """Parse platform and tile from an id; if it has neither, as with the user's files, return the id itself."""
+def _parse_id(name: str) -> tuple[str, str, timedelta]:
+    """Return platform, tile and `_max_version_gap`; an id without a tile, as of the user's files, stands for itself."""
     item = pystac.Item(name, None, None, datetime(2000, 1, 1), {})
     try:
         platform, tile = sensors.platform_of(item), tile_of(item)
     except ItemError:
-        return name, ""
-    return (platform, tile) if tile else (name, "")
+        tile = ""
+    return (platform, tile, _max_version_gap(item)) if tile else (name, "", _MAX_VERSION_GAP)
 
 
 def _select_version(versions: list[pystac.Item], choose: _Choose) -> pystac.Item:

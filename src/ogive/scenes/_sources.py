@@ -20,6 +20,7 @@ from ..core._inputs.urls import strip_secrets
 from ..core._runtime.extras import assert_installed
 from ..core._runtime.progress import Progress
 from ..core._runtime.words import format_count
+from ..core._storage.credentials import for_scenes
 from ..core._storage.paths import AnyPath, BucketPath, as_path, map_files, read_size, reading
 from ..errors import OgiveError, SearchError, StoreError
 from ._query import Query
@@ -53,7 +54,8 @@ def read_candidates(source: Any, query: Query) -> tuple[list[pystac.Item], str]:
         return kept.fetch_once(stac_api.fetch_candidates, url, query), strip_secrets(source)
     if isinstance(source, str | Path):
         try:
-            return _read_path(as_path(source), query), str(source)
+            with for_scenes():
+                return _read_path(as_path(source), query), str(source)
         except (OSError, StoreError) as error:
             raise SearchError(f"source {source!s:.200}", rule="must be readable", value=error) from error
     if isinstance(source, pystac.Catalog):

@@ -11,6 +11,7 @@ import pystac
 
 from ..core._files import write_file
 from ..core._inputs.untrusted import wrap_parse_errors
+from ..core._storage.credentials import for_scenes
 from ..core._storage.paths import AnyPath, put_file
 
 _EXTENSIONS = {
@@ -81,7 +82,8 @@ def add_collections(features: list[dict[str, Any]], path: AnyPath) -> None:
             feature["links"].append(collection_link(document))
 
 
+@for_scenes()
 def write_json(path: AnyPath, document: dict[str, Any]) -> AnyPath:
-    """Write a JSON file atomically."""
+    """Write a JSON file atomically; in a bucket, with the keys that a search reads it with."""
     text = json.dumps(document)
     return write_file(path, text) if isinstance(path, Path) else put_file(path, text)

@@ -28,6 +28,7 @@ from ..core._inputs.untrusted import wrap_parse_errors
 from ..core._inputs.urls import is_url, scheme_of, strip_secrets, strip_signature
 from ..core._runtime.progress import Progress
 from ..core._runtime.words import format_count
+from ..core._storage.credentials import for_scenes
 from ..core._storage.paths import AnyPath, BucketPath, as_path, map_files
 from ..core.ground import PICTURE_GRID
 from ..errors import ItemError, OgiveError, ParameterError, SearchError, get_message, join_names
@@ -158,10 +159,9 @@ def local_items(
     the time of day. Symbolic links are followed. If a border of missing pixels touches no corner, declare its value
     with `gdal_edit -a_nodata 0 image.tif`.
 
-    Orbits that are inferred from dates get names such as `day 2 of 5`. The file's name must say Sentinel-2, or its
-    pixels must measure 10 or 20 m (Sentinel-2), or 15 or 30 m (Landsat). There must also be enough dates to rule out
-    chance at the 5 % level: for two orbits, six of Sentinel-2 or four of Landsat. With times of day, half the passes
-    must repeat an earlier one, and at least two.
+    Inferred orbits get names such as `day 2 of 5`. From dates, a file's name must say Sentinel-2, or its pixels measure
+    10 or 20 m (Sentinel-2), or 15 or 30 m (Landsat); two orbits need six or four dates, to rule out chance at the 5 %
+    level. From times of day, any pixels from 10 m will do; half the passes, and at least two, must repeat another.
 
     Matching warns of an enlarged image if at least a tenth of its rows and of its columns repeat. A new run matches
     such files at their native pixel size, which removed two thirds of the bias on one pair of Yahtse Glacier. Regions
@@ -179,6 +179,7 @@ def local_items(
 
 
 @accepts_text
+@for_scenes()
 def read_folder(
     folder: str | Path,
     *,
@@ -457,7 +458,7 @@ def write_items(items: Iterable[pystac.Item], path: str | Path) -> AnyPath:
     ----------
     items : ItemCollection or iterable of items
     path : str or Path
-        On a disk or in a bucket; written atomically.
+        On a disk, or in a bucket that the keys for scenes may write; written atomically.
 
     Returns
     -------
@@ -476,11 +477,10 @@ def write_items(items: Iterable[pystac.Item], path: str | Path) -> AnyPath:
 def beyond(items: Iterable[pystac.Item], path: str | Path) -> Path | None:
     """Return the folder that `search` needs as `files=` to read these items; None if it needs none.
 
-    Symbolic links are followed.
-
     Parameters
     ----------
     items : ItemCollection or iterable of items
+        Symbolic links to their files are followed.
     path : str or Path
         The file in which the items are saved.
     """

@@ -119,7 +119,7 @@ def search(
 
     Notes
     -----
-    The archives report these gaps in their READMEs or issue trackers; none are known in `usgs` and `cdse`:
+    The archives report these gaps in their READMEs or issue trackers; none are known in `usgs`:
 
     * `earth-search` has no Sentinel-2 before November 2016, and none of 2016 outside Europe.
     * `earth-search`, `sentinel-2-l2a` lacks most older scenes across 180°, and thousands of scenes a month (as of
@@ -128,6 +128,7 @@ def search(
       products lack their 10 m bands.
     * On `earth-search`, some reprocessed Landsat scenes have dead links.
     * `planetary-computer` lacks ESA's reprocessed Sentinel-2 products (as of November 2024), and parts of some orbits.
+    * `cdse` has Landsat 8 and 9 only. It does not say from which year, nor whether it has all land.
 
     A search warns if it receives fewer items than the server has counted, although some servers only estimate that
     count. The area may cross 180°. Paid scenes are listed, but reading them needs your consent. `cdse` allows 4
@@ -135,9 +136,10 @@ def search(
 
     If an acquisition was processed several times, the product with the highest processing baseline or tier is kept. On
     `earth-search`, both collections of Sentinel-2 are searched, and `sentinel-2-c1-l2a` wins a tie. If that product is
-    missing or damaged, a run takes the next one, with a warning. Naming a product in `search.leave_out` removes its
-    whole acquisition. A run keeps the products that it has matched until you pass `--overwrite`. A resumed run reuses
-    its searches for 30 days, but `ogive update` always searches again.
+    missing or damaged, a run takes the next one, with a warning. It tries the overviews, and if the two are of one
+    collection, also 1024 x 1024 px at full resolution. Naming a product in `search.leave_out` removes its whole
+    acquisition. A run keeps the products that it has matched until you pass `--overwrite`. A resumed run reuses its
+    searches for 30 days, but `ogive update` always searches again.
 
     Examples
     --------

@@ -1,12 +1,16 @@
-"""Endpoints and credentials for results in S3 or Azure: from variables for results alone, else from an AWS profile.
+"""Endpoints and credentials for buckets of S3 or Azure: from the environment, else from an AWS profile.
 
 The general variables of AWS and Azure apply to scenes and results alike. If the two are in different object stores,
-the variables that begin with `OGIVE_STORE_` apply to results.
+the variables that begin with `OGIVE_STORE_` apply to results. Within `for_scenes`, a bucket is reached as GDAL reaches
+the pixels in it.
 """
 
 import configparser
 import os
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -16,11 +20,16 @@ from urllib.parse import urlsplit
 import obstore
 
 from ...errors import StoreError
+from .._inputs.urls import strip_secrets
 
 _STORE_PREFIX = "OGIVE_STORE_"
 _KEY_VARIABLES = {"access_key_id": "ACCESS_KEY_ID", "secret_access_key": "SECRET_ACCESS_KEY", "token": "SESSION_TOKEN"}
 _PROFILE_OVERRIDES = ("AWS_ACCESS_KEY_ID", "AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_SKIP_SIGNATURE")
 """Variables that take precedence over a profile, in AWS's tools and in obstore."""
+_ENDPOINT_VARIABLES = ("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL")
+_UNSIGNED_VARIABLES = ("AWS_NO_SIGN_REQUEST", "AWS_SKIP_SIGNATURE")
+"""GDAL's and obstore's variable for a public bucket."""
+_FALSE = ("false", "0", "no", "n", "off")
 _SIGNING_VARIABLES = (
     "AWS_ACCESS_KEY_ID",
     "AWS_WEB_IDENTITY_TOKEN_FILE",
@@ -42,6 +51,17 @@ LOGIN_FIXES = {
     "http": "check the address; http(s):// only reads public stores, so name a bucket by s3://, gs:// or az://",
 }
 """The fix to suggest when a service denies access, by obstore's name of the service."""
+_is_for_scenes = ContextVar("ogive_is_for_scenes", default=False)
+
+
+@contextmanager
+def for_scenes() -> Iterator[None]:
+    """Open buckets with the endpoint and keys of scenes, not with those for results alone."""
+    token = _is_for_scenes.set(True)
+    try:
+        yield
+    finally:
+        _is_for_scenes.reset(token)
 
 
 @dataclass(frozen=True)
@@ -108,7 +128,7 @@ def service_of(url: str) -> str:
         return obstore.parse_scheme(url)
     bucket = parts.path.lstrip("/").partition("/")[0] if host.startswith("s3.") else host.partition(".")[0]
     if skip := os.environ.get("AWS_SKIP_SIGNATURE"):
-        signs = skip.lower() in ("false", "0", "no", "n", "off")
+        signs = skip.lower() in _FALSE
     else:
         signs = any(os.environ.get(name) for name in _SIGNING_VARIABLES)
     has_bucket = _S3_HOST.fullmatch(host) is not None
@@ -118,6 +138,11 @@ def service_of(url: str) -> str:
 def settings_for(url: str, service: str) -> dict[str, Any]:
     """Return the settings that obstore needs in addition to a service's general environment variables."""
     if url.startswith("s3://"):
+        own, general = get_for_results("ENDPOINT_URL"), os.environ.get("AWS_ENDPOINT_URL_S3")
+        if own and general and own != general:  # obstore prefers that variable to any endpoint that it is given
+            rule = f"would override {_STORE_PREFIX}ENDPOINT_URL"
+            fix = "name the object store of the scenes by AWS_ENDPOINT_URL instead"
+            raise StoreError("AWS_ENDPOINT_URL_S3", rule=rule, value=strip_secrets(general), fix=fix)
         return s3_settings()
     if url.startswith("http://"):  # the published cubes of ITS_LIVE have such addresses
         return {"client_options": {"allow_http": True}}
@@ -126,11 +151,11 @@ def settings_for(url: str, service: str) -> dict[str, Any]:
 
 def _azure_settings(url: str) -> dict[str, Any]:
     settings: dict[str, Any] = {}
-    account = os.environ.get(f"{_STORE_PREFIX}ACCOUNT_NAME") or os.environ.get("AZURE_STORAGE_ACCOUNT_NAME")
+    account = get_for_results("ACCOUNT_NAME") or os.environ.get("AZURE_STORAGE_ACCOUNT_NAME")
     # obstore refuses a name if the URL has one too, and cannot print a store whose name it took from a variable.
     if account and "." not in urlsplit(url).netloc:
         settings["account_name"] = account
-    if any(f"{_STORE_PREFIX}{name}" in os.environ for name in ("ACCOUNT_KEY", "SAS_TOKEN")):
+    if any(get_for_results(name) is not None for name in ("ACCOUNT_KEY", "SAS_TOKEN")):
         settings["credential_provider"] = AccountKeys()
     return settings
 
@@ -138,21 +163,65 @@ def _azure_settings(url: str) -> dict[str, Any]:
 def s3_settings() -> dict[str, Any]:
     """Return the S3 settings that obstore needs in addition to the general variables of AWS."""
     settings: dict[str, Any] = {}
-    if endpoint := os.environ.get(f"{_STORE_PREFIX}ENDPOINT_URL"):
+    is_for_scenes = _is_for_scenes.get()
+    endpoint = find_scene_endpoint() if is_for_scenes else get_for_results("ENDPOINT_URL") or _endpoint_from_profile()
+    if endpoint:
         is_http = endpoint.startswith("http://")
         settings |= {
             "endpoint": endpoint,
             "virtual_hosted_style_request": False,
             "client_options": {"allow_http": is_http},
         }
-    profile = os.environ.get("AWS_PROFILE", "default")
-    if region := os.environ.get(f"{_STORE_PREFIX}REGION") or _region_from_profile(profile):
+    if region := get_for_results("REGION") or _region_from_profile():
         settings["region"] = region
-    if f"{_STORE_PREFIX}ACCESS_KEY_ID" in os.environ:
-        return {**settings, "credential_provider": Keys()}
-    if not any(name in os.environ for name in _PROFILE_OVERRIDES) and _keys_from_profile(profile).get("access_key_id"):
-        settings["credential_provider"] = Keys(profile)
+    if is_for_scenes:
+        settings["skip_signature"] = are_scenes_public()
+    if keys := _find_keys():
+        settings = {"skip_signature": False, **settings, "credential_provider": keys}
     return settings
+
+
+def find_scene_endpoint() -> str:
+    """Return the URL of the object store that variables or the profile name for scenes; "" for Amazon's."""
+    named = filter(None, map(os.environ.get, (*_ENDPOINT_VARIABLES, "AWS_S3_ENDPOINT", "AWS_ENDPOINT")))
+    endpoint = next(named, "") or _endpoint_from_profile()
+    if not endpoint or "://" in endpoint:
+        return endpoint
+    return f"{'http' if os.environ.get('AWS_HTTPS', '').lower() in _FALSE else 'https'}://{endpoint}"
+
+
+def are_scenes_public() -> bool:
+    """Test whether the user wants no signature on the requests for scenes. GDAL's variable goes before obstore's."""
+    return next(filter(None, map(os.environ.get, _UNSIGNED_VARIABLES)), "no").lower() not in _FALSE
+
+
+def advise_on_keys(message: str) -> str:
+    """Return the fix if S3 has refused a key because it has expired; else ""."""
+    if not re.search("ExpiredToken|TokenRefreshRequired|token has expired", message):
+        return ""
+    keys = _find_keys()
+    prefix = _STORE_PREFIX if keys else "AWS_"
+    place = f"profile {keys.profile}" if keys and keys.profile else f"{prefix}ACCESS_KEY_ID and {prefix}SESSION_TOKEN"
+    return f"the key in {place} has expired; renew it, on the workers too"
+
+
+def _find_keys() -> Keys | None:
+    """Return the provider of the keys for results alone, or of a profile's; None if obstore finds keys by itself."""
+    if get_for_results("ACCESS_KEY_ID") is not None:
+        return Keys()
+    is_overridden = any(name in os.environ for name in _PROFILE_OVERRIDES)
+    return (
+        None if is_overridden or not _keys_from_profile(_name_profile()).get("access_key_id") else Keys(_name_profile())
+    )
+
+
+def get_for_results(name: str) -> str | None:
+    """Return a variable for results alone; None if it is not set, or scenes are read."""
+    return None if _is_for_scenes.get() else os.environ.get(_STORE_PREFIX + name)
+
+
+def _name_profile() -> str:
+    return os.environ.get("AWS_PROFILE", "default")
 
 
 def _keys_from_environment(prefix: str) -> dict[str, str | None]:
@@ -165,12 +234,31 @@ def _keys_from_profile(name: str) -> dict[str, str | None]:
     return {key: section.get("aws_" + variable.lower()) for key, variable in _KEY_VARIABLES.items()}
 
 
-def _region_from_profile(name: str) -> str | None:
+def _region_from_profile() -> str | None:
     """Read the region that `aws configure` has saved. It applies only if no variable names a region or a server."""
-    if any(map(os.environ.get, ("AWS_REGION", "AWS_DEFAULT_REGION", f"{_STORE_PREFIX}ENDPOINT_URL"))):
+    if any(map(os.environ.get, ("AWS_REGION", "AWS_DEFAULT_REGION"))) or get_for_results("ENDPOINT_URL"):
         return None
-    heading = name if name == "default" else f"profile {name}"
-    return _read_section("AWS_CONFIG_FILE", "~/.aws/config", heading).get("region")
+    return _read_config().get("region")
+
+
+def _endpoint_from_profile() -> str:
+    """Read the profile's endpoint for S3, else that for all services. It applies only if no variable names one."""
+    if any(map(os.environ.get, (*_ENDPOINT_VARIABLES, "AWS_ENDPOINT"))):
+        return ""
+    profile = _read_config()
+    is_ignored = os.environ.get("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS") or profile.get("ignore_configured_endpoint_urls")
+    if str(is_ignored).lower() == "true":
+        return ""
+    services = _read_config(f"services {profile['services']}") if "services" in profile else {}
+    for_s3 = re.search(r"endpoint_url\s*=\s*(\S+)", services.get("s3", ""))
+    return for_s3[1] if for_s3 else profile.get("endpoint_url", "")
+
+
+def _read_config(heading: str = "") -> dict[str, str]:
+    """Read a section of the settings that `aws configure` saves; by default that of the profile."""
+    name = _name_profile()
+    heading = heading or (name if name == "default" else f"profile {name}")
+    return _read_section("AWS_CONFIG_FILE", "~/.aws/config", heading)
 
 
 def _read_section(variable: str, default_path: str, heading: str) -> dict[str, str]:

@@ -205,7 +205,7 @@ class Bucket(Storage):
                 self._settings.setdefault("retry_config", {"retry_timeout": timedelta(seconds=retry_timeout)})
             self._root, self.prefix = split_address(self.url)
             get_client(self._root, self.service, self._settings)  # it refuses a wrong address
-        except ForkedError:
+        except StoreError:
             raise
         except Exception as error:
             raise StoreError(
@@ -329,7 +329,7 @@ class Bucket(Storage):
         try:
             yield
         except Exception as error:
-            fix = _advise_on_region(error) or fix or credentials.LOGIN_FIXES.get(self.service, _WRITE_FIX)
+            fix = _advise_on_refusal(error) or fix or credentials.LOGIN_FIXES.get(self.service, _WRITE_FIX)
             if isinstance(error, FileNotFoundError):  # in a write, only the bucket can be missing
                 fix = "make the bucket, or check its name"
             if isinstance(error, BusyBucketError):
@@ -347,7 +347,7 @@ class Bucket(Storage):
                 raise FileNotFoundError(name) from None
             if isinstance(error, BusyBucketError | ForkedError):
                 raise
-            fix = _advise_on_region(error) or credentials.LOGIN_FIXES.get(self.service, _READ_FIX)
+            fix = _advise_on_refusal(error) or credentials.LOGIN_FIXES.get(self.service, _READ_FIX)
             raise _read_error(name, error, fix) from None
 
 
@@ -355,11 +355,11 @@ def _hash_listing(entries: Iterable[tuple[Any, ...]]) -> str:
     return hashlib.sha256(repr(sorted(entries)).encode()).hexdigest()
 
 
-def _advise_on_region(error: Exception) -> str:
-    """Return the fix if S3 has refused a request that went to the wrong region; else ""."""
+def _advise_on_refusal(error: Exception) -> str:
+    """Return the fix if S3 has refused a request that went to the wrong region, or whose key has expired; else ""."""
     if not re.search("incorrectly configured region|PermanentRedirect|AuthorizationHeaderMalformed", str(error)):
-        return ""
-    variable = "OGIVE_STORE_REGION" if "OGIVE_STORE_REGION" in os.environ else "AWS_REGION"
+        return credentials.advise_on_keys(str(error))
+    variable = "OGIVE_STORE_REGION" if credentials.get_for_results("REGION") else "AWS_REGION"
     expected = re.search(r"expecting (?:'|&apos;)([\w-]+)", str(error))
     return f"the bucket is in another region; set {variable} to {expected[1] if expected else 'that region'}"
 

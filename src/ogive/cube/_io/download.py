@@ -12,6 +12,7 @@ from urllib.request import Request, urlopen
 from ... import options
 from ...core._inputs.urls import is_url
 from ...core._runtime.retries import raise_if_busy
+from ...core._storage import credentials
 from ...scenes._remote.endpoints import requester_pays_buckets
 from ...scenes._remote.signing import AWS_HOST
 
@@ -59,7 +60,8 @@ def _open_s3(href: str, settings: Mapping[str, str]) -> tuple[Iterable[Any], int
     from obstore.store import S3Store
 
     bucket, _, key = href.removeprefix("s3://").partition("/")
-    store: dict[str, Any] = {"retry_config": {"max_retries": 0}}
+    with credentials.for_scenes():
+        store = credentials.s3_settings() | {"retry_config": {"max_retries": 0}}
     if settings.get("AWS_S3_ENDPOINT") == AWS_HOST:
         # GDAL follows an object store to the region of a bucket, obstore does not.
         region = requester_pays_buckets().get(bucket) or os.environ.get("AWS_REGION", "us-east-1")
@@ -71,8 +73,8 @@ def _open_s3(href: str, settings: Mapping[str, str]) -> tuple[Iterable[Any], int
             "virtual_hosted_style_request": settings["AWS_VIRTUAL_HOSTING"] != "FALSE",
             "client_options": {"allow_http": is_plain_http},
         }
-    if os.environ.get("AWS_NO_SIGN_REQUEST", "NO").upper() in ("YES", "TRUE", "1"):
-        store["skip_signature"] = True
+    if "endpoint" in store:  # or the variable of this name would override that of a signer
+        store["aws_endpoint_url_s3"] = store["endpoint"]
     if "AWS_REQUEST_PAYER" in settings or "AWS_REQUEST_PAYER" in os.environ:
         store["request_payer"] = True
     response = S3Store(bucket, **store).get(key)

@@ -20,6 +20,7 @@ from rasterio.errors import RasterioError
 
 from ...core._inputs.urls import is_http, is_url, strip_secrets, strip_signature
 from ...core._runtime.retries import BUSY_FIX, BusyError, Retries
+from ...core._storage.credentials import advise_on_keys, for_scenes
 from ...errors import Quoted, ReadError, diagnosis, quote_value
 from ...scenes._files.drivers import MissingDriverError, assert_driver
 from ...scenes._remote.signing import REQUESTER_PAYS_FIX, Sign, needs_payment_consent, s3_settings
@@ -159,13 +160,15 @@ def _read_error(error: Exception, asset: Asset, window: GeoBox, sign: Sign | Non
     """Build the error of a failed read; it is `permanent` if retrying cannot help."""
     cause = _describe_causes(error)
     is_expired = sign is None and _has_signature(asset) and _parse_status(cause) in _HTTP_EXPIRED
+    with for_scenes():
+        access_fix = EXPIRED_FIX if is_expired else advise_on_keys(cause) or _ACCESS_FIX
     return ReadError(
         f"scene {asset.scene}",
         rule="its pixels must be readable",
         value=Quoted(
             f"{quote_value(asset.url)}, window {_describe_window(window)}: {type(error).__name__}: {diagnosis(cause)}"
         ),
-        fix=BUSY_FIX if isinstance(error, BusyError) else EXPIRED_FIX if is_expired else _ACCESS_FIX,
+        fix=BUSY_FIX if isinstance(error, BusyError) else access_fix,
         scene=asset.scene,
         url=asset.url,
         window=_describe_window(window),

@@ -74,6 +74,11 @@ def requester_pays_buckets() -> dict[str, str]:
     return dict(_load_catalog()["metadata"].get("buckets", {}))
 
 
+def free_buckets() -> Mapping[str, str]:
+    """Return the AWS region of each bucket that anybody may read."""
+    return dict(_load_catalog()["metadata"].get("free_buckets", {}))
+
+
 @cache
 def signers() -> dict[str, dict[str, Any]]:
     """Return the settings of each signer in `catalogs/stac.yaml`, by name.

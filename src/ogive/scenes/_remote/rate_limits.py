@@ -63,6 +63,21 @@ class Limit:
                 time.sleep(max(0.0, release_at - time.monotonic()))
 
 
+@contextmanager
+def share_in_cluster(name: str) -> Iterator[dict[str, Any] | None]:
+    """Yield a record that the cluster's scheduler keeps, to one process at a time; None without a cluster."""
+    lock = _get_semaphore("shared records", 1)
+    if isinstance(lock, threading.BoundedSemaphore):
+        yield None
+        return
+    with lock:
+        record = dict(lock.sync(lock.scheduler.get_metadata, keys=["ogive", name], default={}))
+        try:
+            yield record
+        finally:
+            lock.sync(lock.scheduler.set_metadata, keys=["ogive", name], value=record)
+
+
 def _get_semaphore(name: str, size: int) -> Any:
     """Return an archive's semaphore: that of the cluster if this is a worker or client, else a local one."""
     from distributed import Client, get_worker

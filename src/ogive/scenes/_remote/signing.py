@@ -2,7 +2,7 @@
 
 A signer is a callable from an unsigned URL to a readable one, called before every read attempt. It may have `settings`:
 GDAL options that apply during the read. `catalogs/stac.yaml` names the signers of the known archives, so `open_cube`
-opens their scenes without further arguments. Secrets are held only in memory.
+opens their scenes without further arguments. Secrets are held only in memory, also by a cluster's scheduler.
 """
 
 import os
@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlsplit
 
 import pandas as pd
 import requests
@@ -20,11 +20,12 @@ from ... import options
 from ..._advice import advise, register_stored
 from ...core._inputs.urls import strip_signature
 from ...core._runtime.retries import BusyError, raise_if_busy
+from ...core._storage.credentials import are_scenes_public, find_scene_endpoint
 from ...errors import ParameterError
 from .. import sensors
 from . import endpoints
 from .endpoints import requester_pays_buckets
-from .rate_limits import Limit
+from .rate_limits import Limit, share_in_cluster
 
 Sign = Callable[[str], str]
 """Turns an unsigned URL into a readable one, at read time."""
@@ -32,6 +33,8 @@ SIGNER_PROPERTY = "ogive:signer"
 """Item property: the name of the signer of the archive in which `search` found the item."""
 _EXPIRY_MARGIN_S = 60.0
 """A token is renewed this long before it expires, because a read may take that long."""
+_SHARED_WAIT_S = 5.0
+"""After a refusal that states no wait, no process of a cluster asks for a token for this long."""
 _tokens: dict[str, tuple[str, float]] = {}
 _refusals: dict[str, tuple[int, float]] = {}
 """Status and end of the stated wait, by token URL: every read needs the token, and none may ask before then."""
@@ -71,9 +74,29 @@ class TokenSigner:
         with _lock:
             token, expiry = _tokens.get(token_url, ("", 0.0))
             if expiry - _EXPIRY_MARGIN_S < time.time():
-                token, expiry = _tokens[token_url] = _request_token(token_url)
+                token, expiry = _tokens[token_url] = _share_token(token_url)
         href = strip_signature(href)
         return f"{href}{'&' if '?' in href else '?'}{token}"
+
+
+def _share_token(token_url: str) -> tuple[str, float]:
+    """Return the token of the cluster, which one process at a time renews; without a cluster, request one.
+
+    Planetary Computer refuses an address for over ten minutes if 120 workers behind it ask for a token each.
+    """
+    with share_in_cluster(token_url) as shared:
+        if shared is None:
+            return _request_token(token_url)
+        if shared.get("expiry", 0.0) - _EXPIRY_MARGIN_S < time.time():
+            if (wait_s := shared.get("wait_end", 0.0) - time.time()) > 0:
+                raise BusyError(token_url, shared["status"], wait_s)
+            try:
+                shared["token"], shared["expiry"] = _request_token(token_url)
+            except BusyError as error:
+                wait_s = min(error.wait_s or _SHARED_WAIT_S, options.current().patience)
+                shared.update(status=error.status, wait_end=time.time() + wait_s)
+                raise
+        return shared["token"], shared["expiry"]
 
 
 def _request_token(token_url: str) -> tuple[str, float]:
@@ -134,22 +157,25 @@ class S3Signer:
 
 
 def s3_settings(endpoint: str = "") -> dict[str, str]:
-    """Return GDAL's options for an S3 endpoint, by default the one in the standard AWS environment variables.
+    """Return GDAL's options for an S3 endpoint, by default the one that AWS's variables or profile name.
 
     Examples
     --------
     >>> s3_settings("http://127.0.0.1:9000")
     {'AWS_S3_ENDPOINT': '127.0.0.1:9000', 'AWS_HTTPS': 'NO', 'AWS_VIRTUAL_HOSTING': 'FALSE'}
     """
-    names = ("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_S3_ENDPOINT")
-    endpoint = endpoint or next((os.environ[name] for name in names if os.environ.get(name)), "")
+    unsigned = {"AWS_NO_SIGN_REQUEST": "YES"} if are_scenes_public() else {}
+    endpoint = endpoint or find_scene_endpoint()
     if not endpoint:
-        return {}
+        return unsigned
     if endpoint.endswith(AWS_HOST):
-        return {"AWS_S3_ENDPOINT": AWS_HOST, "AWS_HTTPS": "YES", "AWS_VIRTUAL_HOSTING": "TRUE"}
+        return unsigned | {"AWS_S3_ENDPOINT": AWS_HOST, "AWS_HTTPS": "YES", "AWS_VIRTUAL_HOSTING": "TRUE"}
     scheme, _, host = endpoint.rstrip("/").rpartition("://")
     defaults = {"AWS_HTTPS": "NO" if scheme == "http" else "YES", "AWS_VIRTUAL_HOSTING": "FALSE"}
-    return {"AWS_S3_ENDPOINT": host, **{name: os.environ.get(name, value) for name, value in defaults.items()}}
+    return unsigned | {
+        "AWS_S3_ENDPOINT": host,
+        **{name: os.environ.get(name, value) for name, value in defaults.items()},
+    }
 
 
 def needs_payment_consent(href: str, sign: Any) -> bool:
@@ -164,9 +190,16 @@ def needs_payment_consent(href: str, sign: Any) -> bool:
     """
     bucket = href.removeprefix("s3://").partition("/")[0] if href.startswith("s3://") else ""
     agreed = sign is not None or os.environ.get("AWS_REQUEST_PAYER") == "requester"
-    return (
-        bucket in requester_pays_buckets() and not agreed and not s3_settings()
-    )  # a private store may reuse these bucket names
+    # A private store may reuse these bucket names.
+    return bucket in requester_pays_buckets() and not agreed and not find_scene_endpoint()
+
+
+def locate_free(href: str) -> str:
+    """Return the web address of a file in a free bucket of AWS, which needs no keys; any other address as it is."""
+    bucket, _, key = href.removeprefix("s3://").partition("/")
+    if not href.startswith("s3://") or bucket not in endpoints.free_buckets() or find_scene_endpoint():
+        return href
+    return f"https://{bucket}.s3.{endpoints.free_buckets()[bucket]}.amazonaws.com/{quote(key)}"
 
 
 _SIGNER_CLASSES: dict[str, Callable[..., Sign]] = {"token": TokenSigner, "s3": S3Signer}

@@ -268,4 +268,4 @@ def _select_collections(url: str, query: Query, names: Set[str]) -> list[str]:
             value=f"levels {sorted(by_level)}" if by_level else "no known collection",
             fix="choose another endpoint or sensor",
         )
-    return collections
+    return list(dict.fromkeys(collections))

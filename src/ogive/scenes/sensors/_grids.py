@@ -6,9 +6,11 @@ from collections.abc import Mapping
 from typing import Any
 
 import pystac
+from affine import Affine
 from odc.geo.geobox import GeoBox
 
 from ..._advice import advise
+from ...core._affine import compose_affine
 from ...errors import ItemError
 from .. import _assets
 from ._band_assets import band_keys
@@ -77,6 +79,8 @@ def file_geobox(item: pystac.Item, asset: str) -> GeoBox:
             fix="add proj:transform and proj:shape to the asset",
         )
     height, width = (int(n) for n in fields["proj:shape"])
+    if size and _assets.NODATA not in asset_fields and _has_shape_of_coarser(item, transform, [height, width]):
+        height, width = 2 * height - 1, 2 * width - 1
     if not (0 < height <= LARGEST and 0 < width <= LARGEST):
         raise ItemError(what, rule=f"needs a proj:shape of 1 to {LARGEST} pixels a side", value=(height, width))
     if sensor_of(item).radar and "proj:shape" not in asset_fields and (box := item_fields.get("proj:bbox")):
@@ -89,6 +93,19 @@ def file_geobox(item: pystac.Item, asset: str) -> GeoBox:
     if not (_CRS_CODE.fullmatch(crs) or _PLAIN_WKT.fullmatch(crs)):
         raise ItemError(what, rule="needs a code (EPSG:32632) or plain WKT as its coordinate system", value=crs[:200])
     return GeoBox((height, width), transform, crs)
+
+
+def _has_shape_of_coarser(item: pystac.Item, transform: Affine, shape: list[int]) -> bool:
+    """Test whether a band states the shape of bands with twice its pixel size, and the same centre of the first pixel.
+
+    Copernicus Data Space describes Landsat's 15 m band in this way, which would hide three quarters of it.
+    """
+    coarser = compose_affine(transform, Affine(2, 0, -0.5, 0, 2, -0.5))
+    field_sets = [item.properties, *(asset.extra_fields for asset in item.assets.values())]
+    transforms = [
+        fields.get("proj:transform") for fields in field_sets if list(fields.get("proj:shape") or ()) == shape
+    ]
+    return any(_assets.parse_transform(other).almost_equals(coarser) for other in transforms if other)
 
 
 def epsg_of(item: pystac.Item) -> int | None:

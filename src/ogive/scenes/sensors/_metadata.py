@@ -72,6 +72,8 @@ def sun_angles(item: pystac.Item) -> tuple[float, float]:
 def cloud_cover(item: pystac.Item, land: bool = False) -> float:
     """Return the cloud cover [percent] of the scene, or of its land (Landsat only); NaN if unknown or -1."""
     value = _first_number(item.properties, "landsat:cloud_cover_land" if land else "eo:cloud_cover")
+    if land and math.isnan(value) and isinstance(statistics := item.properties.get("statistics"), Mapping):
+        value = _first_number(statistics, "cloud_cover_land")  # as at Copernicus Data Space
     return value if value >= 0 else math.nan
 
 
