@@ -27,7 +27,7 @@ from ...errors import PairError, ReadError
 from ...track import track
 from .._defaults.choices import Choices, choose
 from .._defaults.survey import Survey, sample_windows, survey_speed
-from .._fallbacks import preview_with_fallbacks
+from .._fallbacks import find_damaged, preview_with_fallbacks
 from .._steps.stored_pairs import list_pair_ids
 from ..config import RunConfig
 from ._ice import add_ice_pixels
@@ -88,7 +88,8 @@ def survey_unit(
         items = select_scenes_on_ice(unit, scenes.replace_unreadable(unit.usable).unpack())
         new_items = [item for item in items if item.id not in unit.usable]
         preview = partial(_preview, unit, config=config)
-        previews = preview_with_fallbacks(new_items, scenes.unpack_fallbacks, preview)
+        find_damage = partial(find_damaged, config, unit.grid)
+        previews = preview_with_fallbacks(new_items, scenes.unpack_fallbacks, preview, find_damage)
         items = [previews.replacements.get(item.id, item) for item in items]
         if 2 * len(previews.errors) > len(items):
             raise next(iter(previews.errors.values()))
