@@ -192,7 +192,7 @@ def has_pyramid(path: Any) -> bool:
 
 def _count_levels(attrs: Any) -> int:
     """Count the levels of a mosaic, with the root. Earlier releases listed the root too, as "."."""
-    return 1 + sum(level["asset"] != "." for level in attrs["multiscales"]["layout"])
+    return 1 + len([level for level in attrs["multiscales"]["layout"] if level["asset"] != "."])
 
 
 def is_mosaic(attrs: Any) -> bool:

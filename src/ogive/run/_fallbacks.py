@@ -91,10 +91,11 @@ def _is_published_twice(item: pystac.Item, fallbacks: Sequence[pystac.Item]) -> 
 def find_damaged(config: RunConfig, grid: GeoBox, items: list[pystac.Item]) -> dict[str, ReadError]:
     """Read the middle of each scene's part of a grid; return the errors of the scenes that can never be read."""
     cube = open_cube(items, config.cube.band, grid=grid, sign=config.cube.sign, cloud_mask=config.cube.cloud_mask)
+    area = grid.extent.geom
 
     def read_middle(k: int) -> None:
-        seen = shapely.from_wkt(cube["footprint"].values[k] or None)
-        middle = (seen & grid.extent.geom if grid.extent.geom.intersects(seen) else grid.extent.geom).centroid
+        seen = area & shapely.from_wkt(str(cube["footprint"].values[k]) or area.wkt)
+        middle = (area if seen.is_empty else seen).centroid
         column, row = apply_affine(~grid.affine, middle.x, middle.y)
         y, x = (slice(max(0, int(at) - _TRIAL_PX // 2), int(at) + _TRIAL_PX // 2) for at in (row, column))
         cube[["image", "mask"]].isel(time=k, y=y, x=x).load()
