@@ -53,7 +53,7 @@ def items(tmp_path, monkeypatch):
     return items
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_takes_the_older_product(items, caplog):
     assert og.cube.usable_share(items[3:4], og.open_cube(items[3:4])).item() == 1, "the preview shows no damage"
     kernel = {"name": "ncc", "chip": 32, "search": 4, "step": 32}

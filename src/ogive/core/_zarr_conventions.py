@@ -44,7 +44,7 @@ def declare_conventions(grid: GeoBox, attrs: Mapping[Any, Any], *, has_levels: b
 
 def drop_conventions(attrs: Mapping[Any, Any]) -> dict[Any, Any]:
     """Return global attributes without those that place a store."""
-    if _DECLARATION not in attrs:
+    if _DECLARATION not in attrs and "spatial:transform" not in attrs:  # a copy in netCDF has lost the declaration
         return dict(attrs)
     return {
         name: value for name, value in attrs.items() if not str(name).startswith((_DECLARATION, "proj:", "spatial:"))
