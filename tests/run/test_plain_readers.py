@@ -88,8 +88,6 @@ def test_the_folder_holds_only_what_the_manual_names(run):
 @pytest.mark.parametrize("name", ["matches", "velocity", "series"])
 def test_a_root_without_its_groups_is_refused_also_as_a_saved_copy(run, name, tmp_path):
     plain = open_plain(run / f"{name}.zarr")
-    if name == "series":
-        del plain.attrs["zarr_conventions"]  # as the manual says: netCDF cannot hold it
     plain[["vx", "vy"]].drop_encoding().to_netcdf(tmp_path / "copy.nc")
     for source in (plain, plain.isel(x=slice(5, 20)), tmp_path / "copy.nc"):
         with pytest.raises(ParameterError, match=r"without the groups.*Fix: .*open_velocity"):

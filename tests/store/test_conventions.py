@@ -31,47 +31,34 @@ def declare(*names):
     return [{"uuid": UUIDS[name], "name": name, "schema_url": SCHEMA.format(name)} for name in names]
 
 
-def write_map(path, crs="EPSG:32632"):
-    coords = og.grid.georeference(GeoBox((4, 6), Affine(40, 0, 400_000, 0, -40, 5_200_000), crs))
-    return og.write(xr.Dataset({"h": (("y", "x"), np.ones((4, 6)))}, coords).chunk(), path, progress=False)
-
-
 @pytest.fixture(scope="module")
 def mosaic(tmp_path_factory):
     return write_mosaic(tmp_path_factory.mktemp("region"))
 
 
-def test_a_map_says_where_it_lies_and_a_part_of_it_where_that_does(tmp_path):
-    write_map(tmp_path / "map.zarr")
-    opened = og.open_store(tmp_path / "map.zarr")
-    assert not [name for name in opened.attrs if ":" in name or name == "zarr_conventions"]
-    opened.to_netcdf(tmp_path / "map.nc")
-    for name, whole in {"own": opened, "plain": xr.open_zarr(tmp_path / "map.zarr")}.items():
-        og.write(whole.isel(y=slice(1, 3), x=slice(2, 5)), tmp_path / f"{name}.zarr", progress=False)
-        expected = {
-            "zarr_conventions": declare("proj", "spatial"),
-            "proj:code": "EPSG:32632",
-            "spatial:shape": [2, 3],
-            "spatial:transform": [40, 0, 400_080, 0, -40, 5_199_960],
-            "spatial:bbox": [400_080, 5_199_880, 400_200, 5_199_960],
-        }
-        assert {key: read_attributes(tmp_path / f"{name}.zarr")[key] for key in expected} == expected
-
-
 def test_a_system_without_a_code_is_spelled_out(tmp_path):
     crs = "+proj=tmerc +lon_0=8.3 +datum=WGS84"
-    write_map(tmp_path / "map.zarr", crs)
-    attrs = read_attributes(tmp_path / "map.zarr")
+    grid = GeoBox((4, 6), Affine(40, 0, 400_000, 0, -40, 5_200_000), crs)
+    attrs = json.loads(build_mosaic_template(str(tmp_path), grid, (2021,), {})[1]["zarr.json"])["attributes"]
     assert "proj:code" not in attrs
     assert pyproj.CRS(attrs["proj:wkt2"]) == pyproj.CRS(crs)
 
 
-def test_xarray_can_save_pairs_to_netcdf(tmp_path):
-    og.write(noisy_flow().chunk(), tmp_path / "pairs.zarr", progress=False)
-    plain = xr.open_zarr(tmp_path / "pairs.zarr")[["vx"]].drop_encoding()
-    plain.to_netcdf(tmp_path / "pairs.nc")
-    with xr.open_dataset(tmp_path / "pairs.nc") as saved:
+@pytest.mark.parametrize("pairs", [slice(None), 0])
+def test_xarray_can_save_pairs_and_maps_to_netcdf(tmp_path, pairs):
+    og.write(noisy_flow().isel(mid_date=pairs, drop=True).chunk(), tmp_path / "a.zarr", progress=False)
+    plain = xr.open_zarr(tmp_path / "a.zarr")[["vx"]].drop_encoding()
+    plain.to_netcdf(tmp_path / "a.nc")
+    with xr.open_dataset(tmp_path / "a.nc") as saved:
         np.testing.assert_array_equal(saved["vx"], plain["vx"])
+
+
+@pytest.mark.slow
+def test_a_part_of_a_mosaic_does_not_keep_the_place_of_the_whole(mosaic, tmp_path):
+    assert not [name for name in og.open_store(mosaic).attrs if ":" in name or name == "zarr_conventions"]
+    part = xr.open_zarr(mosaic).isel(y=slice(1, 3), x=slice(2, 5))
+    og.write(part, tmp_path / "part.zarr", progress=False)
+    assert not [name for name in read_attributes(tmp_path / "part.zarr") if ":" in name or name == "zarr_conventions"]
 
 
 @pytest.mark.slow

@@ -1,8 +1,8 @@
 """The layout of a store: which variables are added to those of the user, and how all are stored.
 
 Text has a fixed width, so that Dask can chunk it by itself. Only large blocks are shards. Programs for ITS_LIVE cubes
-get `v_error` and global attributes. Maps and series declare the Zarr conventions. Pairs do not: xarray cannot save the
-declaration to netCDF, as programs for such cubes do.
+get `v_error` and global attributes. Only mosaics declare the Zarr conventions, because xarray cannot save a dataset
+with that declaration to netCDF.
 """
 
 from math import ceil
@@ -33,7 +33,7 @@ MATCHES_BORROWED = "matches_borrowed"
 HIDES_DISORDER = "hides_disorder"
 """True for the matches of a run: unless they are in order of time, `mid_date` is stored as `UNSORTED_DATES`."""
 HAS_LEVELS = "has_levels"
-"""Present for the root of a mosaic that has coarser levels. A copy keeps the attribute `multiscales`, but no level."""
+"""Present for each group of a mosaic, and True for a root that has coarser levels."""
 SERIES_CHUNK_CELLS = 64
 """Side of the chunks of a run's series: a point costs one request, and a map of 256 x 256 cells 16."""
 POINT_CHUNK_CELLS = 8
@@ -82,8 +82,8 @@ def to_stored_form(ds: xr.Dataset) -> xr.Dataset:
         stored = stored.drop_vars(PAIR_DIMENSION).assign_coords({UNSORTED_DATES: dates})
     is_georeferenced = "mapping" in stored.variables
     stored.attrs = drop_conventions(stored.attrs)
-    if {"y", "x", "mapping"} <= set(stored.variables) and PAIR_DIMENSION not in stored.dims:
-        stored.attrs = declare_conventions(grid.geobox_of(stored), stored.attrs, has_levels=HAS_LEVELS in ds.encoding)
+    if HAS_LEVELS in ds.encoding:
+        stored.attrs = declare_conventions(grid.geobox_of(stored), stored.attrs, has_levels=ds.encoding[HAS_LEVELS])
     for name, variable in stored.variables.items():
         # GDAL needs these for the coordinate system, and decoders for the duration.
         expected = {"grid_mapping": "mapping"} if is_georeferenced and {"y", "x"} <= set(variable.dims) else {}

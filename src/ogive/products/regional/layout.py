@@ -218,9 +218,9 @@ def build_mosaic_template(
         level_grid = grid_of_level(grid, number)
         if number == 0:
             dataset = _describe(level_grid, years, VARIABLES, {**attrs, **_describe_pyramid(grid, n_levels)})
-            dataset.encoding = {HAS_LEVELS: True} if n_levels > 1 else {}
         else:
             dataset = _describe(level_grid, years, PYRAMID_VARIABLES, attrs)
+        dataset.encoding = {HAS_LEVELS: number == 0 and n_levels > 1}
         template = build_template(dataset)
         level = Level(store, number, level_grid, years, json.loads(template[ROOT]))
         levels.append(level)
