@@ -75,7 +75,8 @@ data:
     datatype: intake.readers.datatypes:STACJSON
     kwargs: {url: "https://stac.dataspace.copernicus.eu/v1"}
     metadata:
-      collections: {sentinel-2-l2a: sentinel-2-l2a, sentinel-2-l1c: sentinel-2-l1c, landsat-c2-l1: landsat-c2-l1-oli-tirs}
+      collections:
+        {sentinel-2-l2a: sentinel-2-l2a, sentinel-2-l1c: sentinel-2-l1c, landsat-c2-l1: landsat-c2-l1-oli-tirs}
       further: {landsat-c2-l1-oli-tirs: landsat-c2-l1, landsat-c2-l1-oli: landsat-c2-l1}
       signer: cdse
     user_parameters: {}

@@ -5,7 +5,8 @@ title: Landsat TM, ETM+, OLI
 # Level 1 first: it alone has the 15 m panchromatic band.
 products:
   landsat-c2-l1:
-    collections: [landsat-c2-l1, landsat-c2l1, landsat-c1-l1, landsat-8-l1-c1, landsat-c2-l1-oli-tirs, landsat-c2-l1-oli]
+    collections:
+      [landsat-c2-l1, landsat-c2l1, landsat-c1-l1, landsat-8-l1-c1, landsat-c2-l1-oli-tirs, landsat-c2-l1-oli]
     id: "^L[A-Z]\\d\\d_L1|^L[A-Z]\\d{14}"
     # Top-of-atmosphere reflectance has one fixed scale for OLI only; TM, ETM+ and MSS differ by band and date: DN kept.
     scale: 2.0e-5

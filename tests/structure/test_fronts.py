@@ -389,7 +389,7 @@ def test_fronts_are_dated_by_their_names(form, tmp_path):
 
 def test_the_argument_decides_between_columns_of_dates():
     fronts = traces(straight(900), date=["2023-02-01"], year=[2019], month=[7])
-    with pytest.raises(ParameterError, match=r"2023-02-01 .* 2019 .*date="):
+    with pytest.raises(ParameterError, match=r"2023-02-01 .* 2019-07 .*date="):
         front_positions(fronts, AXIS)
     times = [front_positions(fronts, AXIS, date=column)["time"][0] for column in ("date", "year")]
     assert times == [pd.Timestamp("2023-02-01"), pd.Timestamp("2019-07-16")]

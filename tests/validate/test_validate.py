@@ -407,7 +407,7 @@ def test_gps_of_several_stations_in_their_order():
         (walk([0, 5]), {"interval": "a while"}, "length of time"),
         (walk([0, 5]).drop(columns="lat"), {}, "lon, lat"),
         (walk([0, 5]).drop(columns="time"), {}, "year and month"),
-        (walk([0, 5]).drop(columns="time").assign(year=2021, month=13), {}, "must hold dates .*2021-13-15"),
+        (walk([0, 5]).drop(columns="time").assign(year=2021, month=13), {}, "must hold months .*'13' in 2021"),
     ],
 )
 def test_gps_checks_its_input(table, arguments, message):

@@ -14,6 +14,7 @@ from ogive.products.regional.outlines import Outlines
 
 MONT_BLANC = "outlines/rgi7_alps_montblanc/Alpes_RGI7.shp"
 SQUARE = box(6.9, 45.9, 6.92, 45.92)
+SIDE = shapely.LineString(SQUARE.exterior.coords[:2])
 ACROSS_180 = box(179.9, 71, 180.1, 71.1)
 
 
@@ -99,7 +100,7 @@ def test_ice_sheets_return_to_their_own_map_unchanged(shape, crs):
 
 def test_features_without_an_area_are_left_out_with_a_warning(caplog):
     flat = shapely.Polygon([(6.9, 45.9), (6.92, 45.9), (6.91, 45.9)])
-    outlines = Outlines(frame(shapely.Point(6, 45), SQUARE.boundary, SQUARE, None, shapely.Polygon(), flat))
+    outlines = Outlines(frame(shapely.Point(6, 45), SIDE, SQUARE, None, shapely.Polygon(), flat))
     assert outlines.table["id"].tolist() == ["c"]
     assert "5 features are no polygons" in caplog.text
 
@@ -127,7 +128,7 @@ def test_ids_are_text_from_the_best_column(columns, column, ids):
         (frame(SQUARE, crs=None), None, "must name its coordinate system"),
         (frame(SQUARE, crs='LOCAL_CS["site",UNIT["metre",1]]'), None, "must lie on a map of the Earth"),
         (frame(box(3e5, 5e6, 4e5, 6e6)), None, "must lie on the Earth"),
-        (frame(SQUARE.boundary), None, "must hold polygons"),
+        (frame(SIDE), None, "must hold polygons"),
         (frame(SQUARE).iloc[:0], None, "must hold polygons"),
         ("missing.gpkg", None, "must be an existing vector file"),
     ],

@@ -159,7 +159,7 @@ class Table:
 
     def list_typed_dates(self) -> list[str]:
         """Return the names of the columns that are stored as dates, and not as texts or numbers."""
-        return [self.names[k] for k in self._cells if pd.api.types.is_datetime64_any_dtype(self._cells[k])]
+        return [self.names[k] for k in map(int, self._cells.select_dtypes(["datetime", "datetimetz"]).columns)]
 
     def heading(self, column: str) -> str:
         """Return the heading of a column as it is written."""
