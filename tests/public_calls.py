@@ -113,14 +113,19 @@ def in_two_orbits(velocity):
 
 def make_inputs():
     """What each step hands to the next one, in memory but for the cube. Every caller gets a copy of its own."""
-    return copy.deepcopy(_run_steps())
+    return copy.deepcopy(_make_shared_inputs())
 
 
 @once.shared
-def _run_steps():
+def _make_shared_inputs():
     with once.place("scenes-of-public-calls") as folder:
         folder.mkdir(exist_ok=True)
         write_scenes(folder)
+    return run_steps(folder)
+
+
+def run_steps(folder):
+    """The results of all steps for the scenes in a folder."""
     cube = og.open_cube(og.local_items(folder))
     pairs = og.make_pairs(cube, days=(5, 45))
     raw = og.track(cube, pairs, KERNEL).compute()
