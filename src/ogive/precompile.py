@@ -28,6 +28,7 @@ from .errors import OgiveError
 from .invert import AnnualOptions, Screening, invert, mean_map
 from .invert._end_windows import quiet_windows
 from .invert._invert import METHODS
+from .invert._smoothing import average_smoothing
 from .kernels import KERNELS, NCC, Multipass
 from .products.flowline import flowline
 from .products.overview import coarse
@@ -112,6 +113,8 @@ def _list_series_steps() -> Steps:
         yield apply_filter.__name__, partial(_filter, apply_filter, velocity)
     yield "registration on ice", lambda: drop_stuck_baselines(sample_ice(velocity).compute(), velocity)
     yield "mean map", lambda: mean_map(velocity)
+    ones = np.ones((1, 1), np.float32)
+    yield "smoothing by chips", lambda: average_smoothing(([0], [1]), np.array([[0.0, 1.0]]), ones, ones, ones)
     years = {"start": "2017-01-01", "end": "2019-01-01"}  # whole years: the pairs begin and end within a year
     for method in METHODS:
         yield method, partial(_invert, velocity, method=method, **years)

@@ -174,9 +174,12 @@ def test_a_place_too_large_to_be_worked_on_at_once_has_the_same_mean():
     assert year["v"].item() == pytest.approx(whole["v"].mean().item(), rel=1e-4)
 
 
-def test_places_beyond_the_memory_wait_in_a_file():
+def test_places_beyond_the_memory_wait_in_a_file(monkeypatch):
     layer = xr.Variable(("time", "y", "x"), np.stack([ROWS, COLUMNS])).chunk(8)
     cells = [footprint(shapely.box(*box(k, k, 20, 20)), GRID) for k in range(3)]
+    # Within one tile, each is handed on before the next is begun.
+    assert not any(isinstance(block, np.memmap) for _, block in gather([layer], cells, in_memory=4000))
+    monkeypatch.setattr("ogive.areas._gather.TILE", 8)
     blocks = dict(gather([layer], cells, in_memory=4000))
     assert [isinstance(blocks[k], np.memmap) for k in range(3)] == [False, True, True]
     for k, block in blocks.items():

@@ -64,21 +64,22 @@ def gather(
         space = _Space(stack, in_memory, int(np.prod(depth)) * sum(len(places[k].rows) for k in waiting))
         begun: dict[int, Block] = {}
         for tile in sorted(members):
-            inside = [(k, at, places[k].rows[at], places[k].columns[at]) for k, at in members.pop(tile)]
-            begun |= {k: space.take((*depth, len(places[k].rows))) for k, *_ in inside if k not in begun}
-            ys, xs = (np.concatenate([member[axis] for member in inside]) for axis in (2, 3))
+            inside = members.pop(tile)
+            # Places may overlap, and a cell is held once.
+            numbers = [places[k].rows[at] * columns[-1] + places[k].columns[at] for k, at in inside]
+            distinct = np.unique(np.concatenate(numbers))
+            ys, xs = np.divmod(distinct, columns[-1])
             window = (slice(ys.min(), ys.max() + 1), slice(xs.min(), xs.max() + 1))
             for start, stop in itertools.pairwise(times):
                 values = _read(arrays, (slice(start, stop), *window), ys - ys.min(), xs - xs.min())
-                done = 0
-                for k, at, own_rows, _ in inside:
-                    begun[k][:, start:stop, at] = values[:, :, done : done + len(own_rows)]
-                    done += len(own_rows)
-            for k, *_ in inside:
-                waiting[k] -= 1
-                if not waiting[k]:
-                    space.release(begun[k])
-                    yield k, begun.pop(k)
+                for (k, at), own in zip(inside, numbers, strict=True):
+                    if k not in begun:
+                        begun[k] = space.take((*depth, len(places[k].rows)))
+                    begun[k][:, start:stop, at] = values[:, :, np.searchsorted(distinct, own)]
+                    waiting[k] -= stop == times[-1]
+                    if not waiting[k]:
+                        space.release(begun[k])
+                        yield k, begun.pop(k)
 
 
 def _edges(array: xr.Variable) -> tuple[list[int], ...]:

@@ -29,7 +29,7 @@ MISSING = -32767
 DAYS = {"dtype": "float64", "units": "days since 1970-01-01", "calendar": "proleptic_gregorian"}
 """The encoding of dates."""
 _CHUNK = (20000, 10, 10)
-_BLOCK_BYTES = 64 * 2**20
+_BLOCK_BYTES = 32 * 2**20
 """One variable of a block in memory; about ten times that at the peak."""
 _RATE = "meter/year"
 _SIGMA = "1 sigma of one vector of the pair"

@@ -11,11 +11,13 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ..core import grid
+from ..core._jit.cache import JIT, njit
 from ..core._velocity.error_parts import subtract_parts
 from ._observations import Observations, Variable
 from ._series import window_variable
 
 Real = NDArray[np.float32]
+Float = NDArray[np.float64]
 
 VARIABLES: dict[str, Variable] = {
     f"{name}_smoothing_error": window_variable("meter/year", f"part of {name}_error that the chip's smoothing causes")
@@ -99,26 +101,13 @@ def average_smoothing(
     Where the pairs detect smoothing, this is the mean of their errors. A bias below the noise of a single pair shows in
     the mean of their estimates.
     """
-    sums = np.zeros((4, len(windows), error.shape[1]))
-    squares = np.zeros((len(windows), error.shape[1]))
-    is_used = np.isfinite(noise)
-    cells = np.flatnonzero(is_used.any(0))
-    has_vectors = is_used.any(1)
-    variance = noise[:, cells].astype(np.float64) ** 2
-    errors = np.nan_to_num(error[:, cells])
-    terms = [np.ones_like(errors), errors > 0, errors, np.nan_to_num(estimate[:, cells])]
-    starts, ends = dates
-    for k, (first, last) in enumerate(windows):
-        overlap = (np.minimum(ends, last) - np.maximum(starts, first)) / (ends - starts)
-        pairs = np.flatnonzero((overlap > 0) & has_vectors)
-        if not pairs.size:
-            continue
-        weight = overlap[pairs, None] / variance[pairs]
-        for total, term in zip(sums, terms, strict=True):
-            total[k, cells] = _sum_in_order(weight * term[pairs])
-        squares[k, cells] = _sum_in_order(overlap[pairs, None] * weight)
+    sums = np.zeros((5, len(windows), error.shape[1]))
+    starts, ends, spans, sigma = (np.require(values, np.float64, ["C", "W"]) for values in (*dates, windows, noise))
+    error, estimate = (np.ascontiguousarray(np.nan_to_num(values), np.float32) for values in (error, estimate))
+    _sum_pairs(starts, ends, spans, sigma, error, estimate, sums)
+    squares = sums[4]
     weights = np.where(sums[0] > 0, sums[0], np.inf)
-    detected_fraction, mean_error, mean_estimate = sums[1:] / weights
+    detected_fraction, mean_error, mean_estimate = sums[1:4] / weights
     # Noise is mistaken for curvature in some pairs: it counts from a third of their weight, and fully from two thirds.
     detected = mean_error * (3 * detected_fraction - 1).clip(0, 1)
     hidden = BIAS_PER_ESTIMATE * np.sqrt(
@@ -127,9 +116,23 @@ def average_smoothing(
     return np.maximum(detected, hidden)
 
 
-def _sum_in_order(values: NDArray[np.float64]) -> NDArray[np.float64]:
-    """Add the rows one after another. The order of `sum` would depend on the shape of the block. Changes `values`."""
-    return np.asarray(np.cumsum(values, axis=0, out=values)[-1])
+@njit(**JIT)
+def _sum_pairs(
+    starts: Float, ends: Float, windows: Float, noise: Float, error: Real, estimate: Real, sums: Float
+) -> None:
+    """Add up (5, windows, pixels): the weights, those with an error, errors, estimates, and weights times overlaps."""
+    for window in range(len(windows)):
+        for pair in range(len(starts)):
+            overlap = min(ends[pair], windows[window, 1]) - max(starts[pair], windows[window, 0])
+            overlap /= ends[pair] - starts[pair]
+            for pixel in range(noise.shape[1] if overlap > 0 else 0):
+                if np.isfinite(noise[pair, pixel]):
+                    weight = overlap / (noise[pair, pixel] * noise[pair, pixel])
+                    sums[0, window, pixel] += weight
+                    sums[1, window, pixel] += weight * (error[pair, pixel] > 0)
+                    sums[2, window, pixel] += weight * error[pair, pixel]
+                    sums[3, window, pixel] += weight * estimate[pair, pixel]
+                    sums[4, window, pixel] += overlap * weight
 
 
 def _widen_errors(series: dict[str, NDArray[Any]], names: Sequence[str], x: Any, y: Any) -> dict[str, NDArray[Any]]:

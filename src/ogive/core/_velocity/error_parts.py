@@ -8,6 +8,7 @@ Fits weight their vectors by what `subtract_parts` leaves. The table in docs/sto
 from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
+from functools import cached_property
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -76,7 +77,7 @@ class ErrorPart:
     no_effect: Mapping[str, str] = field(default_factory=dict)
     units: str = "meter/year"
 
-    @property
+    @cached_property
     def variables(self) -> tuple[str, ...]:
         """The names of the stored variables: one for each component, one for both, or none."""
         return tuple(dict.fromkeys(self.variable.format(name) for name in _COMPONENTS if self.variable))
