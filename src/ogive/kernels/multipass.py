@@ -9,6 +9,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from .. import flags
 from ..core._inputs.arguments import read_fields
 from ..core._jit.simd import allocate_padded
 from ..core.grid import YEAR_DAYS
@@ -38,6 +39,9 @@ _BYTES_PER_TEXTURE_PIXEL = 18
 """The additional memory per pixel while the texture of strips is filtered."""
 _SEARCH_SUMS_BYTES = 20e6
 """Memory of the sums of the cells that are searched together."""
+_NO_DATA = {"flag": flags.NO_DATA, "chip": 0, "valid_fraction": 0}
+"""The outputs of a cell without data, where they are not NaN."""
+Box = tuple[slice, slice]
 
 
 @dataclass(frozen=True)
@@ -225,15 +229,20 @@ class Multipass(KernelBase):
     ) -> Displacements:
         """Return the displacements common to pairs of similar baselines: strips match all at once, chips one by one."""
         first, plan = pairs[0][0], self._plan
-        lattice, output = self._lay_cells([pair[0].image.valid for pair in pairs], first.trim)
+        lattice, output, shape, box = self._lay_cells([pair[0].image.valid for pair in pairs], first.trim)
         area = widen_area(first.area, lattice, plan)
+        wanted = None if wanted is None else wanted[box]
         jobs = [Job(self._engine(), pair, lattice, plan, output, wanted, area) for pair in pairs]
         replaced = None
         if first.texture is not None and plan.shortcuts:
             replaced = read_outline(first.texture.outline, lattice, plan).crossed[self.chips[0]]
         search = self.max_shift if search is None else min(search, self.max_shift)
         chips = [passes.match(job, search, replaced) for job in jobs]
-        return average_chips(chips)[0] if first.texture is None else match_outlined(jobs, chips)
+        answers = average_chips(chips)[0] if first.texture is None else match_outlined(jobs, chips)
+        result = {name: np.full(shape, _NO_DATA.get(name, np.nan), values.dtype) for name, values in answers.items()}
+        for name, values in answers.items():
+            result[name][box] = values
+        return result
 
     def memory(self, cells: tuple[int, int], pairs: int = 1, bands: int = 1, strips: bool = False) -> _memory.Footprint:
         """Return an upper bound of the memory of one block of (ny, nx) cells."""
@@ -270,26 +279,41 @@ class Multipass(KernelBase):
         """Pixels of the window that must lie around the working cells."""
         return max(self.chips[-1], SURROUNDINGS_PX) // 2
 
-    def _lay_cells(self, masks: Sequence[Any], trim: Trim) -> tuple[Lattice, tuple[slice, slice]]:
-        """Return the working cells for the masks of some first images, and the cells of the output among them."""
+    def _lay_cells(self, masks: Sequence[Any], trim: Trim) -> tuple[Lattice, Box, tuple[int, int], Box]:
+        """Lay the working cells over the box in which some first images have data.
+
+        Returns
+        -------
+        lattice : Lattice
+        output : two slices
+            The cells of the output among its cells.
+        shape, box
+            The shape of the whole output, and the place of those cells in it.
+        """
         plan, axes = self._plan, []
         stride = self.step // plan.cell
         # One of the working cells within an output cell has the same centre.
         inset = (self.step - plan.cell) // 2
         for axis, length in enumerate(masks[0].shape):
             halos = [self.halo() - lacking for lacking in trim[axis]]
-            count = (length - sum(halos)) // self.step
+            total = (length - sum(halos)) // self.step
             has_pixels = np.any([valid.any(1 - axis) for valid in masks], axis=0)
+            # The chip of a cell beside the data may still reach them.
+            ends = np.array([has_pixels.argmax(), length - has_pixels[::-1].argmax()] if has_pixels.any() else [0, 0])
+            start, stop = (ends + np.array([-1, 1]) * self.chips[-1] // 2 - halos[0]) // self.step + (0, 1)
+            start = int(np.clip(start, 0, total - 1))
+            count = int(np.clip(stop, start + 1, total)) - start
+            halos = [halos[0] + start * self.step, halos[1] + (total - start - count) * self.step]
             sides = has_pixels[: halos[0]], has_pixels[halos[0] + count * self.step :]
             # The lattice ends one cell beyond those that are searched, or with the window.
             needed = [1 + (plan.searched if side.any() else plan.beyond_image) for side in sides]
             fitting = [(halo + inset - self._around_lattice) // plan.cell for halo in halos]
             before, after = map(min, needed, fitting)
             first = halos[0] + inset - before * plan.cell
-            stop = before + (count - 1) * stride + 1
-            axes.append((first, stop + after, slice(before, stop, stride)))
-        (top, ny, rows), (left, nx, columns) = axes
-        return Lattice((top, left), plan.cell, (ny, nx)), (rows, columns)
+            last = before + (count - 1) * stride + 1
+            axes.append((first, last + after, slice(before, last, stride), total, slice(start, start + count)))
+        corner, cells, output, shape, box = zip(*axes, strict=True)
+        return Lattice(corner, plan.cell, cells), output, shape, box
 
     def _engine(self) -> Engine:
         if self.backend == "cupy":
