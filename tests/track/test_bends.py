@@ -125,9 +125,9 @@ def test_stripes_are_separated_only_on_the_ice_near_wanted_cells(moving, monkeyp
     separated = []
     separate = texture.separate_stripes
 
-    def separate_and_count(image, is_ice):
+    def separate_and_count(image, is_ice, anchor):
         separated.append(is_ice.sum())
-        return separate(image, is_ice)
+        return separate(image, is_ice, anchor)
 
     monkeypatch.setattr(texture, "separate_stripes", separate_and_count)
     near = matching().compute()

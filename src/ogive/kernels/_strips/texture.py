@@ -91,7 +91,7 @@ def add_texture(
         _subtract_neighbours(cut(pixels, (-2, -2), shape), cut(valid, (-2, -2), shape), typical, _WEIGHTS, fine)
         contrast = average_valid(np.square(fine, out=typical), valid, CONTRAST_SIGMA_PX)
         np.divide(fine, np.sqrt(contrast, out=contrast), out=texture[inner][box], where=contrast > 0)
-    foliation = separate_stripes(window.highpassed.pixels, is_ice)
+    foliation = separate_stripes(window.highpassed.pixels, is_ice, window.levels[-1].first)
     return window._replace(texture=Texture(Image(texture, window.highpassed.valid), outline, foliation))
 
 
