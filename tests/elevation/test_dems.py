@@ -380,7 +380,7 @@ def test_a_reference_in_the_name_gives_neither_date_nor_datum(tmp_path, name):
     assert (days(dems), datums.datum_of(dems)) == (["2014-08-15"], "unknown")
 
 
-@pytest.mark.parametrize("name", ["2014-08-15/hef_srtm", "srtm_20140815"])
+@pytest.mark.parametrize("name", ["2014-08-15/hef_srtm", "srtm_20140815", "20140815_srtm"])
 def test_the_user_decides_between_a_product_and_a_date(tmp_path, name):
     save(tmp_path / f"{name}.tif")
     with pytest.raises(ItemError, match=r"2014-08-15, or 2000 for SRTM.*dates="):

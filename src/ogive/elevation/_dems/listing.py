@@ -211,24 +211,28 @@ def _product_of(entry: Entry, given: datetime | None) -> DemProduct | None:
     if not (mentioned := list_products(path.stem)):
         return None
     product, (start, end) = mentioned[0]
-    before = path.stem[:start]
-    if before and _AS_REFERENCE.search(f"{before}\0{path.stem[end:]}"):
-        return None
-    if product.years and readings(before):  # a blend has no day
+    before, after = path.stem[:start], path.stem[end:]
+    if before and _AS_REFERENCE.search(f"{before}\0{after}"):
         return None
     if not (years := product.years or (product.date and (product.date.year,) * 2)):
         return product
-    # The name of a folder is often the day of a download, so a published name ignores it.
-    for name in (before, path.stem[end:], path.parent.name) if before else (path.stem[end:],):
-        period = find_period(name) if name == before or (product.date and name != path.parent.name) else None
-        named = next(iter(readings(name)), period)
-        if named is None or years[0] <= named.year <= years[1]:
-            continue
-        if name == before or given:
-            return product if given and years[0] <= given.year <= years[1] else None
-        value = f"{format_date(named)}, or {' to '.join(map(str, dict.fromkeys(years)))} for {product.name}"
-        raise ItemError(f"file {path}", rule="has two dates in its name", value=value, fix=advise("pass {dates=}"))
-    return product
+
+    def contradicts(when: datetime | None) -> bool:
+        return when is not None and not years[0] <= when.year <= years[1]
+
+    # "lidar_2015_srtm" describes another DEM first. A blend has no day, so any day there is that DEM's.
+    days = readings(before)
+    if any(map(str.isalpha, before)) and ((days and product.years) or contradicts([*days, find_period(before)][0])):
+        return None
+    # A year beside a blend may be its release, and the folder of a published name the day of its download.
+    named = [*readings(path.stem), *(readings(path.parent.name) if before else ())]
+    named += filter(None, [product.date and find_period(path.stem)])
+    if (rival := next(filter(contradicts, named), None)) is None:
+        return product
+    if given:
+        return None if contradicts(given) else product
+    value = f"{format_date(rival)}, or {' to '.join(map(str, dict.fromkeys(years)))} for {product.name}"
+    raise ItemError(f"file {path}", rule="has two dates in its name", value=value, fix=advise("pass {dates=}"))
 
 
 def _date_of(entry: Entry, product: DemProduct | None, calendar: Dates) -> datetime:
