@@ -187,7 +187,7 @@ def test_rows_that_cannot_be_used_stay_and_say_why():
         {"t2": "2017-06-01"},
         {"t2": "2017-05-01"},
         {"v": np.nan},
-        {"t1": "2030-01-01", "t2": "2031-01-01"},
+        {"t1": "2024-01-01", "t2": "2025-01-01"},
     ]
     expected = ["", "off the grid", "no position", "no date", *["t2 is not later than t1"] * 2, "no measured velocity"]
     table = pd.DataFrame([good | change for change in changes])
@@ -202,6 +202,8 @@ def test_rows_that_cannot_be_used_stay_and_say_why():
     assert nowhere["reason"].tolist() == ["off the grid"]
     away = pd.DataFrame([{"lon": np.nan, "lat": 30.0, "t1": "2017-06-01", "t2": "2017-09-01", "v": 1.0}])
     assert stakes(series, away)["reason"].tolist() == ["no position"]
+    with pytest.raises(ParameterError, match=r"future.*2117-09-01"):
+        stakes(series, pd.DataFrame([good | {"t2": "2117-09-01"}]))
 
 
 @pytest.mark.slow

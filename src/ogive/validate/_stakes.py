@@ -82,8 +82,9 @@ def stakes(
     Raises
     ------
     ParameterError
-        A column is missing or holds something that is no number or date, `cells` is even, the series does not say
-        how it was made. A row without a date or a velocity, with t2 before t1 or off the grid stays, with a reason.
+        A column is missing or holds something that is no number or date, a date lies in the future, `cells` is
+        even, or the series does not say how it was made.
+        A row without a date or a velocity, with t2 before t1 or off the grid stays, with a reason.
         The log warns if no stake lies on the grid, or if some miss it by a slip such as swapped x and y.
 
     Notes
