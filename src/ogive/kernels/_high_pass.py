@@ -1,4 +1,4 @@
-"""An image less its weighted mean over the valid pixels around: the usual pre-filter, by the rules of `enhance`."""
+"""Weighted means over the valid pixels around each one, by the rules of `enhance`: the high-pass, and the contrast."""
 
 from typing import Any
 
@@ -6,11 +6,24 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ..core._jit.cache import njit
-from ..core._jit.simd import LEAN, WIDTH, absolute, allocate_padded, load, round_to_vectors, store, where
+from ..core._jit.simd import (
+    LEAN,
+    WIDTH,
+    absolute,
+    allocate_padded,
+    ensure_padded,
+    load,
+    root,
+    round_to_vectors,
+    store,
+    where,
+)
 
 Image = NDArray[np.float32]
 TOTAL, WEIGHT, FINE_TOTAL, FINE_WEIGHT, COLUMNS = range(5)
 """The scratch rows of the filter."""
+_LESS_MEAN, _MEAN_ROOT, _PER_CONTRAST = range(3)
+"""The results that the filter can give."""
 
 
 def less_mean(image: Image, valid: NDArray[np.bool_], taps: Image, fine: Image) -> tuple[Image, NDArray[np.bool_]]:
@@ -18,18 +31,40 @@ def less_mean(image: Image, valid: NDArray[np.bool_], taps: Image, fine: Image) 
 
     Taps go from the centre outwards.
     """
+    return _filter(_LESS_MEAN, image, valid, taps, fine), valid
+
+
+def average_roots(image: Image, valid: NDArray[np.bool_], taps: Image) -> Image:
+    """Return the mean fourth root of the absolute values; 0 where masked."""
+    return _filter(_MEAN_ROOT, image, valid, taps, taps[:1])
+
+
+def even_out_contrast(image: Image, valid: NDArray[np.bool_], taps: Image) -> Image:
+    """Return the image divided by its root mean square; 0 where masked, and where it is 0 all around.
+
+    Examples
+    --------
+    >>> even_out_contrast(np.float32([[0, 0, 0, -8, 8]]), np.ones((1, 5), bool), np.float32([0.5, 0.25]))[0, [0, 4]]
+    array([0., 1.], dtype=float32)
+    """
+    return _filter(_PER_CONTRAST, ensure_padded(image, np.float32), valid, taps, taps[:1])
+
+
+def _filter(kind: int, image: Image, valid: NDArray[np.bool_], taps: Image, fine: Image) -> Image:
     reach = taps.size - 1
     line = round_to_vectors(round_to_vectors(image.shape[1]) + 2 * reach)
-    ring, out = allocate_padded((2, 2 * reach + 1, line)), allocate_padded(image.shape, blank=False)
-    _less_mean(
-        image, valid, taps, fine, ring, np.zeros(ring.shape[1], np.int64), allocate_padded((COLUMNS + 1, line)), out
-    )
-    return out, valid
+    ring = allocate_padded((2, 2 * reach + 1, line))
+    rows = allocate_padded((COLUMNS + 1, line))
+    out = allocate_padded(image.shape, blank=False)
+    _filter_rows(kind, image, valid, taps, fine, ring, np.zeros(ring.shape[1], np.int64), rows, out)
+    return out
 
 
 @njit(**LEAN)
-def _less_mean(image: Any, valid: Any, taps: Any, fine: Any, ring: Any, slots: Any, rows: Any, out: Any) -> Any:
-    """Subtract the mean row by row.
+def _filter_rows(
+    kind: int, image: Any, valid: Any, taps: Any, fine: Any, ring: Any, slots: Any, rows: Any, out: Any
+) -> None:
+    """Filter the image row by row, in one pass through memory.
 
     `ring` holds the rows in reach and their weights; `slots` says where, from the upmost on.
     """
@@ -49,6 +84,11 @@ def _less_mean(image: Any, valid: Any, taps: Any, fine: Any, ring: Any, slots: A
         for x in range(width):
             value = source[x]
             pixels[x] = value if weights[x] > 0 else np.float32(0)
+        if kind != _LESS_MEAN:
+            for x in range(0, width, WIDTH):
+                at = new % depth * line + reach + x
+                values = load(ring, at)
+                store(ring, at, values * values if kind == _PER_CONTRAST else root(root(absolute(values))))
         if new < reach:
             continue
         # 2. The means of the row in the middle. Weights stay as they are while all rows in reach have one mask.
@@ -64,7 +104,13 @@ def _less_mean(image: Any, valid: Any, taps: Any, fine: Any, ring: Any, slots: A
             if fine.size > 1:
                 centre = load(rows, FINE_TOTAL * line + x) / load(rows, FINE_WEIGHT * line + x)
             kept = (absolute(centre - mean) > 2e-6 * absolute(mean)) & (load(ring, depth * line + at) > 0)
-            store(out, (new - reach) * width + x, where(kept, centre - mean, 0))
+            result = where(kept, centre - mean, 0)
+            to = (new - reach) * width + x
+            if kind != _LESS_MEAN:
+                result = centre - result
+            if kind == _PER_CONTRAST:
+                result = where(result > 0, load(image, to) / root(result), 0)
+            store(out, to, result)
 
 
 @njit(**LEAN)

@@ -14,8 +14,7 @@ from scipy import ndimage
 from ..core._jit.cache import njit
 from ._correlation.geometry import bounding_box
 from ._correlation.tables import zero_invalid
-from ._high_pass import less_mean
-from ._strips.foliation import average_valid
+from ._high_pass import even_out_contrast, less_mean
 from .enhance import _NO_SMOOTHING, _gaussian
 
 Texture = NDArray[np.int8]
@@ -41,10 +40,9 @@ def extract_texture(image: NDArray[np.float32], valid: NDArray[np.bool_]) -> Tex
         box = bounding_box(valid)
         pixels, valid = zero_invalid(image[box], valid[box])
         detail, _ = less_mean(pixels, valid, _gaussian(_DETAIL_SIGMA_PX), _NO_SMOOTHING)
-        contrast = np.sqrt(np.maximum(average_valid(detail**2, valid, _CONTRAST_SIGMA_PX), 0))
+        deviations = even_out_contrast(detail, valid, _gaussian(_CONTRAST_SIGMA_PX))
         # Rounding leaves a pattern on a saturated area, which is no texture.
-        has_contrast = valid & (contrast > 1e-5 * np.abs(pixels))
-        deviations = np.divide(detail, contrast, out=np.zeros_like(detail), where=has_contrast)
+        deviations[np.abs(detail) <= 1e-5 * np.abs(pixels * deviations)] = 0
         texture[box] = np.rint(_LEVELS * deviations.clip(-_MAX_DEVIATIONS, _MAX_DEVIATIONS))
     return texture
 

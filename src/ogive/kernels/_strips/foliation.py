@@ -14,12 +14,12 @@ from scipy import ndimage
 from ...core._jit.cache import njit
 from ...core._jit.simd import FOUR, allocate_padded, load, store
 from .._correlation.geometry import bounding_box
-from .._high_pass import less_mean
+from .._high_pass import even_out_contrast
 from .._multipass.lattice import Image, Lattice, cut
 from .._refinement import scene
 from .._refinement.blocks import weigh_four
 from .._refinement.icgn import taps
-from ..enhance import _NO_SMOOTHING, _gaussian
+from ..enhance import _gaussian
 from ..subpixel import JIT
 
 Real = NDArray[np.float32]
@@ -69,12 +69,6 @@ class Stripes(NamedTuple):
     """(2, ny, nx): the unit vector (y, x) along them."""
 
 
-def average_valid(values: Real, valid: Mask, sigma: float) -> Real:
-    """Return the Gaussian mean of the valid values around each valid pixel."""
-    out, _ = less_mean(values, valid, _gaussian(sigma), _NO_SMOOTHING)
-    return np.subtract(values, out, out=out)
-
-
 def separate_stripes(highpassed: Real, is_ice: Mask, anchor: tuple[int, int]) -> Foliation | None:
     """Split the ice of a high-passed window; None if it has none.
 
@@ -87,10 +81,7 @@ def separate_stripes(highpassed: Real, is_ice: Mask, anchor: tuple[int, int]) ->
     rows, columns = (-(-(span.stop + _BORDER_PX - k) // SQUARE_PX) for span, k in zip(box, (top, left), strict=True))
     shape = (rows * SQUARE_PX, columns * SQUARE_PX)
     valid = cut(is_ice, (top, left), shape)
-    texture = cut(highpassed, (top, left), shape)
-    texture *= valid
-    contrast = np.sqrt(np.maximum(average_valid(texture**2, valid, CONTRAST_SIGMA_PX), 0))
-    np.divide(texture, contrast, out=texture, where=contrast > 0)
+    texture = even_out_contrast(cut(highpassed, (top, left), shape), valid, _gaussian(CONTRAST_SIGMA_PX))
     has_ice = valid.reshape(rows, SQUARE_PX, -1).any(1).reshape(rows, columns, SQUARE_PX).any(2)
     squares = np.ascontiguousarray(np.argwhere(has_ice))
 

@@ -11,14 +11,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
-from ...core._jit.simd import LEAN, WIDTH, allocate_padded, load, single, store, weights, where
+from ...core._jit.simd import LEAN, WIDTH, allocate_padded, load, single, some, store, weights, where
 from .._correlation.geometry import bounding_box
-from .._correlation.tables import erode, zero_invalid
-from .._high_pass import less_mean
+from .._correlation.tables import erode
+from .._high_pass import average_roots, even_out_contrast, less_mean
 from .._multipass.job import ScenePyramid
 from .._multipass.lattice import Image, cut
 from ..enhance import _NO_SMOOTHING, _gaussian
-from .foliation import Foliation, average_valid, separate_stripes
+from .foliation import Foliation, separate_stripes
 
 SIGMA_PX = 1.3
 """Width of the high-pass."""
@@ -77,22 +77,23 @@ def add_texture(
     inner = tuple(slice(before, n - after) for n, (before, after) in zip(image.shape, rims, strict=True))
     is_ice = np.zeros(image.shape, np.bool_)
     is_ice[inner] = outline.interior[inner] & valid[inner]
-    image = image[inner]
-    valid = valid[inner]
-    if valid.any():
-        box = bounding_box(valid)
-        pixels, valid = zero_invalid(image[box], valid[box])
-        # A mean of fourth roots keeps an edge from setting the scale of the texture beside it.
-        fine, _ = less_mean(pixels, valid, _gaussian(SIGMA_PX / 2), _NO_SMOOTHING)
-        typical = average_valid(
-            np.sqrt(np.sqrt(np.abs(fine, out=fine), out=fine), out=fine), valid, 2 * CONTRAST_SIGMA_PX
-        )
-        shape = tuple(n + 4 for n in pixels.shape)
-        _subtract_neighbours(cut(pixels, (-2, -2), shape), cut(valid, (-2, -2), shape), typical, _WEIGHTS, fine)
-        contrast = average_valid(np.square(fine, out=typical), valid, CONTRAST_SIGMA_PX)
-        np.divide(fine, np.sqrt(contrast, out=contrast), out=texture[inner][box], where=contrast > 0)
+    if valid[inner].any():
+        box = bounding_box(valid[inner])
+        texture[inner][box] = _filter_texture(image[inner][box], window.highpassed.valid[inner][box])
     foliation = separate_stripes(window.highpassed.pixels, is_ice, window.levels[-1].first)
     return window._replace(texture=Texture(Image(texture, window.highpassed.valid), outline, foliation))
+
+
+def _filter_texture(image: NDArray[np.float32], valid: NDArray[np.bool_]) -> NDArray[np.float32]:
+    """Return the texture of an image, whose masked pixels may hold anything."""
+    shape = tuple(n + 4 for n in image.shape)
+    pixels = cut(image, (-2, -2), shape)
+    valid = cut(valid, (-2, -2), shape)
+    fine, _ = less_mean(pixels, valid, _gaussian(SIGMA_PX / 2), _NO_SMOOTHING)
+    # A mean of fourth roots keeps an edge from setting the scale of the texture beside it.
+    typical = average_roots(fine, valid, _gaussian(2 * CONTRAST_SIGMA_PX))
+    _subtract_neighbours(pixels, valid, typical, _WEIGHTS, fine)
+    return even_out_contrast(fine, valid, _gaussian(CONTRAST_SIGMA_PX))[2:-2, 2:-2]
 
 
 @njit(**LEAN)
@@ -103,19 +104,21 @@ def _subtract_neighbours(
     taps: NDArray[np.float32],
     out: NDArray[np.float32],
 ) -> None:
-    """Sum the differences to 5 x 5 pixels; large ones fade out. The sum is 0 where `typical`, a fourth root, is."""
-    height, width = out.shape
+    """Sum the differences to 5 x 5 pixels; large ones fade out. The sum is 0 where `typical`, a fourth root, is.
+
+    The two pixels along each edge are masked.
+    """
     line = pixels.shape[1]
-    for y in range(height):
-        for x in range(0, width, WIDTH):
-            corner = y * line + x
-            root = load(typical, y * width + x)
-            own = load(pixels, corner + 2 * line + 2)
+    for at in range(2 * line + 2, pixels.size - 2 * line - 2, WIDTH):
+        root = load(typical, at)
+        summed = single(0)
+        if some(root > 0):
+            own = load(pixels, at)
             per_edge = 1 / (root * root * root * root * EDGE)
-            summed = single(0)
             for i in range(5):
                 for j in range(5):
-                    difference = (own - load(pixels, corner + i * line + j)) * weights(valid, corner + i * line + j)
+                    there = at + (i - 2) * line + j - 2
+                    difference = where(weights(valid, there) > 0, own - load(pixels, there), 0)
                     ratio = difference * per_edge
                     summed += difference * taps[i, j] / (1 + ratio * ratio)
-            store(out, y * width + x, where(summed == summed, summed, 0))
+        store(out, at, where(summed == summed, summed, 0))
