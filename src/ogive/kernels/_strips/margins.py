@@ -4,13 +4,16 @@ A direction is kept as a complex number (gx + i gy)² of the gradient across the
 the opposite gradients of a glacier's two sides add up, and those of noise cancel.
 """
 
+import math
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 from scipy import ndimage
 
+from ...core._jit.cache import njit
+from ...core._jit.simd import LEAN
 from .._correlation.tables import integral
 from .._multipass.fit import fit
 from .._multipass.lattice import Cells, Field, Image, Lattice
@@ -18,8 +21,8 @@ from .._multipass.plan import Plan
 from .texture import Outline
 
 Real = NDArray[np.float32]
-Index = tuple[Any, ...]
-"""Rows and columns of some cells."""
+Places = NDArray[np.int64]
+"""(n, 2): the row and column of some cells."""
 
 MIN_WIDTH_PX = 7
 """The narrowest ice that is matched: an outline is seldom right to a pixel, and the pixels on both margins are
@@ -111,51 +114,85 @@ def examine_motion(
     misfit = MISFIT_PER_RISE * np.stack([correlate(field + nudge) - correlate(field - nudge) for nudge in nudges])
     direction = _measure_direction(np.concatenate([field + misfit, corr[None]]), stride)
     # 2. Their means along the direction, in which noise cancels and a margin does not.
-    at: Index = np.nonzero(cells & np.isfinite(corr))
-    ty, tx = find_tangents(direction[:, *at])
+    places = list_cells(cells & np.isfinite(corr))
     maps = np.nan_to_num(np.concatenate([misfit, (misfit**2).sum(0)[None], corr[None], np.isfinite(corr)[None]]))
     means = np.zeros_like(maps)
-    sums = sum(maps[:, *shift_cells(at, k * stride * ty, k * stride * tx)] for k in range(-_ALONG, _ALONG + 1))
-    means[:, *at] = sums / sums[-1]
+    _average_along(maps, direction, places, stride, means)
     size = means[0] ** 2 + means[1] ** 2
     variance = _smooth(means[2] - size, stride) / (4 * _ALONG)
     differs = size > MIN_MISFIT_PX**2 + MIN_MISFIT_SIGMAS**2 * variance
     # 3. Ice that has moved more than a pixel from the rock shows no misfit, only a trough of the correlation.
-    sides = [
-        np.max([means[3][shift_cells(at, -k * stride * tx, k * stride * ty)] for k in steps], axis=0)
-        for steps in ((1, 2, 3), (-1, -2, -3))
-    ]
     is_trough, is_lost = np.zeros((2, *lattice.shape), np.bool_)
-    own = means[3][at]
-    low = np.minimum(*sides)
-    high = np.maximum(*sides)
-    is_trough[at] = own < np.maximum(low - MIN_TROUGH_DEPTH, high - MIN_STEP_HEIGHT)
-    is_lost[at] = is_trough[at] & (own < LOST_FRACTION * high) & (measure_coherence(direction[:, *at]) > MIN_COHERENCE)
+    _find_troughs(means[3], direction, places, stride, is_trough, is_lost)
     return Motion(differs | is_trough, is_lost, direction)
 
 
-def shift_cells(at: Index, down: NDArray[np.float64], right: NDArray[np.float64]) -> Index:
-    """Return the cells nearest to those so far from these [cells]."""
-    return at[0] + np.rint(down).astype(int), at[1] + np.rint(right).astype(int)
+def list_cells(cells: Cells) -> Places:
+    """Return the places of the cells that are True."""
+    return np.ascontiguousarray(np.argwhere(cells))
 
 
-def find_tangents(direction: Real) -> NDArray[np.float64]:
-    """Return the unit vectors (y, x) along the margins of these directions (3, n); down the image where there is none.
+@njit(**LEAN)
+def _average_along(maps: Real, direction: Real, places: Places, stride: int, means: Real) -> None:
+    """Average some maps along the margin at these places. The last map is the weight; `means` begins as zeros."""
+    for n in range(len(places)):
+        i = places[n, 0]
+        j = places[n, 1]
+        ty, tx = find_tangent(direction, i, j)
+        for k in range(-_ALONG, _ALONG + 1):
+            y, x = shift_cell(i, j, k * stride * ty, k * stride * tx)
+            for m in range(len(maps)):
+                means[m, i, j] += maps[m, y, x]
+        for m in range(len(maps)):
+            means[m, i, j] /= means[-1, i, j]
+
+
+@njit(**LEAN)
+def _find_troughs(corr: Real, direction: Real, places: Places, stride: int, is_trough: Cells, is_lost: Cells) -> None:
+    """Compare the correlation at these places with the highest of three neighbours to each side of the margin."""
+    for n in range(len(places)):
+        i = places[n, 0]
+        j = places[n, 1]
+        ty, tx = find_tangent(direction, i, j)
+        left = right = np.float32(-np.inf)
+        for k in range(stride, 4 * stride, stride):
+            left = max(left, corr[shift_cell(i, j, -k * tx, k * ty)])
+            right = max(right, corr[shift_cell(i, j, k * tx, -k * ty)])
+        low = min(left, right)
+        high = max(left, right)
+        if corr[i, j] < max(low - np.float32(MIN_TROUGH_DEPTH), high - np.float32(MIN_STEP_HEIGHT)):
+            is_trough[i, j] = True
+            is_lost[i, j] = corr[i, j] < LOST_FRACTION * high and measure_coherence(direction, i, j) > MIN_COHERENCE
+
+
+@njit(**LEAN)
+def shift_cell(i: int, j: int, down: float, right: float) -> tuple[int, int]:
+    """Return the cell nearest to a place so far from cell (i, j) [cells]."""
+    return i + int(np.rint(down)), j + int(np.rint(right))
+
+
+@njit(**LEAN)
+def find_tangent(direction: Real, i: int, j: int) -> tuple[float, float]:
+    """Return the unit vector (y, x) along the margin at a cell; down the image where there is none.
 
     Examples
     --------
-    >>> np.abs(find_tangents(np.float32([[1, -1], [0, 0]]))).tolist()
-    [[1.0, 0.0], [0.0, 1.0]]
+    >>> direction = np.float32([[[1, -1]], [[0, 0]]])
+    >>> find_tangent(direction, 0, 0), find_tangent(direction, 0, 1)
+    ((1.0, 0.0), (0.0, 1.0))
     """
-    real, imaginary = direction[:2].astype(np.float64) + np.array([[1e-30], [0]])
-    cosine = real / np.sqrt(real**2 + imaginary**2)
-    return np.stack([np.sqrt((1 + cosine) / 2), np.where(imaginary > 0, -1, 1) * np.sqrt((1 - cosine) / 2)])
+    real = np.float64(direction[0, i, j]) + 1e-30
+    imaginary = np.float64(direction[1, i, j])
+    cosine = real / math.sqrt(real**2 + imaginary**2)
+    across = math.sqrt((1 - cosine) / 2)
+    return math.sqrt((1 + cosine) / 2), -across if imaginary > 0 else across
 
 
-def measure_coherence(direction: Real) -> NDArray[np.float64]:
-    """Return 1 where the margins around are straight and parallel, and 0 where they run in all directions."""
-    real, imaginary, magnitude = direction.astype(np.float64)
-    return np.asarray(np.minimum((real**2 + imaginary**2) / (magnitude**2 + 1e-60), 1))
+@njit(**LEAN)
+def measure_coherence(direction: Real, i: int, j: int) -> float:
+    """Return 1 if the margins around a cell are straight and parallel, and 0 if they run in all directions."""
+    aligned = np.float64(direction[0, i, j]) ** 2 + np.float64(direction[1, i, j]) ** 2
+    return min(float(aligned / (np.float64(direction[2, i, j]) ** 2 + 1e-60)), 1.0)
 
 
 def _measure_direction(maps: Real, stride: int) -> Real:
