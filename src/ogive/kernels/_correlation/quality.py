@@ -7,6 +7,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ... import flags
+from ...core._jit.cache import njit
+from ...core._jit.simd import LEAN
 
 CLEAN, MASKED, EMPTY = 0, 1, 2
 """Classes of points: all pixels valid; some masked; too few to match."""
@@ -52,31 +54,41 @@ def flag_peaks(
     dict of (ny, nx) arrays
         `dy`, `dx`, `corr`, `snr`, `peak_ratio`, `flag`.
     """
-    dy, dx, corr, second_peak, mean, rim, refined, searched = peaks
-    empty = kind == EMPTY
-    # Where most displacements have no common pixels the true one may hide under the mask: no answer is better.
-    none = ~empty & ((corr <= -1.5) | (searched < MIN_SEARCHED))
-    flat = ~empty & ~none & (mean <= 0)
-    matched = ~(empty | none | flat)
-    with np.errstate(divide="ignore", invalid="ignore"):
-        ratio = np.where(corr > 0, np.maximum(second_peak, 0) / corr, np.float32(1)).astype(np.float32)
-        snr = np.where(mean > 0, corr / mean, np.float32(0)).astype(np.float32)
-    flag = np.zeros(kind.shape, np.uint16)
-    flag[empty | none] |= flags.NO_DATA
-    flag[flat] |= flags.FLAT
-    flag[matched & (rim > 0)] |= flags.RIM
-    flag[matched & (corr < min_correlation)] |= flags.LOW_CORRELATION
-    flag[matched & (ratio > max_peak_ratio)] |= flags.AMBIGUOUS
-    flag[matched & (rim == 0) & (refined == 0)] |= flags.NOT_REFINED
-    nan = np.float32(np.nan)
-    return {
-        "dy": dy,
-        "dx": dx,
-        "corr": np.where(matched, corr, nan),
-        "snr": np.where(matched, snr, nan),
-        "peak_ratio": np.where(matched, ratio, nan),
-        "flag": flag,
-    }
+    quality = np.empty((3, *kind.shape), np.float32)
+    flag = np.empty(kind.shape, np.uint16)
+    limits = np.float32(min_correlation), np.float32(max_peak_ratio)
+    _flag_peaks(peaks.reshape(len(peaks), -1), kind.ravel(), *limits, quality.reshape(3, -1), flag.ravel())
+    corr, snr, peak_ratio = quality
+    return {"dy": peaks[0], "dx": peaks[1], "corr": corr, "snr": snr, "peak_ratio": peak_ratio, "flag": flag}
+
+
+@njit(**LEAN)
+def _flag_peaks(
+    peaks: NDArray[np.float32],
+    kind: NDArray[np.uint8],
+    min_correlation: float,
+    max_peak_ratio: float,
+    quality: NDArray[np.float32],
+    flag: NDArray[np.uint16],
+) -> None:
+    for k in range(kind.size):
+        _, _, corr, second_peak, mean, rim, refined, searched = peaks[:, k]
+        quality[:, k] = np.nan
+        # Where most displacements have no common pixels the true one may hide under the mask: no answer is better.
+        if kind[k] == EMPTY or corr <= -1.5 or searched < MIN_SEARCHED:
+            flag[k] = flags.NO_DATA
+        elif mean <= 0:
+            flag[k] = flags.FLAT
+        else:
+            quality[0, k] = corr
+            quality[1, k] = corr / mean if mean > 0 else 0
+            quality[2, k] = max(second_peak, np.float32(0)) / corr if corr > 0 else 1
+            flag[k] = (
+                flags.RIM * (rim > 0)
+                | flags.LOW_CORRELATION * (corr < min_correlation)
+                | flags.AMBIGUOUS * (quality[2, k] > max_peak_ratio)
+                | flags.NOT_REFINED * (rim == 0 and refined == 0)
+            )
 
 
 def median_of_nine(field: NDArray[np.float32]) -> NDArray[np.float32]:

@@ -49,28 +49,41 @@ def faint(image: Any, valid: Any, first: Any, step: Any, chip: Any, out: Any) ->
 def erode(valid: NDArray[np.bool_], reach: int) -> NDArray[np.bool_]:
     """Erode a mask: keep the pixels without a masked one within `reach`; beyond the image nothing is masked."""
     out, line = allocate_padded(valid.shape, np.bool_, blank=False), np.ones(valid.shape[1] + 2 * reach, np.uint8)
-    _erode(np.require(valid, np.bool_, ["C", "W"]).view(np.uint8), reach, line, out.view(np.uint8))
+    _spread_lowest(np.require(valid, np.bool_, ["C", "W"]).view(np.uint8), reach, line, out.view(np.uint8))
+    return out
+
+
+def find_lowest(values: NDArray[np.float32], reach: int) -> NDArray[np.float32]:
+    """Return the lowest value within `reach` of each place; infinity if all are NaN.
+
+    Examples
+    --------
+    >>> find_lowest(np.float32([[3, 1, np.nan, np.nan, np.nan]]), 1).tolist()
+    [[1.0, 1.0, 1.0, inf, inf]]
+    """
+    out = np.empty(values.shape, np.float32)
+    _spread_lowest(np.fmin(values, np.inf), reach, np.full(values.shape[1] + 2 * reach, np.inf, np.float32), out)
     return out
 
 
 @njit(**LEAN)
-def _erode(valid: Any, reach: Any, line: Any, out: Any) -> Any:
-    """Erode a mask down the columns into `line`, whose ends stay valid, and then along it."""
-    (height, width), middle = valid.shape, line[reach:]
+def _spread_lowest(values: Any, reach: Any, line: Any, out: Any) -> Any:
+    """Take the minimum down the columns into `line`, whose ends keep their high value, and then along it."""
+    (height, width), middle = values.shape, line[reach:]
     for y in range(height):
-        own, kept = valid[y], out[y]
+        own, lowest = values[y], out[y]
         for x in range(width):
             middle[x] = own[x]
         for near in range(max(0, y - reach), min(height, y + reach + 1)):
-            other = valid[near]
+            other = values[near]
             for x in range(width):
-                middle[x] &= other[x]
+                middle[x] = other[x] if other[x] < middle[x] else middle[x]
         for x in range(width):
-            kept[x] = line[x]
+            lowest[x] = line[x]
         for shift in range(1, 2 * reach + 1):
             other = line[shift:]
             for x in range(width):
-                kept[x] &= other[x]
+                lowest[x] = other[x] if other[x] < lowest[x] else lowest[x]
 
 
 def integral(valid: NDArray[np.bool_]) -> NDArray[np.int32]:

@@ -21,7 +21,7 @@ from .lattice import (
     search_cells,
 )
 from .patches import in_patches
-from .rigid import MAX_SMOOTH_JUMP_PX, MIN_CORE_FRACTION, Rigid, find_cells_with_data, score_peaks
+from .rigid import MAX_SMOOTH_JUMP_PX, MIN_CORE_FRACTION, Rigid, score_peaks
 
 NAN = np.float32(np.nan)
 MAX_SHEAR_PX = 1.0
@@ -90,7 +90,7 @@ def _find_poor_matches(job: Job, rigid: Rigid, field: Field, bias: NDArray[np.fl
     is_curved = bias > np.maximum(NEGLIGIBLE_BIAS_PX, MAX_BIAS_PER_NOISE * np.sqrt((1 - corr) / corr))
     # A jump is no curve, and its smoothed ramp would disturb the cells beside it.
     is_curved &= ~dilate(is_at_margin, _plan.HALF_CHIP * stride)
-    is_in_reach = dilate(rigid.matches.valid, _plan.GROWTH_RADIUS * stride) & find_cells_with_data(job)
+    is_in_reach = dilate(rigid.matches.valid, _plan.GROWTH_RADIUS * stride) & rigid.has_data
     return np.asarray(is_in_reach & (rigid.is_weak | is_sheared | is_curved))
 
 

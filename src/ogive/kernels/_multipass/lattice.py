@@ -16,6 +16,8 @@ from .._refinement import refine, scene
 from ..ncc import MIN_COMMON
 
 Cells = NDArray[np.bool_]
+Places = NDArray[np.int64]
+"""(n, 2): the row and column of some cells."""
 Field = NDArray[np.float32]
 """Displacements (2, ny, nx): dy and dx [px], NaN where there is none."""
 Widths = NDArray[np.int64]
@@ -228,6 +230,11 @@ class Refiner:
         np.copyto(refined.error[:, *box], [result["dy_error"], result["dx_error"]], where=is_refined)
         np.copyto(refined.corr[box], np.minimum(result["corr"], 1), where=is_refined)
         return refined
+
+
+def list_cells(cells: Cells) -> Places:
+    """Return the places of the cells that are True."""
+    return np.stack(np.divmod(np.flatnonzero(cells), cells.shape[1]), 1)
 
 
 def cut_chips(

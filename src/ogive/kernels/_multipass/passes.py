@@ -51,16 +51,14 @@ class _Choice(NamedTuple):
     """(2, ny, nx): the step to the cell whose rigid chip it takes; zero except next to a sharp margin [cells]."""
     is_on_margin: Cells
     """A sharp margin runs through the cell, so it gets no vector."""
-
-    def locate_sources(self) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
-        """Return for each output cell the row and the column of its rigid chip."""
-        rows, columns = (np.indices(self.is_deformed.shape) + self.to_source)[:, *self.output]
-        return rows, columns
+    sources: NDArray[np.int64]
+    """For each output cell, the flat index in the lattice of its rigid chip."""
 
     def select(self, of_rigid: NDArray[Any], of_deformed: NDArray[Any]) -> NDArray[Any]:
         """Return for each output cell the values of its match, from two arrays (..., ny, nx)."""
-        rows, columns = self.locate_sources()
-        return np.where(self.is_deformed[self.output], of_deformed[..., *self.output], of_rigid[..., rows, columns])
+        values = of_rigid.reshape(*of_rigid.shape[:-2], -1).take(self.sources, -1)
+        np.copyto(values, of_deformed[..., *self.output], where=self.is_deformed[self.output])
+        return values
 
 
 def match(job: Job, search: int, replaced: Cells | None = None) -> tuple[Displacements, Field]:
@@ -79,9 +77,8 @@ def match(job: Job, search: int, replaced: Cells | None = None) -> tuple[Displac
     # 2. Fractions of a pixel, for the matches that some cell takes.
     is_wanted = job.within(0)[job.output]
     takes_rigid = is_wanted & ~choice.is_deformed[job.output]
-    rows, columns = choice.locate_sources()
     is_source = np.zeros(job.lattice.shape, np.bool_)
-    is_source[rows[takes_rigid], columns[takes_rigid]] = True
+    is_source.put(choice.sources[takes_rigid], True)
     of_rigid, rigid_chips = _refine_rigid(job, rigid, is_source, margins.is_adjacent, deformed)
     of_deformed, deformed_chips = _refine_deformed(job, deformed, choice.is_deformed)
 
@@ -111,11 +108,14 @@ def _choose_matches(job: Job, rigid: Rigid, margins: Margins, deformed: Deformed
         job.highpassed, job.lattice, best_field, margins, plan, job.within(plan.stride)
     )
     is_wanted = job.within(0)
+    to_source = margins.to_source * (is_wanted & is_adjacent)
+    sources = np.arange(is_wanted.size).reshape(is_wanted.shape) + to_source[0] * is_wanted.shape[1] + to_source[1]
     return _Choice(
         output=job.output,
         is_deformed=is_wanted & deformed.is_better & ~is_adjacent & ~is_on_margin,
-        to_source=margins.to_source * (is_wanted & is_adjacent),
+        to_source=to_source,
         is_on_margin=is_wanted & is_on_margin,
+        sources=sources[job.output],
     )
 
 

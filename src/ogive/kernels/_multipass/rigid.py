@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 from scipy import ndimage
 
 from ... import flags
+from .._correlation.tables import find_lowest
 from . import plan as _plan
 from .deform import dilate
 from .fit import fit
@@ -79,6 +80,8 @@ class Rigid(NamedTuple):
     chips: Widths
     is_weak: Cells
     """The cells where the smallest chip has failed, or nearly, and no larger one has taken over."""
+    has_data: Cells
+    """The cells near the data of image 1."""
 
 
 class _GuidedSearch:
@@ -93,8 +96,9 @@ class _GuidedSearch:
         self.area = job.within(plan.searched)
         guides = measure_guide(job.engine, levels, job.lattice, self.area, plan.chips[0], search, plan.shortcuts)
         self.fine_guide, self.coarse_guide = guides
-        self._cells = self.area & find_cells_with_data(job)
-        farthest = np.abs(np.nan_to_num([guide[:, self._cells] for guide in guides])).max(initial=0)
+        self.has_data = _find_cells_with_data(job)
+        self._cells = self.area & self.has_data
+        farthest = max(np.fmax.reduce(np.abs(guide), None, where=self._cells, initial=0) for guide in guides)
         reach = UNGUIDED_SEARCH_PX + int(np.rint(farthest)) + HALF_SEARCH_PX * plan.searches_half
         self._searcher = Searcher(
             job.engine, job.images, job.lattice, self._cells, plan.chips[-1], reach, plan.shortcuts
@@ -141,7 +145,7 @@ def match_rigid(job: Job, search: int) -> Rigid:
     is_spanning = _find_spanning_chips(matches, chips, plan)
     matches = _drop_edge_matches(job, matches, flags.failed(matches.flag) | (chips > plan.chips[0]))
     matches = matches.without(is_spanning, flags.AMBIGUOUS)
-    return Rigid(matches, chips, is_weak | ~matches.valid)
+    return Rigid(matches, chips, is_weak | ~matches.valid, searcher.has_data)
 
 
 def _search_smallest(searcher: _GuidedSearch, chip: int) -> Matches:
@@ -205,9 +209,8 @@ def _find_spanning_chips(matches: Matches, chips: Widths, plan: Plan) -> Cells:
 
 def _find_range(field: Field, radius: int) -> tuple[Field, Field]:
     """Return the lowest and the highest components within so many cells; NaN where there is no vector."""
-    size = (1, 2 * radius + 1, 2 * radius + 1)
-    low = ndimage.minimum_filter(np.nan_to_num(field, nan=np.inf), size)
-    high = ndimage.maximum_filter(np.nan_to_num(field, nan=-np.inf), size)
+    low = np.stack([find_lowest(component, radius) for component in field])
+    high = -np.stack([find_lowest(-component, radius) for component in field])
     return np.where(low <= high, low, NAN), np.where(low <= high, high, NAN)
 
 
@@ -230,7 +233,7 @@ def _match_larger(job: Job, searcher: _GuidedSearch, chip: int, smallest: Matche
 
 def _find_best_nearby(peaks: Matches, stride: int) -> NDArray[np.float32]:
     """Return the highest correlation within a chip and a quarter of each cell."""
-    return np.asarray(ndimage.maximum_filter(np.nan_to_num(peaks.corr), 2 * _plan.SPREAD_RADIUS * stride + 1))
+    return -find_lowest(-np.nan_to_num(peaks.corr), _plan.SPREAD_RADIUS * stride)
 
 
 def _drop_edge_matches(job: Job, matches: Matches, gaps: Cells) -> Matches:
@@ -239,13 +242,13 @@ def _drop_edge_matches(job: Job, matches: Matches, gaps: Cells) -> Matches:
     They lie between a gap and much better matches. Under thin cloud, correlation fades slowly, and nothing is asked.
     """
     reach = _plan.EDGE_RADIUS * job.plan.stride
-    best = ndimage.maximum_filter(np.where(matches.valid, matches.corr, 0), 2 * reach + 1)
+    best = -find_lowest(np.where(matches.valid, -matches.corr, 0), reach)
     fringe = dilate(gaps, reach) & (best > WEAK_CORRELATION)
     core_corr = fit(job.highpassed, job.lattice, np.where(fringe, matches.field, NAN), job.plan.middle)
     return matches.without(core_corr < MIN_EDGE_CORE_FRACTION * (best - WEAK_CORRELATION), flags.LOW_CORRELATION)
 
 
-def find_cells_with_data(job: Job) -> Cells:
+def _find_cells_with_data(job: Job) -> Cells:
     """Return the cells near rows and columns in which image 1 has pixels; the others need not be cut out."""
     valid = job.pair[0].image.valid
     reach = job.plan.chips[-1] + job.plan.strain_radius(job.plan.chips[0]) * job.plan.cell

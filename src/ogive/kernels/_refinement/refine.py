@@ -17,7 +17,8 @@ from typing import Any, Literal
 import numpy as np
 from numpy.typing import NDArray
 
-from ...core._jit.simd import allocate_padded
+from ...core._jit.cache import njit
+from ...core._jit.simd import LEAN, allocate_padded
 from . import blocks, gradient
 from .chips import (
     AFFINE,
@@ -207,9 +208,9 @@ class _Refinement:
         scratch = self._scratches[width]
         correct_chips(self._images, self._counts, place, wanted & ~is_done, MODES[mode], surface, self._grid, scratch)
 
-        variance = self._grid.variance.transpose(2, 0, 1)
-        field_variance = _estimate_field_variance(cells, surface, lever, variance, width)
-        np.sqrt(variance + field_variance + FLOOR**2, out=self._error, where=wanted)
+        far = gradient.scatter(cells, surface, gradient.HALF)
+        near = gradient.scatter(cells, surface, 1) if width >= CURVED else far
+        _add_errors(self._grid, wanted, surface, corners, (far, near), cells.distance, width, self._error)
 
     def collect_outputs(self) -> dict[str, NDArray[Any]]:
         """Return the result of `refine`."""
@@ -269,27 +270,41 @@ def _looks_sheared(dy: NDArray[Any], dx: NDArray[Any], width: int, step: int) ->
     return likely
 
 
-def _estimate_field_variance(
-    cells: gradient.Cells,
-    surface: NDArray[np.float64],
-    lever: NDArray[np.float64],
-    variance: NDArray[np.float64],
+@njit(**LEAN)
+def _add_errors(
+    grid: Grid,
+    wanted: Mask,
+    surface: Float,
+    corners: Float,
+    scatter: tuple[Float, Float],
+    distance: float,
     width: int,
-) -> NDArray[np.float64]:
-    """Estimate what the field around each chip adds to the variances of its dy and dx [px²].
+    error: Float,
+) -> None:
+    """Write the errors of dy and dx: the variance of each chip, and what the field around it adds.
 
-    The error of its strain, by the lever of its texture. Of a chip that is not corrected for curvature all of its
-    effect, less what noise alone would show. Of one that is, the noise that the correction brings, and by how much its
-    nearest neighbours are off the quadratic surface: higher derivatives.
+    That is the error of its strain, by the lever of its texture. Of a chip that is not corrected for curvature all of
+    its effect, less what noise alone would show. Of one that is, the noise that the correction brings, and by how much
+    its nearest neighbours are off the quadratic surface: higher derivatives. `scatter` is that of all neighbours, and
+    that of the nearest.
     """
-    nx = variance.shape[2]
-    levered = SLOPE / cells.distance**2 * np.einsum("ckij,ckij->cij", lever, lever)
-    strain = surface[..., :nx]
-    off = gradient.scatter(cells, surface, gradient.HALF)[..., :nx]
-    laplacian = np.stack([strain[7] + strain[9], strain[4] + strain[6]])
-    left = levered * off + ((width**2 - 1) / 24) ** 2 * np.maximum(laplacian**2 - WAVY / cells.distance**4 * off, 0)
-    if width >= CURVED:
-        curved = _corners(strain, width) <= STRETCH
-        off = gradient.scatter(cells, surface, 1)[..., :nx]
-        left = np.where(curved, levered * off + (NOISIER - 1) * variance + np.maximum(off - SHARED * variance, 0), left)
-    return np.where(np.isfinite(strain[4]), left, 0)
+    far, near = scatter
+    for i in range(wanted.shape[0]):
+        for j in range(wanted.shape[1]):
+            for axis in range(2 * wanted[i, j]):
+                variance = grid.variance[i, j, axis]
+                squares = 0.0
+                for k in range(4):
+                    squares += grid.lever[i, j, k, axis] ** 2
+                levered = SLOPE / distance**2 * squares
+                if not math.isfinite(surface[4, i, j]):
+                    added = 0.0
+                elif width >= CURVED and corners[i, j] <= STRETCH:
+                    off = near[axis, i, j]
+                    added = levered * off + (NOISIER - 1) * variance + max(off - SHARED * variance, 0.0)
+                else:
+                    off = far[axis, i, j]
+                    laplacian = surface[7 - 3 * axis, i, j] + surface[9 - 3 * axis, i, j]
+                    curvature = max(laplacian**2 - WAVY / distance**4 * off, 0.0)
+                    added = levered * off + ((width**2 - 1) / 24) ** 2 * curvature
+                error[axis, i, j] = math.sqrt(variance + added + FLOOR**2)

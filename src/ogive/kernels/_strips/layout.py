@@ -8,8 +8,8 @@ from numpy.typing import NDArray
 
 from ...core._jit.cache import njit
 from ...core._jit.simd import LEAN
-from .._multipass.lattice import Cells, Field
-from .margins import Places, Real, find_tangent, measure_coherence, shift_cell
+from .._multipass.lattice import Cells, Field, Places
+from .margins import Real, find_tangent, measure_coherence, shift_cell
 from .search import RANGE
 
 Float = NDArray[np.float64]

@@ -16,13 +16,11 @@ from ...core._jit.cache import njit
 from ...core._jit.simd import LEAN
 from .._correlation.tables import integral
 from .._multipass.fit import fit
-from .._multipass.lattice import Cells, Field, Image, Lattice
+from .._multipass.lattice import Cells, Field, Image, Lattice, Places, list_cells
 from .._multipass.plan import Plan
 from .texture import Outline
 
 Real = NDArray[np.float32]
-Places = NDArray[np.int64]
-"""(n, 2): the row and column of some cells."""
 
 MIN_WIDTH_PX = 7
 """The narrowest ice that is matched: an outline is seldom right to a pixel, and the pixels on both margins are
@@ -125,11 +123,6 @@ def examine_motion(
     is_trough, is_lost = np.zeros((2, *lattice.shape), np.bool_)
     _find_troughs(means[3], direction, places, stride, is_trough, is_lost)
     return Motion(differs | is_trough, is_lost, direction)
-
-
-def list_cells(cells: Cells) -> Places:
-    """Return the places of the cells that are True."""
-    return np.ascontiguousarray(np.argwhere(cells))
 
 
 @njit(**LEAN)

@@ -11,11 +11,11 @@ from ...core._jit.cache import njit
 from ...core._jit.simd import LEAN
 from .._correlation.geometry import bounding_box
 from .._multipass.job import Job
-from .._multipass.lattice import Cells, Field, Image, cut
+from .._multipass.lattice import Cells, Field, Image, Places, cut, list_cells
 from .._refinement import scene
 from . import fit
 from .layout import FARTHER_PX, NEAR_TRIALS, Layout, lay_strips
-from .margins import Places, Real, list_cells
+from .margins import Real
 from .pixels import Images
 
 Float = NDArray[np.float64]
