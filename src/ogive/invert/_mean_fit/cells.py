@@ -35,7 +35,7 @@ from .model import (
 )
 from .pairs import Pairs
 from .relief import measure_contradiction
-from .weights import measure_path_years, solve_weights
+from .weights import measure_path_years, solve_weights, tabulate_errors
 
 _ITERATIONS = 3
 """The number of rounds in which a cell's pairs are classified and its mean velocity is estimated anew."""
@@ -106,11 +106,15 @@ def allocate_scratch(pairs: Pairs) -> Scratch:
     """Return work arrays with room for all pairs and images."""
     n_pairs = len(pairs.years)
     n_intervals = len(pairs.interval_years)
+    errors_by_pair = tabulate_errors(pairs)
     return Scratch(
         median_values=np.empty((3, n_pairs)),
         cg_residual=np.empty(n_pairs),
         cg_direction=np.empty(n_pairs),
         cg_product=np.empty(n_pairs),
+        errors_by_pair=errors_by_pair,
+        errors_of_cell=np.empty(errors_by_pair.shape[::-1]),
+        projections=np.empty(errors_by_pair.shape[1]),
         image_sums=np.empty(n_intervals),
         walk_positions=np.empty(n_intervals),
     )

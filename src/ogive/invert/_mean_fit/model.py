@@ -218,6 +218,12 @@ class Scratch(NamedTuple):
     """(pairs,): the search direction of conjugate gradients."""
     cg_product: Float
     """(pairs,): the covariance matrix of the pairs times `cg_direction`."""
+    errors_by_pair: Float
+    """(pairs, errors in whole vectors): a constant, from `weights.tabulate_errors`."""
+    errors_of_cell: Float
+    """(errors, pairs): the same for the cell's pairs."""
+    projections: Float
+    """(errors in whole vectors,): the scalar product of each error with `cg_direction`."""
     image_sums: Float
     """(images + 1,): a signed sum over the pairs that begin or end at each image."""
     walk_positions: Float

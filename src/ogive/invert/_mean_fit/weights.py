@@ -7,8 +7,11 @@ give the weights, at a cost that grows only with the number of pairs. The plain 
 
 from typing import NamedTuple
 
+import numpy as np
+
 from ...core._jit.cache import njit
 from ...core._jit.median import clear
+from ...core._jit.simd import WIDTH, double, load, round_to_vectors, store
 from .._numerics.structs import JIT
 from .model import Cell, Estimate, Float, Model, Scratch
 from .pairs import Pairs
@@ -17,6 +20,8 @@ _MAX_CG_STEPS = 30
 """Conjugate gradients stop after this many steps."""
 _CG_TOLERANCE = 1e-6
 """Conjugate gradients have converged once the squared norm of their residual has fallen by this factor."""
+_SUN, _COSINE, _SINE, _BEFORE, _AFTER, _OTHERS = range(6)
+"""The columns of `tabulate_errors`. The errors from `_OTHERS` on each have a variance of 1."""
 
 
 class Walk(NamedTuple):
@@ -28,6 +33,15 @@ class Walk(NamedTuple):
     """The covariance of that error with the walk's mean velocity in the period."""
 
 
+def tabulate_errors(pairs: Pairs) -> Float:
+    """Return what each shared error adds to each pair, (pairs, errors), filled up with zeros to whole vectors."""
+    errors = [pairs.sun, pairs.season_cosine, pairs.season_sine, pairs.before, pairs.after]
+    errors += [*pairs.shared, *pairs.patterns]
+    table = np.zeros((len(pairs.years), round_to_vectors(len(errors))))
+    table[:, : len(errors)] = np.transpose(errors)
+    return table
+
+
 @njit(**JIT)
 def solve_weights(cell: Cell, n: int, pairs: Pairs, model: Model, scratch: Scratch) -> Estimate:
     """Set the cell's `weight`, and return the weighted mean of its pairs.
@@ -35,6 +49,10 @@ def solve_weights(cell: Cell, n: int, pairs: Pairs, model: Model, scratch: Scrat
     The weights solve covariance @ weights = travel times, with `precision` as the preconditioner. They are then
     scaled, so the mean is unbiased even if the solution has not converged.
     """
+    for k in range(n):
+        for row in range(_OTHERS + len(pairs.shared) + len(pairs.patterns)):
+            scratch.errors_of_cell[row, k] = scratch.errors_by_pair[cell.pair[k], row]
+
     residual = scratch.cg_residual
     direction = scratch.cg_direction
     squared_norm = 0.0
@@ -79,35 +97,16 @@ def _multiply_covariance(cell: Cell, n: int, pairs: Pairs, model: Model, scratch
     direction = scratch.cg_direction
     product = scratch.cg_product
     walk = propagate_walk(cell, n, pairs, direction, scratch)
-    # These are five calls of `project`, in one loop for speed.
-    on_sun = 0.0
-    on_cosine = 0.0
-    on_sine = 0.0
-    on_before = 0.0
-    on_after = 0.0
     for k in range(n):
-        p = cell.pair[k]
-        on_sun += direction[k] * pairs.sun[p]
-        on_cosine += direction[k] * pairs.season_cosine[p]
-        on_sine += direction[k] * pairs.season_sine[p]
-        on_before += direction[k] * pairs.before[p]
-        on_after += direction[k] * pairs.after[p]
-
-    for k in range(n):
-        p = cell.pair[k]
-        first = pairs.image1[p]
-        second = pairs.image2[p]
+        first = pairs.image1[cell.pair[k]]
+        second = pairs.image2[cell.pair[k]]
         product[k] = (
             direction[k] / cell.precision[k]
             + model.image_variance * (scratch.image_sums[second] - scratch.image_sums[first])
             + model.walk_variance * (scratch.walk_positions[second] - scratch.walk_positions[first])
             - model.walk_variance * walk.mean_velocity * cell.travel[k]
-            + model.sun_variance * on_sun * pairs.sun[p]
-            + model.season_variance * (on_cosine * pairs.season_cosine[p] + on_sine * pairs.season_sine[p])
-            + model.outside_variance * (on_before * pairs.before[p] + on_after * pairs.after[p])
         )
-    _add_patterns(cell, n, pairs.shared, scratch)
-    _add_patterns(cell, n, pairs.patterns, scratch)
+    _add_shared_errors(cell, n, _OTHERS + len(pairs.shared) + len(pairs.patterns), model, scratch)
 
     scalar_product = 0.0
     for k in range(n):
@@ -116,13 +115,28 @@ def _multiply_covariance(cell: Cell, n: int, pairs: Pairs, model: Model, scratch
 
 
 @njit(**JIT)
-def _add_patterns(cell: Cell, n: int, patterns: Float, scratch: Scratch) -> None:
-    """Add to `scratch.cg_product` the terms of errors (errors, pairs) that each have a variance of 1."""
-    for row in range(len(patterns)):
-        pattern = patterns[row]
-        on_pattern = project(cell, n, scratch.cg_direction, pattern)
+def _add_shared_errors(cell: Cell, n: int, n_errors: int, model: Model, scratch: Scratch) -> None:
+    """Add the terms of the errors in `tabulate_errors` to `scratch.cg_product`."""
+    # All projections at once, a lane for each. Every sum keeps the order of the pairs, on any processor.
+    on = scratch.projections
+    for first in range(0, len(on), WIDTH):
+        sums = double(0)
         for k in range(n):
-            scratch.cg_product[k] += on_pattern * pattern[cell.pair[k]]
+            sums += scratch.cg_direction[k] * load(scratch.errors_by_pair, cell.pair[k] * len(on) + first)
+        store(on, first, sums)
+
+    errors = scratch.errors_of_cell
+    product = scratch.cg_product
+    on_sun, on_cosine, on_sine, on_before, on_after = on[:_OTHERS]
+    for k in range(n):
+        product[k] += model.sun_variance * on_sun * errors[_SUN, k]
+        product[k] += model.season_variance * (on_cosine * errors[_COSINE, k] + on_sine * errors[_SINE, k])
+        product[k] += model.outside_variance * (on_before * errors[_BEFORE, k] + on_after * errors[_AFTER, k])
+    for row in range(_OTHERS, n_errors):
+        pattern = errors[row]
+        on_pattern = on[row]
+        for k in range(n):
+            product[k] += on_pattern * pattern[k]
 
 
 @njit(**JIT)
