@@ -11,12 +11,12 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 import ogive as og
+from ogive.core._velocity.rounding import round_pairs
 from ogive.core._velocity.vector_errors import total_error
 from ogive.errors import ParameterError, StoreError
 from ogive.run import RunConfig
 from ogive.run._steps.series import store_series
 from ogive.store._points import write_points
-from ogive.store._rounding import round_pairs
 from ogive.testing.velocity_cubes import velocity_cube, velocity_of
 from support import life
 from support.life import TWO_YEARS, Settings

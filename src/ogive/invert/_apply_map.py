@@ -75,7 +75,7 @@ def apply_mean_map(velocity: xr.Dataset, mean: xr.Dataset | None = None, *, ice:
     """Correct pairs by their mean map: subtract the offsets of whole images, and remove false vectors.
 
     In ogive's own matches, each vector is also moved from the middle of its path to its cell, where the map shows
-    that the ice stretches or turns.
+    that the ice stretches or turns. It is then rounded by under 1 % of its error, which halves a store.
 
     The pairs of a run are stored with this step. Its corrections are final: a second call gives the pairs a new map,
     but estimates no offset again and restores no vector.

@@ -24,9 +24,9 @@ from ..core._velocity.error_parts import PARTS
 from ..core._velocity.map_variables import GLACIER
 from ..core._velocity.period import find_borrowed
 from ..core._velocity.rock_check import STABLE_GROUND
+from ..core._velocity.rounding import round_speed_error
 from ..core.kinds import PAIR_DIMENSION, SERIES, VELOCITY, kind_of
 from ._joined import Interleaved, Overlaid
-from ._rounding import round_speed_error
 from ._schema import IS_FLAT, LEFT_OUT_VALUES, MATCHES_BORROWED, add_derived, drop_derived
 
 AUXILIARY, BORROWED = "auxiliary", "borrowed"

@@ -20,6 +20,7 @@ from .error_parts import OFFSETS, REGISTRATION, STUCK, subtract_parts
 from .map_variables import GAIN_ERROR, GLACIER, PACE_ID, Copied, list_copied
 from .path import move_to_start
 from .rock_check import MAP_CHECK, STILL_GROUND
+from .rounding import round_pairs
 from .vector_errors import total_error
 
 FINDINGS = "findings"
@@ -109,9 +110,14 @@ def apply_corrections(velocity: xr.Dataset, corrections: xr.Dataset) -> xr.Datas
 
 
 def screen_out(velocity: xr.Dataset, is_rejected: xr.Variable) -> xr.Dataset:
-    """Remove vectors from corrected pairs with the flag REJECTED, and record that no later step needs to test them."""
+    """Remove vectors from corrected pairs with the flag REJECTED, and record that no later step needs to test them.
+
+    ogive's own matches are rounded here, and not when they are stored, so that the steps give the series of a run.
+    """
     findings = {name: value for name, value in (read_findings(velocity) or {}).items() if name != "step"}
     out = drop_vectors(velocity, is_rejected, flags.REJECTED)
+    if "kernel" in provenance.read(out):
+        out = round_pairs(out)
     out = out.assign(summarize_cells(out))
     return provenance.record(provenance.remove_step(out, MAP_STEP), MAP_STEP, **findings | {SCREENED: True})
 

@@ -9,8 +9,8 @@ import numpy as np
 import xarray as xr
 from numpy.typing import NDArray
 
-from ..core._velocity.vector_errors import total_error
-from ..core.kinds import COMPONENTS, PAIR_DIMENSION
+from ..kinds import COMPONENTS, PAIR_DIMENSION
+from .vector_errors import total_error
 
 _STEPS_PER_ERROR = 64
 """A velocity moves by half a step at most, which is under 1 % of its error."""
