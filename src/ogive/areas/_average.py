@@ -177,7 +177,9 @@ class Place:
             variance = self._local[part] * self._coupling.variance(vectors.noise, divisor)
             unpaced = variance + self._common[part] * noise**2
             at = self._times[part]
-            gain = read_pace_gain(self._source.times, self._block[:, at[:, None], self._seen], at, weights)
+            gain = read_pace_gain(
+                self._source.times, self._block[:, at[:, None], self._seen], at, vectors.valid, weights
+            )
             variance = gain.blend(unpaced, noise)
             season = average.season * np.sqrt(1 - gain.cover)
             persistence = gain.blend_years(persistence, unpaced, variance)

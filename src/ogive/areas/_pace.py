@@ -11,7 +11,6 @@ from numpy.typing import NDArray
 
 from ..core._velocity.error_parts import Sharing, find_parts, read_parts
 from ..core._velocity.map_variables import PACE_ID
-from ..invert._calendar import JULIAN_YEAR
 from ..invert._pace.outputs import SHARE
 from ._source import Times
 
@@ -49,13 +48,14 @@ class PaceGain(NamedTuple):
         return np.stack([quarter, np.sqrt((1 - self.cover) * of_cells**2 + self.cover * of_pace**2), *correlations])
 
 
-def read_pace_gain(times: Times, block: NDArray[Any], at: NDArray[np.int64], weights: Float) -> PaceGain:
+def read_pace_gain(
+    times: Times, block: NDArray[Any], at: NDArray[np.int64], valid: NDArray[np.bool_], weights: Float
+) -> PaceGain:
     """Return the pace of the cells in `block` (layers, T, n), which holds the times `at`; zeros if none is stated."""
-    layers = times.name_layers(block, at)
-    parts = [part for part in find_parts(layers, times.kind) if part.sharing is Sharing.OUTLINE]
+    parts = [part for part in find_parts(times.layers, times.kind) if part.sharing is Sharing.OUTLINE]
     if not parts:
         return PaceGain(np.zeros(len(at)), np.zeros(len(at)))
-    valid = times.valid(block)
+    layers = times.name_layers(block, at)
     sigma = np.sqrt(read_parts(layers, parts, "vx").outline) * valid
     error = sigma @ weights / np.maximum(valid @ weights, 1e-100)
     if SHARE not in layers:
@@ -67,6 +67,6 @@ def read_pace_gain(times: Times, block: NDArray[Any], at: NDArray[np.int64], wei
         is_inside = numbers == number
         cover += np.minimum(shares[:, is_inside].sum(1, dtype=np.float64), 1) * weights[is_inside].sum()
     days = np.diff(times.spans[at])[:, 0]
-    paces = [pace for number, pace in enumerate(times.paces, 1) if number in numbers]
-    ratios = [pace.compare_errors(JULIAN_YEAR, float(np.median(days))) for pace in paces]
+    window_days = float(np.median(days))
+    ratios = [times.compare_pace_errors(k, window_days) for k in np.unique(numbers) if 0 < k <= len(times.paces)]
     return PaceGain(error, np.minimum(cover, 1) * (days <= _MAX_DAYS), max(ratios, default=1.0))

@@ -1,7 +1,7 @@
 """Pairs, a series or a single map in one layout: vectors, the parts of their errors, and their spans in time."""
 
 import logging
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, NamedTuple, cast
 
 import numpy as np
@@ -36,7 +36,7 @@ from ..core._velocity.map_variables import GLACIER, PACE_ID, Remark
 from ..core._velocity.median_map import time_dimension
 from ..core._velocity.vector_errors import registration_error, total_error
 from ..errors import ParameterError
-from ..invert._calendar import MONTH_DAYS
+from ..invert._calendar import JULIAN_YEAR, MONTH_DAYS
 from ..invert._mean_fit.passes import RIM
 from ..invert._pace.curve import Pace, read_paces
 from ..invert._pace.outputs import SHARE
@@ -127,11 +127,18 @@ class Times:
     baselines: Baselines | None
     current: bool
     paces: tuple[Pace, ...] = ()
+    _year_ratios: dict[tuple[int, float], float] = field(default_factory=dict, init=False, compare=False)
 
     @property
     def states_common_error(self) -> bool:
         """True if a map states the part of its errors that all cells share, as `mean_map` does."""
         return any(part.sharing is Sharing.IMAGE for part in find_parts(self.layers, self.kind))
+
+    def compare_pace_errors(self, number: int, days: float) -> float:
+        """Return the error of an outline's pace in a year, over that in a window; computed once for all places."""
+        if (number, days) not in self._year_ratios:
+            self._year_ratios[number, days] = self.paces[number - 1].compare_errors(JULIAN_YEAR, days)
+        return self._year_ratios[number, days]
 
     def valid(self, block: NDArray[Any]) -> NDArray[np.bool_]:
         """Find the vectors in `block` (layers, T, n) that are measured, not flagged, and have errors if any has."""
@@ -170,9 +177,11 @@ class Times:
         """Return the share of the measured cells in `block` (layers, T, n) that a mean map marks with a remark."""
         if "quality" not in self.layers:
             return 0.0
-        quality = np.nan_to_num(block[self.layers.index("quality"), 0]).astype(np.uint8)
+        is_marked = np.fmax(block[self.layers.index("quality"), 0], 0).astype(np.uint8) & np.uint8(remark) != 0
+        if not is_marked.any():
+            return 0.0
         measured = weights * self.valid(block).any(axis=0)
-        return float(measured[quality & remark != 0].sum() / max(measured.sum(), 1e-300))
+        return float(measured[is_marked].sum() / max(measured.sum(), 1e-300))
 
     def name_layers(self, block: NDArray[Any], times: Any) -> dict[str, Any]:
         """Return the layers of `block` (layers, T, n), which holds these `times`. No part exceeds its total error."""
