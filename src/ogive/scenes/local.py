@@ -163,9 +163,9 @@ def local_items(
     10 or 20 m (Sentinel-2), or 15 or 30 m (Landsat); two orbits need six or four dates, to rule out chance at the 5 %
     level. From times of day, any pixels from 10 m will do; half the passes, and at least two, must repeat another.
 
-    Matching warns of an enlarged image if at least a tenth of its rows and of its columns repeat. A new run matches
-    such files at their native pixel size, which removed two thirds of the bias on one pair of Yahtse Glacier. Regions
-    and `track` only warn. Identical images are noticed only within one batch of pairs.
+    An image counts as enlarged if at least a tenth of its rows and of its columns repeat. A new run matches such files
+    at their native pixel size, which removed two thirds of the bias on one pair of Yahtse Glacier. Regions and `track`
+    refuse them. Identical images are noticed only within one batch of pairs.
     """
     items = read_folder(folder, band=band, relative_orbit=relative_orbit, dates=dates, pixel_size=pixel_size, crs=crs)
     if left_out := items.extra_fields.get(LEFT_OUT):

@@ -51,7 +51,10 @@ _IDLE_OPTIONS = ("huber", "tukey", "huber_passes")
 _IDLE_KAPPAS = [0.25 * 2 ** (k / 2) for k in range(-10, 7)]
 """The default of `kappas`, of which only the first and the last had an effect."""
 _SAME_MATCHES_SINCE, _SAME_RESULTS_SINCE = (0, 5, 0), (0, 7, 0)
-"""The first releases that gave today's bits, in raw matches and in all other results. Raise them with any change."""
+"""The first releases that gave today's values, in raw matches and in all other results. Raise them with any change.
+
+Matches on striped ice have changed since, but have the same accuracy, so old and new ones may share a store.
+"""
 
 
 def migrate(ds: xr.Dataset) -> xr.Dataset:
