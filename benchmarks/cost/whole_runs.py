@@ -4,7 +4,6 @@
 
 Each run has a new process, so imports count. Both versions are compiled first. They then share one core (Linux only),
 so a busy machine slows both alike. The dense year is Sentinel-2 from two orbits, rendered on the outline of Argentiere.
-If AUTORIFT_PYTHON names a Python with autoRIFT, one pair is also timed beside it, each with its defaults.
 """
 
 import json
@@ -17,7 +16,6 @@ from pathlib import Path
 from typing import Any
 
 import geopandas as gpd
-import numpy as np
 import pandas as pd
 import rasterio.features
 
@@ -25,9 +23,6 @@ import ogive as og
 from benchmarks import default_runs
 from benchmarks.cost import cluster_gain_glacier as glacier
 from benchmarks.cost.one_glacier import ARGENTIERE, INVENTORY, YAHTSE
-from benchmarks.matching import real_pairs
-from benchmarks.matching.real_pairs_methods import AutoRift
-from benchmarks.matching.real_pairs_scenes import write_sites
 from support import DATA, ROOT
 
 WORKER = Path(__file__).with_name("whole_runs_worker.py")
@@ -111,17 +106,6 @@ def read_steps(worker: subprocess.Popen) -> dict[str, float]:
     return seconds | {"exit": usage.ru_utime + usage.ru_stime - sum(seconds.values())}
 
 
-def race_autorift(python: str, folder: Path) -> str:
-    """Time one pair from its files to its filtered vectors, in warm processes."""
-    with tempfile.TemporaryDirectory() as sites:
-        write_sites(DATA, Path(sites))
-        peer = AutoRift(python, folder / "autorift")
-        trackers = (real_pairs.default_chain, lambda *place: peer(*place, again=True))
-        turns = [[track(real_pairs.YAHTSE, Path(sites)).seconds for track in trackers] for _ in range(5)]
-    ours, theirs = np.min(turns, axis=0)
-    return f"one pair: ogive {ours:.2f} s, autoRIFT {theirs:.2f} s, ratio {ours / theirs:.2f}"
-
-
 def main() -> None:
     parser = default_runs.make_parser(__doc__)
     parser.add_argument("commit")
@@ -136,8 +120,6 @@ def main() -> None:
             table = time_job(JOBS[name](folder), versions)
             table["ratio"] = table["now"] / table["before"]
             print(f"\n{name}: CPU s\n{table.round(2).to_string()}", flush=True)
-        if python := os.environ.get("AUTORIFT_PYTHON"):
-            print(f"\n{race_autorift(python, folder)}")
 
 
 if __name__ == "__main__":

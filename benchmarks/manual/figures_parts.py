@@ -41,8 +41,8 @@ def measure_speed(folder: Path) -> Texts:
     with tempfile.TemporaryDirectory() as sites:
         write_sites(DATA, Path(sites))
         seconds = real_pairs.measure_speed(Path(sites), peer)
-    fine = seconds[real_pairs.FINE]
-    coarse = seconds[real_pairs.COARSE]
+    fine = seconds[real_pairs.FILES, real_pairs.FINE]
+    coarse = seconds[real_pairs.FILES, real_pairs.COARSE]
     sentences = (
         f"On ogive's default grid of 8 px, a Landsat pair of 25 by 15 km takes ogive {fine[0]:.1f} s on one core, and "
         f"autoRIFT {fine[1]:.0f} s. On autoRIFT's default grid of 32 px, ogive takes {coarse[0]:.1f} s, and autoRIFT "

@@ -21,27 +21,32 @@ import tempfile
 from collections.abc import Callable
 from dataclasses import replace
 from functools import cache, partial
+from itertools import product
 from pathlib import Path
-from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
-from benchmarks.matching.real_pairs_methods import AutoRift, Map, default_chain, plain_ncc
+from benchmarks.matching.real_pairs_methods import AutoRift, Map, default_chain, from_arrays, plain_ncc
 from benchmarks.matching.real_pairs_scenes import CLOUDY, ICE_STREAM, LONG, YAHTSE, Pair, write_sites
 from benchmarks.matching.real_pairs_scores import Figures, Scorer, Tracker
 from support import DATA
 
+Times = dict[tuple[str, int], NDArray[np.float64]]
+"""The CPU seconds of ogive and the peer, by route and grid."""
+
 DEFAULT, PLAIN = "default run", "`NCC()`, `local_median`"
 TURNS = 3
 """Timings of each tracker, in turns; the best counts."""
-FINE, COARSE, DEFAULTS = "both with cells of 8 px", "both with cells of 32 px", "each with its defaults"
-SPEED_SETTINGS: dict[str, tuple[Callable[[Pair, Path], Map], dict[str, Any]]] = {
-    FINE: (default_chain, {"spacing": 8}),
-    COARSE: (partial(default_chain, step=32), {}),
-    DEFAULTS: (default_chain, {}),
+FINE, COARSE = 8, 32
+"""The default grids of ogive and of autoRIFT [px]."""
+FILES = "files to filtered vectors"
+ROUTES: dict[str, Callable[..., Map]] = {
+    "arrays to vectors": partial(from_arrays, ice=None),
+    "the same with strips, as in runs": partial(from_arrays, ice="auto"),
+    FILES: default_chain,
 }
-"""Our tracker and the arguments of `AutoRift`, which always searches 25 px, for each row of the table of speed."""
+"""The rows of the table of speed. autoRIFT has no strips, always filters, and always searches 25 px."""
 PICTURED = {
     "Yahtse, 16 days": YAHTSE,
     "Ice Stream D, 2 years": ICE_STREAM[1],
@@ -58,26 +63,28 @@ def peers(python: str, cache_folder: Path) -> dict[str, AutoRift]:
     }
 
 
-def measure_speed(folder: Path, peer: AutoRift | None, turns: int = TURNS) -> dict[str, NDArray[np.float64]]:
-    """CPU seconds of ogive and the peer from the files of Yahtse, by setting; both are warm, and take turns."""
-    seconds = {}
-    for name, (ours, settings) in SPEED_SETTINGS.items():
-        ours(YAHTSE, folder)
-        tools = [ours] if peer is None else [ours, partial(replace(peer, **settings), again=True)]
-        seconds[name] = np.min([[tool(YAHTSE, folder).seconds for tool in tools] for _ in range(turns)], axis=0)
-    if peer is not None:  # it does the same work in these two rows, so its best time stands in both
-        seconds[COARSE][1] = seconds[DEFAULTS][1] = min(seconds[COARSE][1], seconds[DEFAULTS][1])
-    return seconds
+def measure_speed(folder: Path, peer: AutoRift | None, turns: int = TURNS) -> Times:
+    """Time ogive and the peer on Yahtse; both are warm, and take turns."""
+    times: Times = {}
+    for step, turn in product((FINE, COARSE), range(turns)):
+        theirs = [] if peer is None else [replace(peer, spacing=step)(YAHTSE, folder, again=True)]
+        for route, track in ROUTES.items():
+            if turn == 0:
+                track(YAHTSE, folder, step=step)
+            seconds = [track(YAHTSE, folder, step=step).seconds]
+            seconds += [result.seconds - result.reading * (route != FILES) for result in theirs]
+            times[route, step] = np.minimum(seconds, times.get((route, step), np.inf))
+    return times
 
 
-def tabulate_speed(times: dict[str, NDArray[np.float64]], peer: AutoRift | None) -> str:
+def tabulate_speed(times: Times, peer: AutoRift | None) -> str:
     """A Markdown table of the figures of `measure_speed`."""
-    lines = [["CPU time from files, one thread", "ogive [s]"], ["---", "--:"]]
+    lines = [["CPU time, one thread", "Cells [px]", "ogive [s]"], ["---", "--:", "--:"]]
     if peer is not None:
         lines[0] += [f"autoRIFT {peer.version()} [s]", "autoRIFT / ogive"]
         lines[1] += ["--:"] * 2
-    for name, seconds in times.items():
-        lines.append([name, *(f"{figure:.2f}" for figure in (*seconds, *seconds[1:] / seconds[0]))])
+    for (route, step), seconds in times.items():
+        lines.append([route, str(step), *(f"{figure:.2f}" for figure in (*seconds, *seconds[1:] / seconds[0]))])
     return _join_cells(lines)
 
 

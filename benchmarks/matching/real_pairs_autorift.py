@@ -1,7 +1,8 @@
 """autoRIFT on pairs of GeoTIFFs. Runs in the Python of the peer, which has no ogive.
 
 Reads a JSON list of jobs from standard input. Each names two `files`, `chips` and `spacing` [px], and the `output`: an
-.npz file with the displacements `dx`, `dy` [px, y down] of its grid, CPU `seconds` from files to arrays, and `version`.
+.npz file with the displacements `dx`, `dy` [px, y down] of its grid, CPU `seconds` from files to arrays, those of
+`reading` alone, and `version`.
 `sparse` lowers the step of autoRIFT's first search from its default, 4, which misses narrow ice.
 Pixels of 0 have no data. They get no vector, and are filled so that chips do not match the edge of the data.
 """
@@ -35,10 +36,9 @@ def fill_gaps(image):
     return image[tuple(nearest)]
 
 
-def track(files, chips, spacing, centre, sparse=4):
+def track(images, chips, spacing, centre, sparse=4):
     """Displacements at every `spacing`-th pixel from `centre` on, which counts the edges of pixels."""
     tracker = autoRIFT.autoRIFT()
-    images = [gdal.Open(name).ReadAsArray().astype(np.float32) for name in files]
     n_rows, n_columns = (len(range(centre - 1, size, spacing)) for size in images[0].shape)
     # Its first, sparse search needs five points along a side at the largest chip, or it returns nothing at all.
     least_points = 5 * max(1, min(chips) // spacing)
@@ -72,8 +72,11 @@ def main():
     vars(np).update({kind.__name__: kind for kind in (bool, int) if kind.__name__ not in vars(np)})
     for job in json.load(sys.stdin):
         start = time.process_time()
-        dx, dy = track(job["files"], job["chips"], job["spacing"], job["centre"], job.get("sparse", 4))
-        np.savez(job["output"], dx=dx, dy=dy, seconds=time.process_time() - start, version=autoRIFT.__version__)
+        images = [gdal.Open(name).ReadAsArray().astype(np.float32) for name in job["files"]]
+        reading = time.process_time() - start
+        dx, dy = track(images, job["chips"], job["spacing"], job["centre"], job.get("sparse", 4))
+        seconds = time.process_time() - start
+        np.savez(job["output"], dx=dx, dy=dy, seconds=seconds, reading=reading, version=autoRIFT.__version__)
 
 
 if __name__ == "__main__":

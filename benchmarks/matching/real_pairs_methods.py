@@ -34,6 +34,8 @@ class Map(NamedTuple):
     stride: int
     seconds: float
     """CPU time from the files to these numbers."""
+    reading: float = 0.0
+    """The part of it that the peer took to read the files."""
 
 
 def default_chain(pair: Pair, folder: Path, **kernel: Any) -> Map:
@@ -48,6 +50,17 @@ def default_chain(pair: Pair, folder: Path, **kernel: Any) -> Map:
         velocity = run.correct_and_filter(config, matches).compute(scheduler="synchronous")
         seconds = time.process_time() - start
     return Map(_in_pixels(velocity, pair, folder), 1, seconds)
+
+
+def from_arrays(pair: Pair, folder: Path, step: int, ice: str | None) -> Map:
+    """`track` with the default kernel, timed from images in memory to unfiltered vectors. With `ice` it has strips."""
+    with tempfile.TemporaryDirectory() as name:
+        cube = og.open_cube(og.local_items(_copied(pair, folder, Path(name)))).load()
+    planned = og.track(cube, og.make_pairs(cube, days=ANY_BASELINE), og.Multipass(step=step), ice=ice)
+    start = time.process_time()
+    matches = planned.compute(scheduler="synchronous")
+    seconds = time.process_time() - start
+    return Map(_in_pixels(matches, pair, folder), 1, seconds)
 
 
 def plain_ncc(pair: Pair, folder: Path, **settings: Any) -> Map:
@@ -105,7 +118,8 @@ class AutoRift:
     def __call__(self, pair: Pair, folder: Path, again: bool = False) -> Map:
         """Track a pair, unless the result is cached; `again` ignores the cache, and times a warm process."""
         with np.load(self._result(pair, folder, again)) as result:
-            return Map(result["dx"] + 1j * result["dy"], self.spacing // CELL, float(result["seconds"]))
+            seconds = float(result["seconds"]), float(result["reading"])
+            return Map(result["dx"] + 1j * result["dy"], self.spacing // CELL, *seconds)
 
     def version(self) -> str:
         """Of autoRIFT."""

@@ -36,15 +36,14 @@ def test_a_small_image_is_padded_and_its_gaps_are_filled(images, monkeypatch):
             self.Dx = self.Dy = np.where(self.SearchLimitX > 0, 1.0, np.nan)
 
     tracker = Tracker()
-    gdal = SimpleNamespace(Open=lambda k: SimpleNamespace(ReadAsArray=lambda: images[k]))
     peers = {
         "autoRIFT": SimpleNamespace(autoRIFT=lambda: tracker),
         "cv2": object(),
-        "osgeo": SimpleNamespace(gdal=gdal),
+        "osgeo": SimpleNamespace(gdal=object()),
     }
     for name, module in peers.items():
         monkeypatch.setitem(sys.modules, name, module)
-    dx, _ = runpy.run_path(str(WORKER))["track"]([0, 1], **SETTINGS)
+    dx, _ = runpy.run_path(str(WORKER))["track"](images, **SETTINGS)
     assert min(tracker.xGrid.shape) >= 384 // 8
     assert tracker.I1.min() > 0
     np.testing.assert_array_equal(tracker.I1[:200, 40:160], images[0][:, 40:])

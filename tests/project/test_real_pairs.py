@@ -61,10 +61,10 @@ def test_the_table_of_speed_has_both_tools_at_every_setting(bench: SimpleNamespa
     peer = Peer("python", tmp_path)
     table = bench.main.tabulate_speed(bench.main.measure_speed(bench.folder, peer, turns=1), peer)
     header, _, *rows = (line.strip("| ").split(" | ") for line in table.splitlines())
-    assert header[1:] == ["ogive [s]", "autoRIFT 1.2.3 [s]", "autoRIFT / ogive"]
-    assert [row[0] for row in rows] == list(bench.main.SPEED_SETTINGS)
-    assert asked == [((32, 64), spacing, True) for spacing in (8, 32, 32)]
-    for _, ours, theirs, ratio in rows:
+    assert header[1:] == ["Cells [px]", "ogive [s]", "autoRIFT 1.2.3 [s]", "autoRIFT / ogive"]
+    assert [row[:2] for row in rows] == [[route, step] for step in ("8", "32") for route in bench.main.ROUTES]
+    assert asked == [((32, 64), spacing, True) for spacing in (8, 32)]
+    for _, _, ours, theirs, ratio in rows:
         assert float(theirs) / float(ratio) == pytest.approx(float(ours), abs=0.01)
 
 
