@@ -87,10 +87,11 @@ def share_gaps(velocity: xr.Dataset) -> xr.Dataset:
     """Empty the cells whose speed a user has masked. Otherwise it would be derived from `vx` and `vy` again."""
     if not {"v", "vx", "vy"} <= set(velocity) or set(velocity["v"].dims) != set(velocity["vx"].dims):
         return velocity
-    is_masked = velocity["v"].isnull() & velocity["vx"].notnull()
-    if "flag" in velocity and velocity["flag"].dtype.kind == "u":
-        is_masked &= ~flags.invalid(velocity["flag"])  # not a gap whose components the user has filled
-    return keep_cells(velocity, ~is_masked) if is_masked.chunks or is_masked.any() else velocity
+    maps = velocity.variables
+    is_masked = maps["v"].isnull() & maps["vx"].notnull()
+    if "flag" in velocity and maps["flag"].dtype.kind == "u":
+        is_masked = is_masked & ~flags.invalid(maps["flag"])  # not a gap whose components the user has filled
+    return keep_cells(velocity, xr.DataArray(~is_masked)) if is_masked.chunks or is_masked.any() else velocity
 
 
 def _may_be_masked(velocity: xr.Dataset) -> bool:

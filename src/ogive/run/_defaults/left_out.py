@@ -38,7 +38,7 @@ def list_left_out(
     dropped = [item.id for item in items if item.id not in usable]
     reasons |= {scene: screened.get(scene, _EMPTY) for scene in dropped}
     reasons |= dict.fromkeys(copies, IN_OTHER_ZONE)
-    return reasons | explain_unpaired(cube, used, pair_rules(config.pairs))
+    return reasons if usable == used else reasons | explain_unpaired(cube, used, pair_rules(config.pairs))
 
 
 def save_left_out(reasons: dict[str, str], output: AnyPath) -> None:
