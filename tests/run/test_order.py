@@ -14,7 +14,7 @@ from ogive.track.blocks import BATCH
 ORBIT_OF_DAY = {0: 65, 2: 108}
 
 
-def make_config(folder, days):
+def make_config(folder, days, kernel="ncc"):
     """Write a scene for each overpass of two orbits, and return the settings of their run."""
     (folder / "images").mkdir()
     pixels = np.random.default_rng(0).integers(3000, 5000, (64, 64), np.uint16)
@@ -24,7 +24,7 @@ def make_config(folder, days):
             name = f"S2A_MSIL2A_{date:%Y%m%d}T101559_N0500_R{orbit:03d}_T32TMS_B08.tif"
             with rasterio.open(folder / "images" / name, "w", "GTiff", 64, 64, 1, dtype="uint16", **place) as file:
                 file.write(pixels + day, 1)
-    sections = {"search": {"source": str(folder / "images")}, "pairs": {"days": (40, 75)}, "kernel": {"name": "ncc"}}
+    sections = {"search": {"source": str(folder / "images")}, "pairs": {"days": (40, 75)}, "kernel": {"name": kernel}}
     return runs.RunConfig.model_validate({"output": str(folder / "run"), **sections})
 
 
@@ -62,3 +62,18 @@ def test_a_begun_run_keeps_the_order_of_its_store(tmp_path, monkeypatch, earlier
     (tmp_path / "run").mkdir()
     og.write(begun, tmp_path / "run" / "matches.zarr", progress=False)
     assert list_pairs(config)[1].tolist() == old_order.tolist() != new_order.tolist()
+
+
+@pytest.mark.long
+def test_a_small_grid_gets_larger_blocks_unless_its_store_has_small_ones(tmp_path, monkeypatch):
+    config = make_config(tmp_path, days=160, kernel="multipass")
+    matches, _ = list_pairs(config)
+    assert matches["vx"].chunks[0][0] == 2 * BATCH
+    assert len(matches["vx"].chunks[0]) >= 4
+    with monkeypatch.context() as patch:
+        patch.setattr(stored_pairs, "fit_batch", lambda blocks: blocks.batch)
+        begun, _ = list_pairs(config)
+    (tmp_path / "run").mkdir()
+    og.write(begun, tmp_path / "run" / "matches.zarr", progress=False)
+    assert list_pairs(config)[0]["vx"].chunks[0][0] == BATCH
+    np.testing.assert_array_equal(matches["vx"], og.open_velocity(tmp_path / "run" / "matches.zarr")["vx"])

@@ -68,7 +68,7 @@ from ._steps.sharing import compute_here
 from ._steps.stable import (
     check_masks,
 )
-from ._steps.stored_pairs import open_begun_matches, order_pairs, restore_stored_cube
+from ._steps.stored_pairs import choose_batch, open_begun_matches, order_pairs, restore_stored_cube
 from ._steps.zones import drop_scenes, list_copies
 from .config import MATCHES, RunConfig, has_outdated_matches, pair_rules, read_history
 
@@ -230,9 +230,10 @@ def prepare_matching(
     cube_to_match = decide_relief(restore_stored_cube(config, cube), is_removed=is_removed)
     pairs = pairs_of(config, cube_to_match, choices, check=check)
     kernel = choices.kernel(config, history) if kernel is None else kernel
+    options: dict[str, Any] = {"stack": config.stack, "unreadable": config.unreadable, "ice": ice}
     if stack_of(kernel, config.stack) is None:
         pairs = order_pairs(config, cube_to_match, pairs)
-    options: dict[str, Any] = {"stack": config.stack, "unreadable": config.unreadable, "ice": ice}
+        options["batch"] = choose_batch(config, cube_to_match, len(pairs), kernel)
     matches = track(cube_to_match, pairs, kernel, **options)
     check_masks(config, matches)
     check_glaciers(config, matches)

@@ -1,4 +1,6 @@
-"""The order in which a run matches its pairs. Each block reads and prepares its own scenes, so it should need few."""
+"""How a run groups its pairs. Each block reads and prepares its own scenes, so its pairs should share many."""
+
+import math
 
 import numpy as np
 import pandas as pd
@@ -8,12 +10,15 @@ from scipy.sparse.csgraph import connected_components
 from ._dataset import compute_mid_dates
 from ._overpasses import number_overpasses
 from ._partners import Positions
-from .blocks import BATCH
+from .blocks import BATCH, Blocks
 
 _MIN_SAVED_SHARE = 0.2
 _MIN_SAVED_SCENES = 50
 """The order of time lets xarray slice the matches, so it is given up only to save this many preparations, and that
 share of them."""
+_MAX_ENLARGEMENT = 4
+_MIN_BLOCKS = 4
+"""Batches grow only while so many blocks remain, for the workers of a cluster."""
 
 
 def order_for_blocks(scenes: pd.DataFrame, pairs: pd.DataFrame) -> Positions:
@@ -35,6 +40,20 @@ def order_for_blocks(scenes: pd.DataFrame, pairs: pd.DataFrame) -> Positions:
     needed_in_time = _count_preparations(pair_scenes[in_time])
     saved = needed_in_time - _count_preparations(pair_scenes[by_orbit])
     return by_orbit if saved >= max(_MIN_SAVED_SHARE * needed_in_time, _MIN_SAVED_SCENES) else in_time
+
+
+def fit_batch(blocks: Blocks) -> int:
+    """Return a larger batch for a grid that fills a part of one tile. A block holds no more vectors than a full one.
+
+    Examples
+    --------
+    >>> sizes = [(100, 100), (100, 400), (50, 4000), (200, 4000)]
+    >>> [fit_batch(Blocks((side, side), pairs, tile=192, batch=32, step=8, halo=648)) for side, pairs in sizes]
+    [32, 96, 128, 32]
+    """
+    by_memory = blocks.tile**2 // math.prod(blocks.cells)
+    by_workers = blocks.pairs // (_MIN_BLOCKS * blocks.batch)
+    return blocks.batch * max(1, min(by_memory, by_workers, _MAX_ENLARGEMENT))
 
 
 def _count_preparations(pair_scenes: Positions) -> int:

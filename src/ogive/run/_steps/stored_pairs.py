@@ -10,11 +10,13 @@ from numpy.typing import ArrayLike
 from ... import store
 from ...core._attrs import ORBITS
 from ...core._storage import storage_of
-from ...core._storage._ledger import LostError, is_store
+from ...core._storage._ledger import Ledger, LostError, is_store
 from ...core._storage.paths import as_path
+from ...kernels import Kernel, Multipass
 from ...store._append import pair_names
+from ...track import blocks
 from ...track._orbits import is_assumed
-from ...track._order import order_for_blocks
+from ...track._order import fit_batch, order_for_blocks
 from ...track._overpasses import SceneCoverage
 from ...track._partners import Positions
 from ...track._scenes import MATCHED_PAIRS, build_scene_table
@@ -75,6 +77,16 @@ def order_pairs(config: RunConfig, cube: xr.Dataset, pairs: pd.DataFrame) -> pd.
         order = order_for_blocks(build_scene_table(cube), pairs)
     ordered = pairs.iloc[order].reset_index(drop=True)
     return ordered.assign(pair_id=pairs["pair_id"].to_numpy())
+
+
+def choose_batch(config: RunConfig, cube: xr.Dataset, n_pairs: int, kernel: Kernel) -> int | None:
+    """Return the number of pairs in a block, or None for that of `track`. A begun run keeps the blocks of its store."""
+    if not isinstance(kernel, Multipass):
+        return None
+    storage = storage_of(as_path(config.output) / MATCHES)
+    plan = Ledger(storage).plan() if is_store(storage) else None
+    batch = plan.chunks[0][0] if plan else fit_batch(blocks.plan(cube, n_pairs, kernel))
+    return batch if batch > blocks.BATCH else None
 
 
 def _read_stored_order(config: RunConfig, pairs: pd.DataFrame) -> Positions | None:
