@@ -5,6 +5,7 @@ import re
 import runpy
 import shutil
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 import pandas as pd
@@ -185,3 +186,20 @@ def test_the_tutorial_shows_what_its_code_gives(
     assert note.strip() in names["result"].notes["Stable ground"]
     assert {path.name for path in tmp_path.glob("*.png")} == set(re.findall(r"images/([\w-]+\.png)", text))
     assert names["series"]["v"].notnull().all()
+
+
+@pytest.mark.long
+def test_the_first_lines_of_the_readme_draw_its_picture(
+    data: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """`first_map.py` draws that picture from the tutorial, so the README's lines must give the tutorial's results."""
+    monkeypatch.chdir(tmp_path)
+    lines = re.findall(r"^```py\n(.*?)^```", (ROOT / "README.md").read_text(encoding="utf-8"), re.M | re.S)[0]
+    readme: dict[str, Any] = {}
+    with mirror(tmp_path / "mirror"):
+        exec(lines, readme)
+        tutorial = runpy.run_path(str(DOCS / "first_map.py"))["run_page"](og.fetch_tutorial(tmp_path / "tutorial"))
+    assert {path.name for path in tmp_path.glob("*.png")} == {"map.png", "series.png"}
+    assert readme["result"].summary["Speed"] == tutorial["result"].summary["Speed"]
+    assert readme["series"]["v"].notnull().all()
+    xr.testing.assert_equal(readme["series"]["v"], tutorial["series"]["v"])
