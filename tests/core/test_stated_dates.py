@@ -32,6 +32,7 @@ IN_ROWS = [
     lambda day: {"Year": day.year, "Month": day.month, "Day": day.day},
     lambda day: {"Year": day.year, "Month": f"{day:%b}".upper(), "Day": day.day},
     lambda day: {"Year": float(day.year), "day_of_yea": day.timetuple().tm_yday},
+    lambda day: {"yr": day.year, "mo": day.month, "dd": day.day},
 ]
 IN_NAMES = ["%Y%m%d", "%Y-%m-%d", "%Y_%m_%d", "%d.%m.%Y", "%d%b%Y", "%d%b%y", "%Y%m%dT101559"]
 WORDS = st.sampled_from(["rhone", "run-DEM", "vx_v05.0", "T32TMS", "10m", "N46E010", "LC08_063018"])
@@ -149,6 +150,16 @@ READERS = [date_by_fronts, date_by_altimetry, date_by_positions, date_by_dems]
         ({"year": 2019, "month": [3, 7]}, ["2019-03-16", "2019-07-16"]),
         ({"Jahr": 2019, "Monat": ["März", "Juli"], "digit_date": "2023-02-01"}, ["2019-03-16", "2019-07-16"]),
         ({"year": 2019, "DOY": [74, 196]}, ["2019-03-15", "2019-07-15"]),
+        ({"ACQ_YEAR": 2019, "ACQ_MONTH": [3, 7]}, ["2019-03-16", "2019-07-16"]),
+        ({"AcqYear": 2019, "AcqMonth": [3, 7], "AcqDay": 15, "PUB_YEAR": 2023}, ["2019-03-15", "2019-07-15"]),
+        ({"year": 2019, "obs_month": [3, 7], "day": 15}, ["2019-03-15", "2019-07-15"]),
+        ({"img_yr": 2019, "img_doy": [74, 196], "M": [1, 2]}, ["2019-03-15", "2019-07-15"]),
+        ({"yr": 2019, "mo": [3, 7]}, ["2019-03-16", "2019-07-16"]),
+        ({"date": 2019, "month": [3, 7]}, ["2019-03-16", "2019-07-16"]),
+        ({"year": 2019, "month": [3, 7], "day": 15, "mm": [10, 11]}, ["2019-03-15", "2019-07-15"]),
+        ({"date": ["2019-03-15", "2019-07-15"], "src_year": 2003}, ["2019-03-15", "2019-07-15"]),
+        ({"year": [2018, 2019], "FID_1": [1, 2], "quality": 3, "melt": [0.5, 2]}, ["2018-07-02", "2019-07-02"]),
+        ({"date": [2018, 2019], "M": [3, 7]}, ["2018-07-02", "2019-07-02"]),
         ({"date": ["Mar 2019", "July 2019"]}, ["2019-03-16", "2019-07-16"]),
         ({"year": [2018, 2019]}, ["2018-07-02", "2019-07-02"]),
         ({"year": 2019, "acq_date": ["2019-03-15", "2019-07-15"]}, ["2019-03-15", "2019-07-15"]),
@@ -172,6 +183,12 @@ def test_all_tables_are_dated_alike(reader, columns, expected, tmp_path, caplog)
         ({"date": ["2019-03-15", "2019-07-15"], "year": [2019, 2017]}, "2019-07-15 by 'date' and 2017 by 'year'"),
         ({"year": [2019, 2019], "month": [2, 2], "day": [28, 30]}, "'day'.*'30' in 2019-02"),
         ({"year": [2019, 2019], "day": [5, 20]}, "'day'.*of the month or of the year"),
+        ({"year": [2019, 2019], "M": [3, 7]}, "no days in 'year'.*'M'.*3, 7.*'month'"),
+        ({"ACQ_YEAR": [2019, 2019], "maand": ["Mar", "Jul"]}, "'maand'.*Mar, Jul"),
+        ({"year": [2019, 2019], "DOJ": [74, 196]}, "'DOJ'.*74, 196"),
+        ({"year": [2019, 2019], "when": ["15 Mar", "15 Jul"]}, "'when'.*15 Mar"),
+        ({"year": [2019, 2019], "month": [3, 7], "D": [2, 28]}, "'year', 'month'.*'D'.*2, 28"),
+        ({"year": [2019, 2019], "month": [3, 7], "acq_month": [3, 9]}, "two dates.*2019-09.*2019-07"),
         ({"time": [43200.5, 43201.5]}, "'time'.*43200.5"),
     ],
     ids=str,
@@ -184,3 +201,35 @@ def test_all_tables_are_refused_alike(reader, columns, said, tmp_path):
 def test_a_table_of_images_may_have_the_parts_of_dates(tmp_path):
     (tmp_path / "dates.csv").write_text("Flights\nyear,month,day,file\n2021,7,14,a_20230105.tif\n")
     assert Dates(None, tmp_path).lookup(tmp_path / "a_20230105.tif").date() == dt.date(2021, 7, 14)
+
+
+def test_a_table_of_dems_that_is_given_as_dates_is_read_alike(tmp_path):
+    paths = [save(tmp_path / "a.tif")]
+    (table := tmp_path / "flights.csv").write_text("IMAGE_YEAR,IMAGE_MONTH,dem\n2019,3,a.tif\n")
+    assert elevation.open_dems(paths, dates=table)["time"].values == np.datetime64("2019-03-16")
+    table.write_text("dem,year,M\na.tif,2019,3\n")
+    with pytest.raises(ParameterError, match="'M' may hold months"):
+        elevation.open_dems(paths, dates=table)
+
+
+def test_named_columns_decide():
+    points = pd.DataFrame({"lon": [8.0], "lat": 46.0, "z": 1.0, "ACQ_YEAR": 2019, "M": 3, "Y": 2017})
+    for columns, expected in [
+        ({"month": "M"}, "2019-03-16"),
+        ({"year": "Y", "month": "M"}, "2017-03-16"),
+        ({"date": "Y"}, "2017-07-02"),
+    ]:
+        assert elevation.read_altimetry(points, columns=columns)["time"].item() == pd.Timestamp(expected)
+
+
+def test_the_year_in_the_name_of_a_file_gets_its_months(tmp_path):
+    line = shapely.LineString([(500_900, 6_689_400), (500_900, 6_690_600)])
+    gpd.GeoDataFrame({"month": [3]}, geometry=[line], crs=32607).to_file(path := tmp_path / "fronts_2019.shp")
+    positions = front_positions(path, [(500_000, 6_690_000), (503_000, 6_690_000)])
+    assert positions["time"].item() == pd.Timestamp("2019-03-16")
+
+
+def test_the_years_of_an_interval_are_refused_beside_their_months():
+    table = Table(pd.DataFrame({"start": [2018], "start_month": 9, "end": 2019}), {"start", "end"}, {"start", "end"})
+    with pytest.raises(ParameterError, match=r"no days in 'start'.*'start_month'"):
+        table.dates("start", "end")

@@ -46,7 +46,9 @@ class Sheet(NamedTuple):
     """The separator of cells in the file; "" for a workbook."""
 
 
-def read_sheet(path: str | Path, is_heading: IsHeading, error_class: type[OgiveError]) -> Sheet:
+def read_sheet(
+    path: str | Path, is_heading: IsHeading, error_class: type[OgiveError], *, others: bool = False
+) -> Sheet:
     """Read the requested columns of a text file or an Excel workbook.
 
     Parameters
@@ -56,6 +58,8 @@ def read_sheet(path: str | Path, is_heading: IsHeading, error_class: type[OgiveE
         Recognises headings: the row with the most of them holds the names of the columns, or else the first row.
     error_class : type
         The class of the errors.
+    others : bool
+        Read the columns that are not requested instead.
 
     Raises
     ------
@@ -71,7 +75,7 @@ def read_sheet(path: str | Path, is_heading: IsHeading, error_class: type[OgiveE
         limits.TABLE_COLUMNS.check(len(_trim(headings)), what)
         if separator and _are_numbered(body, len(headings)):
             headings = ["", *headings]
-        is_used = [is_heading(heading) for heading in headings]
+        is_used = [is_heading(heading) != others for heading in headings]
         width = len(headings)
         cells: list[str] = []
         for row in chain(body, rows):

@@ -13,6 +13,7 @@ from numpy.typing import NDArray
 
 from ...errors import OgiveError, ParameterError, join_names
 from .._dates import Dates
+from .date_parts import may_hold_part, name_part
 from .dates import DAY, Spans, parse_date_columns, parse_times_of_day
 from .numbers import cell_texts, find_decimal_signs, parse_numbers
 from .sheets import read_sheet
@@ -84,7 +85,7 @@ def parse_heading(text: object, column_names: Collection[str]) -> Heading:
 def is_heading(column_names: Collection[str], text: str) -> bool:
     """Test whether a cell is the heading of one of some columns; "date" among them stands for any column of dates."""
     name = parse_heading(text, column_names).name
-    return name in column_names or ("date" in column_names and mentions_date(name))
+    return name in column_names or ("date" in column_names and (mentions_date(name) or bool(name_part(name))))
 
 
 def mentions_date(name: str) -> bool:
@@ -104,7 +105,7 @@ class Table:
     Parameters
     ----------
     source : path or pd.DataFrame
-        A text file or a workbook, see `read_sheet`; a path is read once.
+        A text file or a workbook, see `read_sheet`; of a path, only the `column_names` are held.
     column_names : collection of str
         Names of all columns that may be requested, in lower case, with _ between words.
     text_columns : collection of str
@@ -133,6 +134,7 @@ class Table:
         error_class: type[OgiveError] = ParameterError,
     ) -> None:
         self._error_class = error_class
+        self._source = source
         self._separator = ""
         self._text_columns = frozenset(text_columns)
         self._number_columns = frozenset(column_names) - frozenset(text_columns)
@@ -244,6 +246,10 @@ class Table:
         """
         dates = []
         for column, spans in zip(columns, self.spans(*columns), strict=True):
+            days = (spans.end - spans.start) / DAY
+            if (days > 1).any() and not (days <= 1).any():
+                fix = "write whole dates, as 2019-07-15. If it is no part of the date, delete it"
+                self.refuse_unknown_parts("table", repr(self.heading(column)), fix)
             clock = column.replace("date", "time")
             timed = self.add_times_of_day(spans, clock) if clock in self.names and clock not in columns else spans
             dates.append(timed.to_dates(f"column {self.heading(column)!r}"))
@@ -254,6 +260,25 @@ class Table:
         headings = [self.heading(column) for column in columns]
         what = f"column {headings[0]!r}" if len(headings) == 1 else f"columns {headings}"
         return parse_date_columns([self.cells(column) for column in columns], headings, what, self._error_class)
+
+    def refuse_unknown_parts(self, what: str, source: str, fix: str) -> None:
+        """Refuse the years or months of some `source` if a column of unknown meaning may hold the rest of their dates.
+
+        Raises
+        ------
+        OgiveError
+        """
+        known = self._number_columns | self._text_columns
+        cells = dict(self._cells.items())
+        if not isinstance(self._source, pd.DataFrame) and len(cells) < len(self._headings):
+            sheet = read_sheet(self._source, partial(is_heading, known), self._error_class, others=True)
+            cells.update(sheet.cells.items())
+        for k, (name, notes) in enumerate(self._headings):
+            is_known = name in known or name_part(name) or any(map(_is_unit, notes))
+            if not is_known and may_hold_part(name, cells[k]):
+                rule = f"has no days in {source}, but column {self.raw_headings[k][:100]!r} may hold months or days"
+                value = join_names(list(filter(None, cell_texts(cells[k].drop_duplicates()))))
+                raise self._error_class(what, rule=rule, value=value, fix=fix)
 
     def add_times_of_day(self, spans: Spans, column: str) -> Spans:
         """Turn days into instants, if a column holds times of day."""

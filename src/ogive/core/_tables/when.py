@@ -2,10 +2,12 @@
 
 A row may state its date several times: whole, as year, month and day, as a day of the year, as a decimal year. The most
 precise statement counts, and all others must agree with it. A column that only mentions a date in its name, such as
-`SRC_DATE`, counts if no other gives the day.
+`SRC_DATE` or `ACQ_YEAR`, counts if no other gives the day. Rows without a day are refused while a column of unknown
+meaning may hold it.
 """
 
 from collections.abc import Callable
+from itertools import product
 from typing import NamedTuple
 
 import numpy as np
@@ -14,27 +16,23 @@ from numpy.typing import NDArray
 
 from ...errors import OgiveError, ParameterError
 from .._dates import FIX, is_date_text, parse_month
+from .date_parts import PART_COLUMNS, name_part
 from .dates import DAY, Spans, parse_date_columns, refuse_future
 from .numbers import cell_texts
 from .table import Table, mentions_date
 
 _WHOLE = ("date", "datetime", "date_time", "time", "timestamp", "fecha", "dato", "mjd")
 _DECIMAL = ("decimal_year", "decimalyear", "dec_year", "decyear", "year_decimal", "decimal_date", "dec_date", "decdate")
-_PARTS = {
-    "year": ("year", "yr", "yyyy", "jahr", "annee", "année", "ano", "año", "anno"),
-    "month": ("month", "mon", "mo", "mm", "monat", "mois", "mes", "mese"),
-    "day": ("day", "dd", "tag", "jour", "dia", "día", "giorno"),
-    "doy": ("doy", "day_of_year", "dayofyear", "yday", "yearday", "year_day", "jday", "jd", "julian", "julian_day"),
-    "hour": ("hour",),
-    "minute": ("minute",),
-    "second": ("second",),
-}
-PART_COLUMNS = frozenset(name for names in _PARTS.values() for name in names)
 DATE_COLUMNS = frozenset({*_WHOLE, *_DECIMAL, *PART_COLUMNS})
 """The names of all columns that are read for the date."""
 _SECONDS = {"hour": 3600, "minute": 60, "second": 1}
 _ROUNDED_YEAR = 19 * DAY
 """A decimal year with one digit is so far from its day. Other statements may differ by a day, for their time zone."""
+_FIX_PARTS = (
+    "call it 'month', 'day' or 'doy' (day of the year). If it is no part of the date, delete it, "
+    "or write the dates into one column 'date', as 2019 or 2019-07"
+)
+_YEAR = 365 * DAY
 _NEVER = np.datetime64("NaT", "ns")
 
 
@@ -81,31 +79,46 @@ def read_dates(table: Table, what: str, fix: str, otherwise: Callable[[], pd.Ser
     has_clock = "time" in filled and table.times_of_day("time") is not None
     if has_clock:
         filled.remove("time")
-    statements, errors = _read_columns(table, [name for name in (*_WHOLE, *_DECIMAL) if name in filled])
-    years, year_errors = _read_columns(table, [name for name in _PARTS["year"] if name in filled])
-    statements += [*years, *(_read_parts(table, years[0], filled) if years else ())]
-    errors += year_errors
-    if not _have_days(statements):
-        others = [name for name in filled if name not in DATE_COLUMNS and _looks_like_date(table, name)]
-        guessed, more_errors = _read_columns(table, others)
-        statements += guessed
-        errors += more_errors
-    if not _have_days(statements):
-        if errors:
-            raise errors[0]
-        if (dates := otherwise()) is not None:
-            statements.append(_Statement(str(dates.name), parse_date_columns([dates], [], what, ParameterError)[0]))
+    statements = _read_statements(table, filled, what, otherwise)
     if not statements:
         return Spans(*np.full((2, len(table.index)), _NEVER))
+    if not _have_days(statements) and "date" not in filled:
+        best = max(statements, key=lambda stated: _is_finer(stated, _YEAR))
+        table.refuse_unknown_parts(what, best.source, _FIX_PARTS)
     spans = _settle(statements, what, fix)
     refuse_future(spans.start, what, fix, ParameterError)
     return table.add_times_of_day(spans, "time") if has_clock else spans
 
 
+def _read_statements(
+    table: Table, filled: list[str], what: str, otherwise: Callable[[], pd.Series | None]
+) -> list[_Statement]:
+    """Read the sources of dates, the surest first, until one gives days."""
+    statements, errors = _read_columns(table, [name for name in (*_WHOLE, *_DECIMAL) if name in filled])
+
+    def add(more: tuple[list[_Statement], list[OgiveError]]) -> None:
+        statements.extend(more[0])
+        errors.extend(more[1])
+
+    parts = list(filter(name_part, filled))
+    add(_read_parts(table, [name for name in parts if name in PART_COLUMNS], statements))
+    if not _have_days(statements):
+        others = [name for name in filled if name not in (*DATE_COLUMNS, *parts)]
+        add(_read_columns(table, [name for name in others if _looks_like_date(table, name)]))
+    if not _have_days(statements):
+        add(_read_parts(table, parts, statements))
+    if not _have_days(statements) and not errors and (dates := otherwise()) is not None:
+        statements.append(_Statement(str(dates.name), parse_date_columns([dates], [], what, ParameterError)[0]))
+        add(_read_parts(table, parts, statements))
+    if errors and not _have_days(statements):
+        raise errors[0]
+    return statements
+
+
 def list_date_columns(table: Table) -> list[str]:
     """Return the names of the columns that may say when a row was measured."""
     typed = [name for name in table.list_typed_dates() if mentions_date(f"{name}_date")]
-    return [name for name in table.names if name in (*DATE_COLUMNS, *typed) or mentions_date(name)]
+    return [name for name in table.names if name in (*DATE_COLUMNS, *typed) or mentions_date(name) or name_part(name)]
 
 
 def _get_first_text(table: Table, column: str) -> str:
@@ -119,7 +132,12 @@ def _looks_like_date(table: Table, column: str) -> bool:
 
 
 def _have_days(statements: list[_Statement]) -> bool:
-    return any((stated.spans.end - stated.spans.start <= DAY).any() for stated in statements)
+    return any(_is_finer(stated, 2 * DAY) for stated in statements)
+
+
+def _is_finer(stated: _Statement, length: np.timedelta64) -> bool:
+    """Test whether any row names a shorter time than this."""
+    return bool((stated.spans.end - stated.spans.start < length).any())
 
 
 def _read_columns(table: Table, columns: list[str]) -> tuple[list[_Statement], list[OgiveError]]:
@@ -127,7 +145,7 @@ def _read_columns(table: Table, columns: list[str]) -> tuple[list[_Statement], l
     statements = []
     errors = []
     for column in columns:
-        slack = _ROUNDED_YEAR if column in (*_DECIMAL, *_PARTS["year"]) else DAY
+        slack = _ROUNDED_YEAR if column in _DECIMAL or name_part(column) == "year" else DAY
         try:
             statements.append(_Statement(repr(table.heading(column)), table.spans(column)[0], slack))
         except OgiveError as error:
@@ -135,27 +153,43 @@ def _read_columns(table: Table, columns: list[str]) -> tuple[list[_Statement], l
     return statements, errors
 
 
-def _read_parts(table: Table, year: _Statement, filled: list[str]) -> list[_Statement]:
-    """Join the year with the month and the day, and with the day of the year."""
-    columns = {part: name for part, names in _PARTS.items() for name in names if name in filled}
-    if "day" in columns and columns.keys().isdisjoint(("month", "doy")):
-        if not (table.numbers(columns["day"]) > 31).any():
-            fix = "call the column of months 'month', or call this one 'doy'"
-            rule = "may hold days of the month or of the year"
-            raise ParameterError(f"column {table.heading(columns['day'])!r}", rule=rule, fix=fix)
-        columns["doy"] = columns.pop("day")
-    years = year.spans.start.astype("M8[Y]")
-    whole_years = Spans(years.astype("M8[ns]"), (years + 1).astype("M8[ns]"))
-    statements = []
-    for parts in (("month", "day"), ("doy",)):
-        if parts[0] in columns:
-            spans = whole_years
-            names = [columns[part] for part in parts if part in columns]
-            for name, part in zip(names, parts, strict=False):
-                spans = _narrow(spans, table, name, "M" if part == "month" else "D")
-            source = ", ".join([year.source, *(repr(table.heading(name)) for name in names)])
-            statements.append(_Statement(source, _add_hours(spans, table, columns)))
-    return statements
+def _read_parts(table: Table, names: list[str], whole: list[_Statement]) -> tuple[list[_Statement], list[OgiveError]]:
+    """Read the years among some columns, and join them with the months and days, and with the days of the year.
+
+    Without a column of years, one of `whole` dates serves if it holds nothing but years.
+    """
+    statements, errors = _read_columns(table, [name for name in names if name_part(name) == "year"])
+    years = statements or [stated for stated in whole if not _is_finer(stated, _YEAR)]
+    if not years:
+        return statements, errors
+    columns = {part: [name for name in names if name_part(name) == part] for part in ("month", "day", "doy")}
+    if len(columns["month"]) > 1 and "mm" in columns["month"]:  # minutes, or millimetres
+        columns["month"].remove("mm")
+    if columns["day"] and not columns["month"] and not columns["doy"]:
+        if not any((table.numbers(name) > 31).any() for name in columns["day"]):
+            return statements, [*errors, _make_day_error(table, columns["day"][0])]
+        columns["doy"] = columns["day"]
+    months_and_days = product(columns["month"], columns["day"]) if columns["day"] else zip(columns["month"])
+    clock = {name_part(name): name for name in names if name_part(name) in _SECONDS}
+    for parts in (*months_and_days, *zip(columns["doy"])):
+        spans = _list_whole_years(years[0].spans)
+        for name in parts:
+            spans = _narrow(spans, table, name, "M" if name in columns["month"] else "D")
+        source = ", ".join([years[0].source, *(repr(table.heading(name)) for name in parts)])
+        statements = [*statements, _Statement(source, _add_hours(spans, table, clock))]
+    return statements, errors
+
+
+def _make_day_error(table: Table, column: str) -> ParameterError:
+    fix = "call the column of months 'month', or call this one 'doy'"
+    return ParameterError(
+        f"column {table.heading(column)!r}", rule="may hold days of the month or of the year", fix=fix
+    )
+
+
+def _list_whole_years(spans: Spans) -> Spans:
+    years = spans.start.astype("M8[Y]")
+    return Spans(years.astype("M8[ns]"), (years + 1).astype("M8[ns]"))
 
 
 def _narrow(spans: Spans, table: Table, column: str, unit: str) -> Spans:

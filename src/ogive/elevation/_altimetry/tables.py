@@ -15,9 +15,10 @@ from numpy.typing import NDArray
 
 from ..._advice import advise
 from ...core._crs import read_crs
+from ...core._tables.date_parts import PART_COLUMNS, name_part
 from ...core._tables.sheets import read_rows, read_sheet
 from ...core._tables.table import Table, is_heading, parse_heading
-from ...core._tables.when import DATE_COLUMNS, PART_COLUMNS, read_dates
+from ...core._tables.when import DATE_COLUMNS, read_dates
 from ...errors import ParameterError, join_names
 from ...scenes._places.files import POINTS, read_vector, split_layers
 from .._dems.units import metres_per
@@ -147,8 +148,9 @@ def _rename(cells: Path | pd.DataFrame, columns: Any) -> Path | pd.DataFrame:
     names = {old: f"{new} [{', '.join(notes[old])}]" if notes[old] else new for new, old in columns.items()}
     rivals = {*columns, *(name for kind in (_TIMES, _HEIGHTS) if set(kind) & set(columns) for name in kind)}
     if not PART_COLUMNS.isdisjoint(columns):
-        rivals -= PART_COLUMNS - set(columns)  # a year needs its month
-    replaced = [c for c in cells.columns if c not in names and parse_heading(c, _COLUMNS).name in rivals]
+        rivals = (rivals - PART_COLUMNS) | set(filter(None, map(name_part, columns)))  # a year needs its month
+    found = {heading: parse_heading(heading, _COLUMNS).name for heading in cells.columns if heading not in names}
+    replaced = [heading for heading, name in found.items() if (name_part(name) or name) in rivals]
     renamed = cells.drop(columns=replaced).rename(columns=names)
     renamed.attrs = {ATTRIBUTE: _datum_of_heading(str(columns.get("elevation"))), **cells.attrs}
     return renamed

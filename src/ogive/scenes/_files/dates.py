@@ -33,9 +33,10 @@ from ...core._dates import (
 from ...core._dates import readings as readings
 from ...core._files import expand_home
 from ...core._storage.paths import AnyPath, as_path
+from ...core._tables.date_parts import PART_COLUMNS, name_part
 from ...core._tables.sheets import read_rows
-from ...core._tables.table import Table
-from ...core._tables.when import DATE_COLUMNS, PART_COLUMNS, read_dates
+from ...core._tables.table import Table, parse_heading
+from ...core._tables.when import DATE_COLUMNS, read_dates
 from ...errors import ItemError, OgiveError, ParameterError, join_names
 
 _TABLE_SUFFIXES = (".csv", ".tsv")
@@ -267,7 +268,7 @@ def _read_date_table(path: AnyPath, periods: bool) -> dict[str, datetime]:
     what = f"table {path}"
     rows = read_rows(path, ParameterError)
     for k, (headings, below) in enumerate(pairwise(rows), 1):
-        if sum(heading.lower() in PART_COLUMNS for heading in headings) > 1 and not any(map(is_date_text, below)):
+        if "year" in map(_name_part, headings) and not any(map(is_date_text, below)):
             return _read_dates_in_parts(pd.DataFrame(rows[k:], columns=headings), what, periods)
     width = len(rows[0]) if rows else 0
     first_rows = {k: first for k in range(width) if (first := _find_first_date(rows, k, periods)) is not None}
@@ -304,10 +305,17 @@ def _read_date_table(path: AnyPath, periods: bool) -> dict[str, datetime]:
     return _parse_acquisition_times(texts, " ".join(headings[k] for k in (column, *clocks)), what, periods)
 
 
+def _name_part(heading: str) -> str:
+    return name_part(parse_heading(heading, PART_COLUMNS).name)
+
+
 def _read_dates_in_parts(cells: pd.DataFrame, what: str, periods: bool) -> dict[str, datetime]:
     """Read a table that has columns such as year, month and day."""
-    names = cells[next((heading for heading in cells if _NAME_HEADING.search(str(heading))), cells.columns[0])]
-    dates = read_dates(Table(cells, DATE_COLUMNS, DATE_COLUMNS), what, "delete the wrong column").to_datetimes()
+    others = [heading for heading in cells if not _name_part(str(heading))] or list(cells)
+    name_column = next((heading for heading in others if _NAME_HEADING.search(str(heading))), others[0])
+    names = cells[name_column]
+    known = {*DATE_COLUMNS, parse_heading(name_column, ()).name}
+    dates = read_dates(Table(cells, known, known), what, "delete the wrong column").to_datetimes()
     texts = {name: format_date(when) for name, when in zip(names, dates, strict=True) if name and when}
     return _parse_acquisition_times(texts, "", what, periods)
 

@@ -15,8 +15,9 @@ from odc.geo.geobox import GeoBox
 from ..._advice import advise
 from ...core._dates import Dates, format_date, is_date_text, read_name
 from ...core._inputs.numbers import check_positive
+from ...core._tables.date_parts import PART_COLUMNS, name_part
 from ...core._tables.table import Table, parse_heading
-from ...core._tables.when import DATE_COLUMNS, PART_COLUMNS, read_dates
+from ...core._tables.when import DATE_COLUMNS, read_dates
 from ...errors import ParameterError, join_names
 from ...scenes._places.files import (
     LAYER_MARK,
@@ -112,7 +113,7 @@ def _read_dates(fronts: gpd.GeoDataFrame, date: str | None, what: str, names: Se
     if date is not None:
         if date not in cells:
             raise ParameterError("date", rule=f"must be a column of the fronts ({headings})", value=repr(date))
-        parts = [heading for heading in cells if parse_heading(heading, PART_COLUMNS).name in PART_COLUMNS]
+        parts = [heading for heading in cells if name_part(parse_heading(heading, PART_COLUMNS).name)]
         cells = cells[parts] if date in parts else cells[[date]].set_axis([f"date ({date})"], axis=1)
     table = Table(cells, DATE_COLUMNS, DATE_COLUMNS)
     dates = read_dates(table, what, _DATE_FIX, lambda: _read_names(table, what, () if date else names)).to_dates(what)
