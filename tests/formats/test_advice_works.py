@@ -39,11 +39,13 @@ def warp(paths, crs):
     return float(og.open_velocity(paths[0].with_name(f"warped_{paths[0].name}"), units="m/yr")["vx"].mean())
 
 
-def test_degrees_are_reprojected(tmp_path):
-    paths = write(tmp_path / PAIR, 100, crs="EPSG:4326", transform=Affine(0.001, 0, 7.96, 0, -0.001, 46.5))
-    with pytest.raises(GridError, match="degrees are no lengths") as error:
-        og.open_velocity(paths[0], units="m/yr")
-    assert warp(paths, re.search(r"gdalwarp -t_srs (EPSG:\d+)", str(error.value))[1]) == 100
+def test_components_in_degrees_need_their_direction(tmp_path):
+    path, _ = write(tmp_path / PAIR, 100, crs="EPSG:4326", transform=Affine(0.001, 0, 6.01, 0, -0.001, 46.5))
+    with pytest.raises(GridError, match="grid in degrees") as error:
+        og.open_velocity(path, units="m/yr")
+    velocity = og.open_velocity(path, units="m/yr", crs=re.search(r"crs='(EPSG:\d+)'", str(error.value))[1])
+    # At the western edge of zone 32, true north lies 2.15 degrees clockwise of the y axis.
+    assert float(np.degrees(np.arctan2(velocity["vy"], velocity["vx"])).mean()) == pytest.approx(45 - 2.15, abs=0.01)
 
 
 def test_a_rotated_grid_is_resampled(tmp_path):

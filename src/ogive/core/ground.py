@@ -261,10 +261,13 @@ def is_picture_grid(geobox: GeoBox) -> bool:
 
 
 def assert_velocity_map(geobox: GeoBox, what: str) -> None:
-    """Refuse a velocity on a grid in degrees. The y axis of its UTM zone is within 3 degrees of north."""
+    """Refuse a velocity on a grid in degrees. Reprojecting its cells would leave its vectors unturned."""
     if not is_map(geobox):
-        crs = choose_projection(geobox)
-        fix = f"use the original on its own map, or reproject east and north components with gdalwarp -t_srs {crs}"
+        fix = advise(
+            "use the original on its own map",
+            "save east and north components as NAME_vx.tif and NAME_vy.tif, and call "
+            "{ogive.open_velocity(..., crs='EPSG:4326')}, which puts them on a map and turns them",
+        )
         rule = "must lie on a map in metres or feet, because degrees are no lengths"
         raise GridError(what, rule=rule, value=geobox.crs, fix=fix)
 

@@ -17,12 +17,13 @@ _STANDARD_NAME = re.compile(
     r"(?:land_ice_(?:surface_)?([xy])_velocity|(east|north)ward_land_ice_(?:surface_)?velocity"
     r"|land_ice_surface_(east|north)ward_velocity)(\s+standard_error)?"
 )
+_AXES = {"projection_x_coordinate": "x", "projection_y_coordinate": "y", "longitude": "x", "latitude": "y"}
 _BELOW_SURFACE = re.compile(r"land_ice_(basal|vertical_mean)_")
 
 
 def name_axes(raw: xr.Dataset) -> xr.Dataset:
     """Call the axes of the map `x` and `y`, where only their standard names say which they are."""
-    axes = {f"projection_{axis}_coordinate": axis for axis in "xy" if axis not in {*raw.dims, *raw.variables}}
+    axes = {standard: axis for standard, axis in _AXES.items() if axis not in {*raw.dims, *raw.variables}}
     found = {name: str(raw[name].attrs.get("standard_name")) for name in raw.dims if name in raw.variables}
     return raw.rename({name: axes[standard] for name, standard in found.items() if standard in axes})
 

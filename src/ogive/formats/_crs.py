@@ -52,6 +52,8 @@ def read_crs(raw: xr.Dataset, path: str) -> pyproj.CRS:
         return _identify(crs, [*codes, *usual] if re.search("84|unknown|undefined", datum) else codes)
     if crs := _from_code(code) or read_crs_text(raw.attrs, codes):
         return crs
+    if not mapping and "x" in raw.variables and raw["x"].attrs.get("standard_name") == "longitude":
+        return pyproj.CRS.from_epsg(4326)
     fix = advise("name it: {open_velocity(..., crs='EPSG:32646')}")
     raise GridError(path, rule="has no coordinate system", value=problem or None, fix=fix)
 

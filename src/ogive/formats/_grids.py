@@ -68,7 +68,7 @@ class Placed(NamedTuple):
 sizeof.register(Placed, sys.getsizeof)
 
 
-def on_grid(raw: xr.Dataset, path: str, crs: Any = None) -> tuple[GeoBox, xr.Dataset]:
+def on_grid(raw: xr.Dataset, path: str, crs: Any = None, *, degrees: bool = False) -> tuple[GeoBox, xr.Dataset]:
     """Return the grid of a file, and the file with y descending and x ascending.
 
     Parameters
@@ -79,6 +79,8 @@ def on_grid(raw: xr.Dataset, path: str, crs: Any = None) -> tuple[GeoBox, xr.Dat
         For errors.
     crs : anything that pyproj knows, optional
         What the caller says; it goes before what the file says.
+    degrees : bool
+        Accept a grid of longitudes and latitudes.
 
     Raises
     ------
@@ -102,7 +104,8 @@ def on_grid(raw: xr.Dataset, path: str, crs: Any = None) -> tuple[GeoBox, xr.Dat
     epsg = {"spatial_epsg": code} if (code := system.to_epsg()) else {}
     bare["mapping"] = ((), 0, {"crs_wkt": system.to_wkt("WKT1_GDAL"), **kept, **epsg})
     box = grid.geobox_of(bare)
-    assert_velocity_map(box, path)
+    if not (degrees and system.is_geographic and not system.is_derived):
+        assert_velocity_map(box, path)
     return box, raw
 
 

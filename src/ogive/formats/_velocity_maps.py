@@ -21,7 +21,7 @@ from .._advice import advise
 from ..core import grid
 from ..core._dates import list_dates, readings
 from ..core._tables.units import metres_per
-from ..core.ground import LENGTHS
+from ..core.ground import GROUND, LENGTHS
 from ..errors import GridError, StoreError
 from ._assembly import ERRORS, assemble
 from ._cf import (
@@ -33,11 +33,13 @@ from ._cf import (
     read_component,
     read_periods,
 )
+from ._degrees import project_maps
 from ._file_names import component_in, product_of
 from ._grids import Sheet, common_lengths, common_projection, on_grid, projection_of, stack_maps
 from ._own_rasters import PERIOD as PERIOD
 from ._own_rasters import split_dates
 from ._readings import Given, open_geotiff, open_raw, periods, read_lengths, reading_of
+from ._zeros import mask_zeros
 
 GEOTIFF = (".tif", ".tiff")
 _TYPES = dict.fromkeys(("vx", "vy", *ERRORS), (np.float32, np.nan))
@@ -79,7 +81,7 @@ def open_maps(paths: Sequence[str], given: Given) -> xr.Dataset:
     StoreError
         A component, its unit or the dates of a map are not known.
     GridError
-        No coordinate system, or files on several grids.
+        No coordinate system, files on several grids, or a grid in degrees whose components have no stated direction.
     """
     is_displacement = metres_per(given.units or "") is not None
     given = given._replace(units=f"{given.units}/yr") if is_displacement else given
@@ -95,6 +97,9 @@ def open_maps(paths: Sequence[str], given: Given) -> xr.Dataset:
     if is_displacement:
         years = np.diff(bounds)[..., None] / np.timedelta64(1, "D") / grid.YEAR_DAYS
         maps = {name: values / (abs(years) if name in ERRORS else years) for name, values in maps.items()}
+    if box.crs and box.crs.geographic:
+        # Zeros that stand for gaps must go before they are mixed with their neighbours.
+        maps, box = project_maps(mask_zeros(xr.Dataset(maps), paths[0]).data_vars, box, paths[0])
     if any(sheet.geographic for sheet in sheets):
         maps = _along_axes(maps, box, [sheet.geographic for sheet in sheets])
     products = [product_of(sheet.path) for sheet in sheets]
@@ -189,7 +194,7 @@ def _read_sheets(raw: xr.Dataset, path: str, given: Given) -> list[Sheet]:
             fix="call the files NAME_vx.tif and NAME_vy.tif, or the bands vx and vy",
         )
     # 2. Their maps on one grid, and how their numbers become velocities.
-    box, raw = on_grid(raw.drop_vars(arrays.keys() - set(kept.values())), path, given.crs)
+    box, raw = on_grid(raw.drop_vars(arrays.keys() - set(kept.values())), path, given.crs, degrees=True)
     product = product_of(path)
     conversions = {}
     for component, name in kept.items():
@@ -198,10 +203,15 @@ def _read_sheets(raw: xr.Dataset, path: str, given: Given) -> list[Sheet]:
         conversions[component] = reading_of(component, raw[name].variable, path, given, attrs=attrs, default=unit)
     vectors = [raw[kept[component]] for component in ("vx", "vy") if component in kept]
     geographic = any(is_geographic(array.attrs) for array in vectors)
+    lengths = read_lengths(raw).get(LENGTHS, "")
+    if box.crs and box.crs.geographic:
+        if vectors and not geographic and given.crs is None:
+            raise _make_direction_error(path, box)
+        geographic = True
+        lengths = GROUND
     # Components to true east and north are the same on every map.
     projection = "" if geographic else projection_of(raw, given.crs).get("projection", "")
     tags = tuple(str(raw.attrs[tag]) for tag in PERIOD if tag in raw.attrs)
-    lengths = read_lengths(raw).get(LENGTHS, "")
     # 3. One sheet for each time.
     along = list(dict.fromkeys(dim for name in kept.values() for dim in other_dimensions(raw[name])))
     if len(along) > 1 or any(other_dimensions(array) != along for array in vectors):
@@ -221,6 +231,16 @@ def _read_sheets(raw: xr.Dataset, path: str, given: Given) -> list[Sheet]:
     if not sheets:
         raise StoreError(path, rule="has no map", value=f"{along[0]} of length 0", fix="select other dates")
     return sheets
+
+
+def _make_direction_error(path: str, box: GeoBox) -> GridError:
+    """Return the error for components on a grid in degrees, which may still be those of an earlier map."""
+    fix = advise(
+        "say with {open_velocity(..., crs='EPSG:$code')} that they point to true east and north",
+        "open the original, if the file was reprojected, as Earth Engine does by default",
+        code=(box.crs and box.crs.epsg) or 4326,
+    )
+    return GridError(path, rule="lies on a grid in degrees, and must say where vx and vy point", value=box.crs, fix=fix)
 
 
 def _sheets(files: Sequence[Sequence[Sheet]]) -> list[Sheet]:

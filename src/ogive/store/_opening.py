@@ -233,7 +233,8 @@ def open_velocity(
     -----
     PROMICE's "easting" and ESA CCI's "east" mean the x axis of the grid. Components with the standard names
     `eastward_land_ice_velocity` and `northward_land_ice_velocity` point to true east and north, and are turned onto the
-    axes. Rotated grids, and those of latitude and longitude, are refused.
+    axes. Maps on a grid in degrees are interpolated onto their UTM zone, and turned too. Without these standard names
+    they need `crs=`, which states that they point east and north. Rotated grids are refused.
 
     A file that you have reprojected opens on its new map, but its vectors still point along the old axes. If it has
     kept the attribute `projection`, as ITS_LIVE cubes do, steps that need directions refuse it. Use `og.regrid` on the
