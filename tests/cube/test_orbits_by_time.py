@@ -88,6 +88,41 @@ def test_dates_alone_suffice_where_the_satellites_are_named():
     assert [set(orbit) for orbit in np.split(names, 2)] == [{"day 2 of 5"}, {"day 5 of 5"}]
 
 
+def pair_dates(orbits, share=1.0, seed=0, **coords):
+    """Pair a share of the passes of some orbits by their dates; return the true orbits (2, pairs), and the scenes."""
+    dates = np.concatenate([pd.Timestamp("2025-05-25") + pd.to_timedelta(days, "D") for days in orbits])
+    truth = np.repeat(range(len(orbits)), list(map(len, orbits)))
+    shuffled = np.random.default_rng(seed).permutation(dates.size)[: round(share * dates.size)]
+    kept = shuffled[np.unique(dates[shuffled], return_index=True)[1]]  # one file for each day
+    pairs = og.make_pairs(make_cube(dates[kept], **coords), days=(1, 400))
+    scenes = pairs[["i1", "i2"]].to_numpy().T
+    return truth[kept][scenes], np.unique(scenes).size / kept.size
+
+
+@pytest.mark.parametrize("coords", [{}, {"platform": "sentinel-2"}])
+@pytest.mark.parametrize(
+    ("orbits", "share_paired"),
+    [
+        pytest.param([THREE], 1.0, id="one orbit"),
+        pytest.param([THREE, THREE + 3], 0.59, id="two orbits"),
+        pytest.param([THREE, THREE + 3, THREE + 6], 0.42, id="three orbits"),
+        pytest.param([np.r_[FIVE_DAYS - 365, THREE] + k for k in (0, 3)], 0.66, id="also a year before"),
+        pytest.param([FIVE_DAYS - 365, FIVE_DAYS - 362], 1.0, id="only a year before"),
+    ],
+)
+def test_dates_alone_never_join_two_orbits(orbits, share_paired, coords):
+    (first, second), share = pair_dates(orbits, **coords)
+    np.testing.assert_array_equal(first, second)
+    assert share == pytest.approx(share_paired, abs=0.02)
+
+
+@pytest.mark.slow
+def test_dates_alone_join_no_orbits_under_clouds():
+    for seed in range(30):
+        (first, second), _ = pair_dates([THREE, THREE + 3], 0.3, seed)
+        np.testing.assert_array_equal(first, second)
+
+
 def test_resampled_landsat_is_not_taken_for_sentinel_2():
     pixel, orbits = ORBITS["Landsat at 20 m in 2025"]
     assert {name[-4:] for name in as_cube(make_cube(np.concatenate(orbits), pixel))["relative_orbit"].values} == {

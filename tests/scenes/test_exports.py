@@ -182,6 +182,29 @@ def test_random_dates_rarely_pass_for_orbits(cycle):
         assert np.mean([_date_orbits._fit_orbits(random.choice(999, count), cycle) for _ in range(1000)]) < 0.05
 
 
+SINCE_2025 = (0, 2, 3, 5, 8, 10, 12, 13, 15, 18, 20, 22)
+"""Two orbits. Sentinel-2A flies the first on day 2 of 10, and the second on day 5, when 2B flies the first."""
+
+
+def test_days_of_two_orbits_are_left_out_with_their_reason(tmp_path, caplog):
+    save_dates(tmp_path, SINCE_2025, start="2025-05-25")
+    pairs = og.make_pairs(local_items(tmp_path), days=(1, 40))
+    assert {SINCE_2025[k] % 10 for k in (*pairs["i1"], *pairs["i2"])} == {2, 3, 8}
+    assert "The orbit of 5 images stays unknown" in caplog.text
+
+
+@pytest.mark.long
+def test_an_update_keeps_the_pairs_whose_orbit_later_scenes_put_in_doubt(tmp_path, monkeypatch):
+    monkeypatch.setattr("ogive.run.summary.write", plain_report)
+    (images := tmp_path / "images").mkdir()
+    save_dates(images, (0, 3, 8, 10, 13, 18, 20), start="2025-05-25")
+    settings = {"pairs": {"days": [5, 10]}, "kernel": {"name": "ncc", "chip": 16, "search": 4, "step": 16}}
+    config = RunConfig(search={"source": str(images)}, output=str(tmp_path / "out"), invert=None, **settings)
+    assert run(config, progress=False).open_velocity().sizes["mid_date"] == 7
+    save_dates(images, (22, 23, 25, 28), start="2025-05-25")
+    assert og.update(config, progress=False).open_velocity().sizes["mid_date"] == 7 + 4
+
+
 def test_a_stated_orbit_ends_the_guessing(tmp_path):
     save_dates(tmp_path, TWO_ORBITS)
     assert len(og.make_pairs(local_items(tmp_path, relative_orbit=1), days=(1, 40))) == 15

@@ -4,6 +4,9 @@ Two orbits see ice that has thinned in different places, which looks like motion
 days and Landsat every eight, so the date modulo this cycle names the orbit. Other images have dates too: orbits are
 assumed only if the pixel size is the satellite's, and chance would hardly put the dates on so few neighbouring orbits.
 Times of day, where all scenes have them, tell apart any number of orbits, also on other pixels (`_pass_times`).
+
+Since March 2025, Sentinel-2A flies one orbit on a day on which 2B flies the next. A scene that may be of either gets
+the orbit "", and so no partner.
 """
 
 import math
@@ -14,6 +17,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 import pystac
+from numpy.typing import NDArray
 
 from . import _acquisitions, sensors
 from ._pass_times import DAY_S, count_days_per_clock, do_recur, group_passes, regroup_by_clock
@@ -63,7 +67,26 @@ def _assign(scenes: Sequence[pystac.Item], names: Sequence[str]) -> None:
 def _name_by_dates(scenes: Sequence[pystac.Item], cycle: _Cycle) -> list[str]:
     """Name the orbit of each scene by its day of the cycle; no names if chance could explain the dates."""
     days = [_find_fleet_day(item, cycle) for item in scenes]
-    return [_name_day(day, cycle) for day in days] if _fit_orbits(days, cycle) else []
+    if not _fit_orbits(days, cycle):
+        return []
+    is_unsure = _find_unsure(scenes, np.array(days), cycle)
+    return ["" if unsure else _name_day(day, cycle) for day, unsure in zip(days, is_unsure, strict=True)]
+
+
+def _find_unsure(scenes: Sequence[pystac.Item], days: NDArray[np.int64], cycle: _Cycle) -> NDArray[np.bool_]:
+    """Find the scenes that may be the fleet's on one orbit, or the extra satellite's on the neighbouring one."""
+    if not cycle.extra:
+        return np.zeros(days.size, np.bool_)
+    is_unnamed = np.array([sensors.platform_of(item) in ("image", cycle.sensor) for item in scenes])
+    may_be_extra = is_unnamed & (days >= cycle.extra["since"].toordinal())
+    phases = days % cycle.days
+    followed = (phases - cycle.extra["days_behind"]) % cycle.days
+    # The fleet flies on the days of its known scenes, on those that others follow, and on those that recur in every
+    # cycle: a single satellite returns only in every second one.
+    _, firsts = np.unique(days % (2 * cycle.days), return_index=True)
+    in_every_cycle = np.flatnonzero(np.bincount(phases[firsts]) > 1)
+    of_fleet = np.concatenate([phases[~may_be_extra], followed, in_every_cycle])
+    return np.asarray(may_be_extra & np.isin(followed, phases) & np.isin(phases, of_fleet))
 
 
 def _find_fleet_day(item: pystac.Item, cycle: _Cycle) -> int:

@@ -64,8 +64,9 @@ def is_assumed(orbits: Iterable[str]) -> NDArray[np.bool_]:
 
 def describe_assumed(orbits: Iterable[str]) -> str:
     """Return a warning that says which orbits were assumed from dates; "" if none was."""
+    names = list(map(str, orbits))
     orbits_per_cycle: Counter[str] = Counter()
-    for name in sorted(set(map(str, orbits))):
+    for name in sorted(set(names)):
         if match := _ASSUMED.fullmatch(name):
             orbits_per_cycle[match[1]] += 1
     if not orbits_per_cycle:
@@ -76,7 +77,13 @@ def describe_assumed(orbits: Iterable[str]) -> str:
         phrases.append(f"{format_count(count, 'orbit')} of {mission} (multiples of {days} days apart within an orbit)")
     listed = " and ".join(phrases)
     fix = advise("use {ogive.local_items(relative_orbit=1)}")
-    return f"The images name no orbit. By their dates they are taken for {listed}. If all share one view, " + fix + "."
+    text = f"The images name no orbit. By their dates they are taken for {listed}. "
+    if "5" in orbits_per_cycle and "" in names:
+        text += (
+            f"The orbit of {format_count(names.count(''), 'image')} stays unknown, because since March 2025 Sentinel-2 "
+            "flies two orbits on some days. To pair these too, keep their times of day or their product names. "
+        )
+    return text + "If all share one view, " + fix + "."
 
 
 def count_days(dates: ArrayLike) -> NDArray[np.float64]:

@@ -140,9 +140,9 @@ def list_pair_ids(pairs: pd.DataFrame) -> list[PairId]:
 
 
 def _rename_assumed_orbits(cube: xr.Dataset, names: ArrayLike) -> xr.Dataset:
-    """Return the cube with its assumed orbits renamed. Scenes of the orbit "none" are paired; those of "" are not."""
+    """Return the cube with its assumed and unknown orbits renamed. Scenes of "none" are paired; those of "" are not."""
     orbits = cube["relative_orbit"]
-    renamed = np.where(is_assumed(orbits.values), names, orbits.values)
+    renamed = np.where(is_assumed(orbits.values) | (orbits.values == ""), names, orbits.values)
     return cube.assign_coords(relative_orbit=orbits.copy(data=renamed))
 
 
