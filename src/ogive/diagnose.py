@@ -208,8 +208,8 @@ def _nodes(series: xr.Dataset) -> tuple[NDArray[np.datetime64], NDArray[np.int64
     while (following := np.flatnonzero(bounds[:, 0] == bounds[chain[-1], 1])).size:
         chain.append(int(following[0]))
     if bounds[chain[-1], 1] + (bounds[0, 1] - bounds[0, 0]) <= bounds[:, 1].max():
-        fix = "invert again with windows end to end, or with a method that gives dx and dy"
-        raise ParameterError("series", rule="needs windows end to end, or variables dx and dy", fix=fix)
+        fix = "invert again with time windows end to end, or with a method that gives dx and dy"
+        raise ParameterError("series", rule="needs time windows end to end, or variables dx and dy", fix=fix)
     return np.concatenate([bounds[chain[:1], 0], bounds[chain, 1]]), np.array(chain), False
 
 

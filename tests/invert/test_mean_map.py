@@ -84,7 +84,7 @@ def test_stuck_pairs_are_left_out_and_the_summer_is_named():
     assert np.array_equal(mean["quality"] == Remark.SEASONAL, EAST)
     assert (mean["months"].values[EAST] == 0b000111000000).all()
     words = og.why(mean, float(mean["x"][-1]), float(mean["y"][0]))
-    assert f"; {int(mean['stuck_count'][0, -1])} pairs matched standing relief." in words
+    assert f"; {int(mean['stuck_count'][0, -1])} pairs matched bumps that stay in place." in words
     assert words.endswith("cover only Jul-Sep, so this is not an annual mean.")
 
 
@@ -122,7 +122,7 @@ def test_zero_that_no_short_pair_checks_is_marked_on_ice_only():
     velocity = make_pairs(100.0, stuck=True, days=(300, 430))
     mean = og.mean_map(velocity, ice=as_mask(EAST, velocity))
     assert np.array_equal(mean["quality"] & Remark.MAYBE_STUCK > 0, EAST)
-    assert "standing relief" in og.why(mean, float(mean["x"][-1]), float(mean["y"][0]))
+    assert "bumps that stay in place" in og.why(mean, float(mean["x"][-1]), float(mean["y"][0]))
     assert not (og.mean_map(make_pairs(0.0, noise=0.2))["quality"] & Remark.MAYBE_STUCK).any()
 
 

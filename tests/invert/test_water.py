@@ -116,7 +116,7 @@ def test_why_names_water():
     x, y = series["x"].values, float(series["y"][0])
     assert "random, as on open water" in og.why(series, x[0], y, time="2020-06-01")
     assert "water" not in og.why(series, x[0], y, time="2018-06-01")
-    assert "0 of 36 windows have a velocity. In 36 windows the matches are random" in og.why(series, x[2], y)
+    assert "0 of 36 time windows have a velocity. In 36 time windows the matches are random" in og.why(series, x[2], y)
     assert coverage(series)[1:] == ["2 cells with random matches only, as on open water."]
 
 

@@ -25,7 +25,7 @@ def test_icefalls_flow_and_basins_are_no_noise(tmp_path, name, slow, fast):
     assert scores["fast"] < fast
     assert 0.8 < scores["ratio"] < 1.3
     assert "only pairs of one season" in result.notes["Mean map"]
-    assert "left out, because they were stuck on standing relief" in result.report.read_text(encoding="utf-8")
+    assert "left out, because they matched bumps that stay in place" in result.report.read_text(encoding="utf-8")
 
 
 def test_rock_stands_still_in_hillshades(tmp_path):

@@ -47,7 +47,7 @@ ON_THE_SAMPLE = ("quickstart", REAL)
 STUDY = "rhone"
 """It warns, as its text says, and has a test of its own. It finds the download and the matches of its page."""
 ANNOUNCED = {
-    "quickstart": ["Some windows of the series reach beyond the images"],
+    "quickstart": ["Some time windows of the series reach beyond the images"],
     "crevasses": ["If the glacier calves"],
 }
 """The beginnings of the warnings that the text of a notebook explains."""

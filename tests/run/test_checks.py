@@ -31,7 +31,7 @@ def test_errors_that_fail_get_a_factor_and_advice():
     factor = table["factor needed"].item()
     assert failed
     assert 2 < factor < 4.5
-    assert f"too small, by a factor of about {factor:.1f}. Name outlines in stable.ice" in text
+    assert f"too small, by a factor of about {factor:.1f}. Name outlines in the setting stable.ice" in text
     # The advice works.
     widened = velocity.assign({name: velocity[name] * factor for name in velocity.data_vars if "error" in name})
     assert check_errors(widened, widened, None, None).table["errors"].item() == "consistent"

@@ -132,7 +132,7 @@ def test_slow_ice_gets_pairs_of_a_year_and_its_speed(tmp_path: Path) -> None:
     assert (days >= 300).mean() >= 0.5
     assert days.min() == 10
     assert speed_of(result.open_series()) == pytest.approx(20, abs=1)
-    assert "the trial match also saw slow ice" in result.notes["Pairs"]
+    assert "that test also saw slow ice" in result.notes["Pairs"]
 
 
 @pytest.mark.slow
@@ -197,7 +197,7 @@ def test_two_images_give_a_map_and_no_series(tmp_path: Path, days: int, pixel: f
 @pytest.mark.long
 def test_a_period_shorter_than_a_window_gives_no_series_until_an_update(tmp_path: Path) -> None:
     write_images(tmp_path / "images", [0, 6, 12], valley(900.0))
-    assert "no window" in measure(tmp_path).notes["Time series"]
+    assert "no time window" in measure(tmp_path).notes["Time series"]
     with mock.patch("ogive.view.layer_map") as draw:
         exec(script(config_of(tmp_path)), {"__name__": "__main__"})
     assert "mid_date" in draw.call_args.args[0].dims

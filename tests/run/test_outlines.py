@@ -92,7 +92,7 @@ def test_a_polygon_is_a_glacier_by_its_shape_or_its_motion(tmp_path):
         return choice.is_ice, choice.reason
 
     assert decide(shapely.box(90, 0, 160, 200)) == (True, "it moves and the ground around it does not")
-    assert decide(shapely.box(60, 10, 370, 190)) == (False, "a trial match saw no flow in most of it")
+    assert decide(shapely.box(60, 10, 370, 190)) == (False, "a test on a few pairs saw no flow in most of it")
     assert decide(shapely.box(300, 0, 310, 200)) == (True, "it is long, and only 95 m wide")
     valley.glaciers = []  # too slow to tell
     valley.images(0, 20, 40)

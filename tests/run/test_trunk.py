@@ -78,7 +78,7 @@ def test_a_named_outlet_is_stated_and_drawn_at_its_trunk(mean):
         ("v", np.nan, "too few pairs"),
         ("flag", flags.INTERPOLATED, "too few pairs"),
         ("flag", flags.BEYOND_FRONT, "on water"),
-        ("quality", Remark.MAYBE_STUCK, "standing relief"),
+        ("quality", Remark.MAYBE_STUCK, "bumps that stay in place"),
         ("quality", Remark.CONTRADICTED, "contradict"),
         ("v", 77, "does not move"),
     ],

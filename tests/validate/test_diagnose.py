@@ -93,7 +93,7 @@ def test_off_the_grid_is_an_error_that_names_the_grid(series, change):
 def test_why_of_missing_windows_names_the_reason(cube, series):
     at = place(cube, 3, 4)
     assert "outside the period that has values here, 2017-01-13 to " in why(series, **at, time="2020-05-01")
-    assert "No window contains 2030-01-01" in why(series, **at, time="2030-01-01")
+    assert "No time window contains 2030-01-01" in why(series, **at, time="2030-01-01")
     few = cube.copy(deep=True)
     few["vx"][7:, 3, 4] = np.nan
     count = int(np.isfinite(few["vx"][:, 3, 4]).sum())
@@ -115,7 +115,7 @@ def test_why_of_missing_windows_names_the_reason(cube, series):
     silent = invert(one.assign(vx=one["vx"].where(~hole)), every="30D")
     assert "no accepted pair covers it" in why(silent, **at, time="2018-06-01")
     n_empty = int(silent["vx"].isnull().sum())
-    assert f"have a velocity. Too few good pairs cover {n_empty} windows. " in why(silent, **at)
+    assert f"have a velocity. Too few good pairs cover {n_empty} time windows. " in why(silent, **at)
     blank = series.copy(deep=True)
     blank["vx"][10, 3, 4], blank["flag"][10, 3, 4] = np.nan, flags.NOT_COMPUTED
     assert "never computed" in why(blank, **at, time=blank["time"].values[10])
@@ -149,7 +149,7 @@ def test_coverage_counts_cells_and_names_what_would_change_it(cube):
     assert screened[0].startswith("0 of 4 cells")
     assert re.match("3 cells .*after screening, 2 are needed.* without screening", screened[2])
     apart = coverage(invert(few, every="30D", options=AdaptiveOptions(min_count=900)))
-    assert re.match("3 cells .*no velocity, .*no window: .*other windows.* lower min_count=900", apart[2])
+    assert re.match("3 cells .*no velocity, .*no time window: .*other time windows.* lower min_count=900", apart[2])
     annual = coverage(invert(few, method="annual", options=AnnualOptions(robust=False)))
     assert re.search("at most 3 valid pairs.* 30 are needed", annual[2])
 
@@ -175,10 +175,10 @@ def test_why_names_warnings(series):
         "100 were screened out",
         "can hardly confirm each other",
         f"({100 * share:.0f} % after screening",
-        "times that of other windows",
+        "times that of other time windows",
     ):
         assert part in text
-    assert "times that of other windows" not in why(doubtful, **at, time=series["time"].values[12])
+    assert "times that of other time windows" not in why(doubtful, **at, time=series["time"].values[12])
 
 
 def test_why_of_pairs_counts_flags(cube):

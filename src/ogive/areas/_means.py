@@ -54,7 +54,10 @@ VARIABLES = {
     "v_normal_error": "error of v_normal, 1 sigma",
 }
 """Names and long names of the velocities of a place [meter/year]."""
-MAYBE_STUCK_NOTE = "may be stuck on standing relief, so the mean may be too slow (add images a few weeks apart)"
+MAYBE_STUCK_NOTE = (
+    "reads near zero and may be faster: its matches may be stuck on bumps that stay in place while the ice flows "
+    "(add images a few weeks apart)"
+)
 NOT_SIGNIFICANT_NOTE = "no significant motion: the speed is below twice its error"
 _MIN_STUCK_SHARE = 0.05
 """Smallest share of stuck cells that gets a note. Fewer lower the mean by under a tenth, even on ice twice as fast."""
@@ -288,7 +291,7 @@ def describe_stuck(share: float) -> str:
 
     Examples
     --------
-    >>> describe_stuck(0.2).partition(" may")[0], describe_stuck(0.01)
+    >>> describe_stuck(0.2).partition(" reads")[0], describe_stuck(0.01)
     ('20 % of the measured ice', '')
     """
     if share < _MIN_STUCK_SHARE:

@@ -105,7 +105,7 @@ def _warn_of_misfits(empty: NDArray[np.datetime64], bounds: NDArray[np.datetime6
     middles = empty[:, :1] + np.diff(empty) // 2
     misfits = empty[((bounds[:, 0] <= middles) & (middles < bounds[:, 1])).any(1)]
     if len(misfits):
-        text = "areas: the windows of the series do not fit %d of the periods, which stay empty. Fix: %s"
+        text = "areas: the time windows of the series do not fit %d of the periods, which stay empty. Fix: %s"
         log.warning(text, len(misfits), _advise_windows(misfits))
 
 

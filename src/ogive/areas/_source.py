@@ -300,7 +300,7 @@ def bounds_of(dataset: xr.Dataset) -> NDArray[np.datetime64] | None:
         wanted = "time_bnds" if time == "time" else " and ".join(DATES)
         raise ParameterError("dataset", rule=f"needs {wanted}", fix="keep them when you select variables")
     if (wrong := ~(bounds[:, 1] > bounds[:, 0])).any():
-        rule = "every pair or window must end after it starts"
+        rule = "every pair or time window must end after it starts"
         raise ParameterError("dataset", rule=rule, value=f"{int(wrong.sum())} that do not", fix="drop them")
     return bounds
 

@@ -349,7 +349,9 @@ app.command()(verify)
 def invert(
     path: StorePath,
     output: Annotated[str, typer.Option("--output", "-o", help="Series store to write: path or URL.")],
-    every: Annotated[str | None, typer.Option(help="Window, a pandas offset; default: that of the method.")] = None,
+    every: Annotated[
+        str | None, typer.Option(help="Time step of the series, a pandas offset; default: that of the method.")
+    ] = None,
     method: Annotated[str, typer.Option(help="adaptive, annual or ticoi.")] = "adaptive",
     overwrite: Annotated[bool, typer.Option("--overwrite", help="Replace an existing series store.")] = False,
 ) -> None:

@@ -34,7 +34,9 @@ def areas(
     source: SourceArgument,
     places: Annotated[str, typer.Argument(help=_PLACES)],
     output: Table = None,
-    every: Annotated[str | None, typer.Option(help="year, month or a pandas offset; default: each window.")] = None,
+    every: Annotated[
+        str | None, typer.Option(help="year, month or a pandas offset; default: each time step of the series.")
+    ] = None,
     figure: Picture = None,
     names: Names = None,
     crs: Crs = None,

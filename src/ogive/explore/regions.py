@@ -42,7 +42,7 @@ from ._widgets.page import columns, format_guide, height, line, set_aria_label
 
 MOST_PLACES = 4
 """The most places in the chart and on the map; the table of glaciers has no limit."""
-_EVERY = [("each window or pair", None), ("month", "month"), ("year", "year")]
+_EVERY = [("each time window or pair", None), ("month", "month"), ("year", "year")]
 _CHARTS = ("mean speed", "profile", "profile through time")
 _HOW = "Draw a polygon or a line on the map, click on a glacier, or type its name."
 _GUIDE = {

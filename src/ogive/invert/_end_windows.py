@@ -189,7 +189,7 @@ def describe_end_windows(series: xr.Dataset) -> str:
 def log_end_windows(series: xr.Dataset) -> None:
     """Warn of the windows that are partly covered or left out, unless the caller is inside `quiet_windows`."""
     if (text := describe_end_windows(series)) and not _is_quiet.get():
-        log.warning("Some windows of the series reach beyond the images. %s", text)
+        log.warning("Some time windows of the series reach beyond the images. %s", text)
 
 
 @contextmanager

@@ -22,7 +22,7 @@ from ._pairs import read_pair_fields
 Every = str | Sequence[Any] | NDArray[Any]
 """The argument `every`: a pandas offset, the edges of contiguous windows, or the start and the end of each window."""
 
-NO_WINDOW_FIX = "use shorter windows, or another span"
+NO_WINDOW_FIX = "use shorter time windows, or another span"
 _EVERY_FIX = advise(
     "use 'month', 'year', a pandas offset such as '30D', a list of dates, an array (W, 2) of starts and ends",
     "{ogive.season(...)}",
@@ -106,7 +106,7 @@ def touching_windows(first: pd.Timestamp, last: pd.Timestamp, every: str, length
 
 def no_window_fits(first: pd.Timestamp, last: pd.Timestamp, every: Every, length: str | None) -> ParameterError:
     """Make the error for a span without a window."""
-    rule = f"no window fits into {first:%Y-%m-%d} to {last:%Y-%m-%d}"
+    rule = f"no time window fits into {first:%Y-%m-%d} to {last:%Y-%m-%d}"
     return ParameterError("every", rule=rule, value=_format_arguments(every, length), fix=NO_WINDOW_FIX)
 
 
@@ -255,7 +255,7 @@ def _windows_from_dates(every: Any, length: str | None) -> NDArray[np.datetime64
     if isinstance(every, int | float):
         raise ValueError("numbers need a unit")
     if len(shape) != 1 or shape[0] < 2:
-        raise ValueError("a window needs two dates")
+        raise ValueError("a time window needs two dates")
     dates = parse_timestamps(every, "every")
     return np.stack([dates[:-1], dates[1:]], 1)
 
@@ -266,7 +266,7 @@ def _shape(dates: Any) -> tuple[int, ...]:
         return np.shape(dates)
     row_shapes = set(map(_shape, dates))
     if len(row_shapes) > 1:
-        raise ValueError("every window needs a start and an end")
+        raise ValueError("every time window needs a start and an end")
     row_shape = next(iter(row_shapes), ())
     return (len(dates), *row_shape)
 

@@ -365,7 +365,7 @@ def _calendar_years(edges: Float) -> NDArray[np.int64]:
     year = np.floor(edges[:, 0]).astype("M8[D]").astype("M8[Y]")
     if not (np.stack([_first_day(year), _first_day(year, later=1)], 1) == edges).all():
         fix = advise('use {every="YS"}, and a start and an end on 1 January')
-        raise ParameterError("every", rule="windows of method 'annual' must be whole calendar years", fix=fix)
+        raise ParameterError("every", rule="time windows of method 'annual' must be whole calendar years", fix=fix)
     return year.astype(np.int64) + 1970
 
 

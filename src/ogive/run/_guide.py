@@ -48,7 +48,7 @@ OUTLET = Section(
     "A fast outlet that reads zero",
     looks="Fast ice has motionless patches, or ends abruptly. Its surface changes within weeks, so only the shortest "
     "pairs can follow it.",
-    flags="A large error, and `contradicted` in `quality`. There is no flag if even the shortest pairs are stuck.",
+    flags="A large error, and `contradicted` in `quality`. There is no flag if even the shortest pairs read zero.",
     remedy="Add images a few days apart: a cell needs three good pairs. Until then, read the speed from the shortest "
     "pairs.",
 )
@@ -70,8 +70,8 @@ MARGIN = Section(
     looks="The edge is faster than the ice beside it: melting snow patches seem to move. Narrow ice can read too slow "
     "instead, because rock is matched with it.",
     flags="Nothing reliable. Only some of these patches are dotted.",
-    remedy="Distrust any speed that rises towards the edge. Give current outlines in `stable.ice`, and draw profiles "
-    "along the centre.",
+    remedy="Distrust any speed that rises towards the edge. Give current outlines in the setting `stable.ice`, and "
+    "draw profiles along the centre.",
 )
 WINTER = Section(
     "A winter without images",
@@ -86,19 +86,20 @@ MELANGE = Section(
     looks="The flow continues past the calving front. Packed icebergs match well, and can outrun the glacier.",
     flags="The flag `beyond_calving_front`, if the front is known. Otherwise a run warns if fast ice has no outline, "
     "or if the RGI says that the glacier calves.",
-    remedy="Outline the glacier in `stable.ice` and the water in `stable.water`, and run again.",
+    remedy="Outline the glacier in the setting `stable.ice` and the water in `stable.water`, and run again.",
 )
 BEND = Section(
     "A striped bend",
     looks="A bend reads too slow, because chips lock on curved stripes along the flow.",
     flags="Nothing.",
-    remedy="Give outlines in `stable.ice`, so that strong stripes are removed. Distrust a slowdown in a bend.",
+    remedy="Give outlines in the setting `stable.ice`, so that strong stripes are removed. Distrust a slowdown in a "
+    "bend.",
 )
 OFFSETS = Section(
     "Shifted images",
     looks="The whole map drifts one way, rock included.",
     flags="The title “no stable ground”, or a warning that the ground moves or drifts.",
-    remedy="Include rock in the area, and outline all ice in `stable.ice`.",
+    remedy="Include rock in the area, and outline all ice in the setting `stable.ice`.",
 )
 REPEATS = Section(
     "Repeated pixels",

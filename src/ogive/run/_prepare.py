@@ -380,7 +380,10 @@ def pairs_of(
         return pairs
     stable = config.stable
     if not stable.named:
-        log.warning("radar scenes may lie 2 px apart, which looks like flow: name stable.ice or stable.rock")
+        log.warning(
+            "radar scenes may lie 2 px apart, which looks like flow: name outlines in the setting stable.ice or "
+            "stable.rock"
+        )
     return radar.without_melt(cube, pairs, stable.ice, crs=stable.crs, max_change=config.max_backscatter_change)
 
 

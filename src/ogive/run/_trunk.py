@@ -68,7 +68,7 @@ def _find_fault(config: RunConfig, mean: xr.Dataset, point: shapely.Point) -> st
     if int(cell["quality"]) & Remark.CONTRADICTED:
         return "some matches there contradict the map"
     if int(cell["quality"]) & Remark.MAYBE_STUCK:
-        return "the pairs there may be stuck on standing relief"
+        return "the pairs there may have matched bumps that stay in place while the ice flows"
     if not cell["is_moving"]:
         return "that point does not move by clearly more than its error"
     return ""

@@ -52,7 +52,7 @@ def try_function(kernel: Custom, bands: int) -> None:
         raise ParameterError(
             "kernel function",
             rule="must return (dy, dx), so that a feature at (y, x) in image 1 is at (y + dy, x + dx) in image 2",
-            value=f"{mistake}: {shift} for a trial shift of {_SHIFT_PX}",
+            value=f"{mistake}: {shift} for a test shift of {_SHIFT_PX}",
             fix=f"return `{mended}`",
         )
     valid[: kernel.halo(), : kernel.halo()] = False

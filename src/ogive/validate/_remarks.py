@@ -19,5 +19,7 @@ def list_doubts(quality: int) -> list[str]:
     if quality & Remark.CONTRADICTED:
         return ["Its shortest pairs and the mean map differ greatly, so the error covers both. Add more short pairs."]
     if quality & Remark.MAYBE_STUCK:
-        return ["The ice may be faster: long pairs may have matched standing relief. Add pairs of a few weeks."]
+        return [
+            "The ice may be faster: long pairs may have matched bumps that stay in place. Add pairs of a few weeks."
+        ]
     return []

@@ -185,7 +185,7 @@ def coverage(series: xr.Dataset) -> list[str]:
         (is_empty & ~cells.is_water & cells.is_beyond_front, "no ice, beyond the calving front"),
         (cells.is_narrow & ~cells.is_beyond_front, "ice too narrow to measure: use images with finer pixels"),
         (is_screened_out, f"too few pairs after screening, {n_needed} are needed: {_FIX_SCREENED}"),
-        (has_enough_pairs, f"pairs that agree on no velocity, or cover no window: {_advise_on_gaps(series)}"),
+        (has_enough_pairs, f"pairs that agree on no velocity, or cover no time window: {_advise_on_gaps(series)}"),
     )
     sentences = [f"{headline}."]
     for applies, reason in reasons:
@@ -229,7 +229,7 @@ def _advise_on_gaps(series: xr.Dataset) -> str:
     """Name the settings to change if windows have pairs but no velocity."""
     options = _read_options(series)
     limits = [f"{name}={options[name]:g}" for name in ("min_count", "min_months") if name in options]
-    advice = "choose other windows (every)"
+    advice = "choose other time windows (every)"
     if limits:
         advice += f", or lower {' and '.join(limits)}"
     return advice
@@ -343,18 +343,18 @@ def _describe_mean(cell: xr.Dataset) -> str:
     basis = "its neighbours alone" if bits & flags.INTERPOLATED else format_count(int(cell["count"]), "good pair")
     text = f"{float(cell['v']):.0f} ± {float(cell['v_error']):.0f} m/yr on average, from {basis}"
     if n_stuck:
-        text += f"; {format_count(n_stuck, 'pair')} matched standing relief"
+        text += f"; {format_count(n_stuck, 'pair')} matched bumps that stay in place"
     return " ".join([f"{text}.", *list_unseen_times(quality, int(cell.get("months", 0))), *list_doubts(quality)])
 
 
 def _describe_series(cell: xr.Dataset) -> str:
     """Say how many windows of a cell have a velocity, why the others have none, and how well the pairs fit."""
     is_valid = np.isfinite(cell["vx"].values)
-    text = f"{is_valid.sum()} of {format_count(is_valid.size, 'window has', 'windows have')} a velocity"
+    text = f"{is_valid.sum()} of {format_count(is_valid.size, 'time window has', 'time windows have')} a velocity"
     sentences = [f"{text}."]
     for reason, count in flags.tally(cell["flag"].values[~is_valid]).items():
         template = _EMPTY_WINDOWS.get(reason, "The reason for {windows} is: {reason}.")
-        sentences.append(template.format(windows=format_count(count, "window"), reason=reason))
+        sentences.append(template.format(windows=format_count(count, "time window"), reason=reason))
     return " ".join([*sentences, _describe_fit(cell)])
 
 
@@ -391,7 +391,7 @@ def _describe_window(cell: xr.Dataset, when: np.datetime64) -> str:
     start, end = _find_period(cell, when)
     if end <= when or start > when:
         whole_series = _format_period(*_find_period(cell, None))
-        return f"No window contains {_format_day(when)}: the series has windows from {whole_series}."
+        return f"No time window contains {_format_day(when)}: the series has windows from {whole_series}."
     window = cell.isel(time=_find_window(cell["time_bnds"].values, when))
     period = f"from {_format_period(start, end)}"
     if not np.isfinite(window["vx"]):
@@ -405,7 +405,7 @@ def _describe_window(cell: xr.Dataset, when: np.datetime64) -> str:
     if count < THIN:
         sentences.append("So few pairs can hardly confirm each other.")
     if error > _SUSPECT_RATIO * median_error:
-        sentences.append(f"The error is {error / median_error:.1f} times that of other windows.")
+        sentences.append(f"The error is {error / median_error:.1f} times that of other time windows.")
     return " ".join([*sentences, _describe_fit(cell)])
 
 

@@ -216,7 +216,7 @@ def series_halves(
     sample = _read_sample(velocity, mask, cells)
     network = sample.network
     halves = _split_images(network)
-    rule = "needs two halves of the images whose series have a window in common"
+    rule = "needs two halves of the images whose series have a time window in common"
     if not all(half.any() for half in halves):
         raise _too_few_images(rule, network)
     # The same windows in both, within the time that both cover.

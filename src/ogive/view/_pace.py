@@ -23,7 +23,7 @@ def plot_pace(windows: pd.DataFrame) -> Figure:
         high = speed + sigma * error
         label = f"{sigma}-sigma band"
         ax.bar(start, high - low, end - start, low, align="edge", color=colour, alpha=alpha, lw=0, label=label)
-    ax.hlines(speed, start, end, color=colour, lw=1.4, label="mean of a window", zorder=5)
+    ax.hlines(speed, start, end, color=colour, lw=1.4, label="mean of a time window", zorder=5)
     ax.set_ylim(0, 1.08 * max(float((speed + 2 * error).max()), 1.0))
     ax.set_axisbelow(True)
     style.graph_axes(ax)

@@ -252,7 +252,7 @@ def test_a_map_with_heights_counts_as_its_plane():
         ({"filters": {"fill": {"where": "ice.gpkg"}}}, "filters.fill.where: does not apply"),
         ({"invert": {"method": "best"}}, "method: must be one of"),
         *long(
-            ({"invert": {"every": "900D"}}, "no window fits"),
+            ({"invert": {"every": "900D"}}, "no time window fits"),
             ({"filters": ["best"]}, "filters: are"),
             ({"filters": {"fill": {"max_distance": 5}}}, "max_distance: must be 1 to 50 cells"),
         ),
@@ -341,7 +341,7 @@ def test_cells_follow_the_glaciers_as_in_an_ordinary_run(plan, width, step):
     assert unit.make_kernel(result.config).step == step == choose_step(rasterize(outlines, pixels))
     assert result.grid.resolution.x == 10 * step
     assert unit.cells.affine.c % (10 * step) == unit.cells.affine.f % (10 * step) == 0
-    assert f"strips along the outlines; cells are {step} px" in repr(result)
+    assert f"narrow chips along the outlines; cells are {step} px" in repr(result)
 
 
 @pytest.mark.slow

@@ -59,7 +59,7 @@ _REMARKS = {
     Quality.NO_STABLE_GROUND: "Most pairs had no stable ground in their unit, so the error is larger.",
     Quality.MARGIN: f"Within {MARGIN_M:g} m of the edge of the ice, where speeds are less certain.",
     Quality.RIM: "Outside the outlines.",
-    Quality.MAYBE_STUCK: "Long pairs show no motion, but may have matched standing relief.",
+    Quality.MAYBE_STUCK: "Long pairs show no motion, but may have matched bumps that stay in place.",
     Quality.CONTRADICTED: "The shortest pairs show a very different velocity. The error covers both.",
 }
 

@@ -87,7 +87,7 @@ def _probe_gpu() -> Gpu | str:
         gpu = Gpu()
         if (off := trial(gpu)) < 0.01:
             return gpu
-        reason = f"a trial match that is {off:.2f} px off"
+        reason = f"a test match that is {off:.2f} px off"
     except Exception as error:  # CuPy has classes of its own, which only exist where it is installed
         reason = f"{type(error).__name__}: {quote_value(str(error))}"
     worker = this_worker()

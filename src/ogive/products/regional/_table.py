@@ -38,7 +38,7 @@ NO_PAIR = "no pair in this year"
 FAILED = "its unit failed"
 TOO_NARROW = f"too narrow: fewer than {MIN_CELLS} cells lie {MARGIN_M:.0f} m inside the ice"
 TOO_FEW = "too few matches: less than half of its inner cells have a value"
-UNRESOLVED = f"too narrow: most of it fits no window, or it has fewer than {MIN_CELLS} cells"
+UNRESOLVED = f"too narrow: most of it is narrower than a chip, or it has fewer than {MIN_CELLS} cells"
 TOO_FEW_OF_ALL = "too few matches: less than half of its cells have a value"
 """The reasons for an empty row."""
 _STATISTICS = ["v_mean", "v_median", "v_p90", "v_error"]

@@ -117,7 +117,7 @@ def _find_doubtful_cells(mean: xr.Dataset, has_value: NDArray[np.bool_]) -> list
         ),
         (
             mean["stuck_count"].values != 0,
-            Doubt("some long pairs were left out, because they were stuck on standing relief", guide.ICEFALL),
+            Doubt("some long pairs were left out, because they matched bumps that stay in place", guide.ICEFALL),
         ),
         (
             is_coarse,
@@ -125,7 +125,7 @@ def _find_doubtful_cells(mean: xr.Dataset, has_value: NDArray[np.bool_]) -> list
         ),
         (
             (quality & Remark.MAYBE_STUCK) != 0,
-            Doubt("a speed near zero may be false: the pairs may be stuck on standing relief", guide.ICEFALL),
+            Doubt("a speed near zero may be false: the pairs may have matched bumps that stay in place", guide.ICEFALL),
         ),
         (
             (quality & Remark.CONTRADICTED) != 0,

@@ -73,7 +73,7 @@ def pace(glacier: SpeedHistory, *, has_outlines: bool) -> Exhibit:
     """Draw the speed of the whole glacier through time."""
     what = (glacier.name or "the glacier") if has_outlines else "all moving ice"
     note = (
-        f"The mean speed of {what} in each window of the time series, with its 1σ and 2σ errors. "
+        f"The mean speed of {what} in each time window of the series, with its 1σ and 2σ errors. "
         "A part of these errors is the same at all times, so a change can be significant within the bands."
     )
     figure = plot_pace(glacier.windows)

@@ -23,8 +23,8 @@ from ..config import RunConfig
 from ..report import format_value
 
 CALVING_ADVICE = (
-    "Most calving glaciers have retreated since they were outlined. You can also give a current outline in stable.ice, "
-    "or let structure.fronts find the front."
+    "Most calving glaciers have retreated since they were outlined. You can also give a current outline in the "
+    "setting stable.ice, or let structure.fronts find the front."
 )
 MELANGE_ADVICE = "Otherwise, floating ice in the fjord also affects any reported change of speed."
 _CALVING_SPEED_M_YR = 500.0
@@ -61,8 +61,8 @@ def describe_melange(config: RunConfig, mean: xr.Dataset, area: BaseGeometry, tr
         doubts.append(f'the point "{TRUNK}" is unchecked: confirm in map.png that it is on the glacier, not the fjord')
     if _may_show_melange(config, mean, area):
         doubts.append(
-            "if the glacier calves, the fastest ice of the map may be melange: outline the water in stable.water, or "
-            "the glacier in stable.ice"
+            "if the glacier calves, the fastest ice of the map may be melange: outline the water in the setting "
+            "stable.water, or the glacier in stable.ice"
         )
     return "; ".join(doubts)
 
@@ -104,7 +104,10 @@ def describe_calving(config: RunConfig, mean: xr.Dataset, glaciers: gpd.GeoDataF
     outline = "its outline"
     if np.isfinite(largest["outline_year"]):
         outline += f" of {largest['outline_year']:.0f}"
-    return f"{text}, and drifting ice inside {outline} may make the speed too high: outline the water in stable.water"
+    return (
+        f"{text}, and drifting ice inside {outline} may make the speed too high: outline the water in the setting "
+        "stable.water"
+    )
 
 
 def _describe_survey(inventory: Inventory, glaciers: gpd.GeoDataFrame) -> str:

@@ -148,7 +148,7 @@ def _describe_pairs(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str
     if provenance.read(raw).get("pairs", {}).get("thinned"):
         text += ". The archive is dense, so a pair was kept only if it helps to cover the seasons or adds precision"
     if survey.is_brief:
-        return f"{text}. A trial match showed that the pattern of most ice does not last longer."
+        return f"{text}. A test on a few pairs showed that the pattern of most ice does not last longer."
     if survey.fastest is None:
         return f"{text}. The speed of the ice could not be measured beforehand, so short and long pairs were allowed."
     if survey.is_bound:
@@ -160,7 +160,7 @@ def _describe_pairs(config: RunConfig, raw: xr.Dataset, choices: Choices) -> str
     longest = max(span.longest for span in choices.rungs if span.longest < ANNUAL.shortest)
     annual = _describe_annual_pairs(choices, days.max())
     return (
-        f"{text}. A trial match of {format_count(survey.pairs, 'pair')} saw {seen}. So each "
+        f"{text}. Before the run, a rough test on {format_count(survey.pairs, 'pair')} saw {seen}. So each "
         f"scene is paired with a few others up to {longest:.0f} days later. {annual}"
     )
 
@@ -169,12 +169,12 @@ def _describe_annual_pairs(choices: Choices, max_days: float) -> str:
     """Say why the run has pairs of a year, or why it has none; `max_days` is its longest baseline."""
     if choices.rungs[-1].longest < ANNUAL.shortest:
         if choices.survey.slow_ice is False:
-            return "Pairs of a year were left out: the trial match saw no slow ice."
+            return "Pairs of a year were left out: that test saw no slow ice."
         return "Pairs of a year were left out: the ice would leave the search range."
     if max_days < ANNUAL.shortest - 1:
         return "No scenes lie a year apart."
     if choices.survey.slow_ice:
-        return "Pairs of a year were added, because the trial match also saw slow ice."
+        return "Pairs of a year were added, because that test also saw slow ice."
     return "Pairs of a year were added, in case some ice is slow."
 
 
@@ -190,7 +190,11 @@ def stable_ground(config: RunConfig, velocity: xr.Dataset) -> str:
         return f"It is the ground {outlined}{limit}. {remarks}".strip()
     if mask is not None and mask.any():
         return f"{mask.attrs['reason']} {remarks}".strip()
-    remedy = "take more rock into the area" if config.stable.named else "name outlines in stable.ice or stable.rock"
+    remedy = (
+        "take more rock into the area"
+        if config.stable.named
+        else "name outlines in the setting stable.ice or stable.rock"
+    )
     why = "The run does not look for stable ground (stable.find)." if mask is None else mask.attrs["reason"]
     return f"The pairs have no stable ground, so their offsets can look like flow. {why} To get some, {remedy}."
 
@@ -219,8 +223,8 @@ def describe_moving_ground(config: RunConfig, velocity: xr.Dataset) -> str:
         return ""
     effect = "" if mask.any() else " So there is no stable ground, and the errors are wider."
     return (
-        f"{mask.attrs['doubt']}{effect} The outlines may lack a glacier or sea ice: name all ice in stable.ice and the "
-        "sea in stable.water, or the stable ground in stable.rock."
+        f"{mask.attrs['doubt']}{effect} The outlines may lack a glacier or sea ice: outline all ice in the setting "
+        "stable.ice and the sea in stable.water, or the stable ground in stable.rock."
     )
 
 
@@ -320,10 +324,12 @@ def describe_narrow_ice(config: RunConfig, raw: xr.Dataset) -> dict[str, str]:
 
     ice = _rasterize_present_ice(config, raw, step)
     is_current = hash_ice(ice) == matched_ice or has_lost_mask(config.output)  # the next run compares a lost one
-    text = f"Margins were matched in strips along the flow, on cells of {format_value(cell_m, digits=2)} m."
+    text = (
+        f"Margins were matched with long, narrow chips along the flow, on cells of {format_value(cell_m, digits=2)} m."
+    )
     if matched_ice == AUTO or find_outlines(config) is None:
         text += f" Without outlines of the ice, ice {narrower} may still read too slow"
-        text += ": name them in stable.ice." if is_current else "."
+        text += ": name them in the setting stable.ice." if is_current else "."
     elif is_current:
         reduced = np.asarray(ice)[::2, ::2]
         share = find_narrow(reduced, chip_px / 2).sum() / max(1, reduced.sum())
@@ -334,7 +340,7 @@ def describe_narrow_ice(config: RunConfig, raw: xr.Dataset) -> dict[str, str]:
             area_km2 = format_value(n_too_narrow * cell_m**2 / 1e6, digits=2)
             text += (
                 f" {area_km2} km² of ice is too narrow to measure and has no "
-                "velocity: no strip fits between its margins, so it needs images with finer pixels. The table of "
+                "velocity: no chip fits between its margins, so it needs images with finer pixels. The table of "
                 "areas.glaciers names the glaciers that are mostly such ice."
             )
     if is_current:
@@ -354,7 +360,10 @@ def _describe_square_chips(config: RunConfig, raw: xr.Dataset, narrower: str) ->
     """
     advice = ""
     if raw.attrs.get("source") != radar.SOURCE:
-        advice = " A new run with the kernel multipass and outlines in stable.ice matches it in strips along the flow."
+        advice = (
+            " A new run with the kernel multipass and outlines in the setting stable.ice matches it with narrow "
+            "chips along the flow."
+        )
     notes = {}
     outlines = as_shapes(config.stable.ice, raw)
     if outlines is not None:

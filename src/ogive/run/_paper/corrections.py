@@ -38,7 +38,7 @@ def describe_mean_map(step: Mapping[str, Any], pairs: xr.Dataset | None) -> str:
             f"The fit estimated the co-registration offsets of {with_offsets} from the ice, and they were removed."
         )
     if step.get("stuck"):
-        sentences.append(f"Long pairs that had matched standing relief were left out{_count_stuck(pairs)}.")
+        sentences.append(f"Long pairs that had matched stationary topography were left out{_count_stuck(pairs)}.")
     if step.get("screened") and step["pairs"] > 2:
         sentences.append("The pairs of each cell were screened for chance matches and clear outliers.")
     if step.get("paths"):

@@ -42,9 +42,9 @@ from .rock import describe_rock
 
 _LIBRARIES = {"numpy": "NumPy {}[@harris2020]", "numba": "Numba {}[@lam2015]", "xarray": "xarray {}[@hoyer2017]"}
 _REGION = (
-    "Annual means were fitted by robust generalised least squares, without long pairs that had matched standing "
-    "relief; noisy cells drew on their neighbours. Where the pairs did not constrain a year, the mean of the observed "
-    "season was taken and flagged. Errors are 1σ and include those of the co-registration."
+    "Annual means were fitted by robust generalised least squares, without long pairs that had matched stationary "
+    "topography; noisy cells drew on their neighbours. Where the pairs did not constrain a year, the mean of the "
+    "observed season was taken and flagged. Errors are 1σ and include those of the co-registration."
 )
 
 
@@ -349,13 +349,13 @@ def _describe_inversion(series: xr.Dataset) -> str:
     options = json.loads(series.attrs["parameters"])
     variant = ".itslive" if name == "annual" and options.get("robust") is False else ""
     fit = fill_phrase(phrases.INVERSIONS, name + variant, options) or f"the method “{quote(name)}”"
-    windows = "regular windows"
+    windows = "regular time windows"
     if "time_bnds" in series.variables and series["time_bnds"].size:
         bounds = series["time_bnds"].values.reshape(-1, 2)
         days = format_days(np.diff(bounds) / np.timedelta64(1, "D"))
         first = bounds.min().astype("M8[D]")
         last = bounds.max().astype("M8[D]")
-        windows = f"{format_count(len(bounds), 'window')} of {format_count(days, 'day')} ({first} to {last})"
+        windows = f"{format_count(len(bounds), 'time window')} of {format_count(days, 'day')} ({first} to {last})"
     text = f"The pairs of each cell were inverted for mean velocities in {windows} by {fit}."
     screening = options.get("screening") or {}
     text += _describe_screening(series, screening.get("dt_max"))

@@ -35,13 +35,13 @@ KERNELS = {
     f"{_DENSE}. Any search beyond 8 px was initialised by orientation correlation [@fitch2002]",
 }
 RELIEF = (
-    "Only the finest texture was matched, less {percent:.0f} % of the standing relief that any images of other years "
-    "showed."
+    "Only the finest texture was matched, less {percent:.0f} % of the stationary topography that any images of other "
+    "years showed."
 )
-STRIPS_FROM_MOTION = "Glacier margins were located from the motion, and matched in strips along the flow."
+STRIPS_FROM_MOTION = "Glacier margins were located from the motion, and matched with elongated chips along the flow."
 STRIPS_FROM_OUTLINES = (
-    "Margins and narrow ice were matched in strips along the flow, with outlines separating ice from rock pixels; ice "
-    "had to be wide enough for a strip."
+    "Margins and narrow ice were matched with elongated chips along the flow, with outlines separating ice from rock "
+    "pixels; ice had to be wide enough for such a chip."
 )
 REFINEMENTS = {
     "translation": "least-squares matching [@baker2004]",
@@ -64,7 +64,7 @@ PREFILTERS = {
 _PATCHES = "To be kept, a vector had to lie outside small isolated patches"
 # Filters share their flags, so no result shows what one of them removed: their sentences state the test alone.
 STEPS = {
-    "filters.patches": "To be kept, an isolated patch of vectors had to cover {chips} chips, or form a strip.",
+    "filters.patches": "To be kept, an isolated patch of vectors had to cover {chips} chips, or form a narrow band.",
     "filters.local_median": _PATCHES + " and pass a normalised median test [@westerweel2005] among "
     "{window} × {window} neighbours, with a threshold of {threshold} and a noise level of {noise} m.",
     "filters.local_median.mad": _PATCHES + " and within {threshold} median absolute deviations and "
@@ -106,8 +106,8 @@ STEPS = {
 }
 INVERSIONS = {
     "adaptive": "a Bayesian fit of the cumulative displacement, with knots every {knot_spacing} days, which removes "
-    "the errors of single images, rejects outliers and pairs that locked on standing relief, and takes its variances "
-    "from the marginal likelihood of each cell [@mackay1992]",
+    "the errors of single images, rejects outliers and pairs that locked on stationary topography, and takes its "
+    "variances from the marginal likelihood of each cell [@mackay1992]",
     "annual": "a Bayesian fit of the cumulative displacement [@mackay1992], read as the annual means and the seasonal "
     "cycle of the ITS_LIVE composites [@greene2020]",
     "annual.itslive": "the fit of annual means and a seasonal cycle of ITS_LIVE [@greene2020 @gardner2025]",

@@ -24,7 +24,7 @@ def describe_rock(attrs: Mapping[Any, Any]) -> str:
         sentences.append(_describe_scatter("time series", of_series))
         if of_series.added.any():
             added = f"up to {_format(of_series.added.max())} m/yr"
-            sentences.append(f"In windows where that share was below 95 %, the errors were widened by {added}.")
+            sentences.append(f"In time windows where that share was below 95 %, the errors were widened by {added}.")
     return " ".join(sentences)
 
 

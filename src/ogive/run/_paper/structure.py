@@ -41,7 +41,7 @@ def _list_sentences(
     section: names.StructureSection, stores: Mapping[str, xr.Dataset], written: Collection[str]
 ) -> Iterator[str]:
     if names.STRAIN in stores:
-        source = "each window of the series" if section.strain == names.OF_SERIES else "the mean map"
+        source = "each time window of the series" if section.strain == names.OF_SERIES else "the mean map"
         yield _STRAIN.format(source=source, width=stores[names.STRAIN].attrs["width"])
     if names.CREVASSING in stores:
         yield _CREVASSING.format_map(stores[names.CREVASSING].attrs)

@@ -91,7 +91,7 @@ class AreasSection(Section):
         None, description="column of the files with the names, or {gates: column}; empty: rgi_id, name or id"
     )
     crs: str | None = Field(None, description="coordinate system of points and files that name none")
-    every: str | None = Field(None, description="year, month or a pandas offset; empty: each window of the series")
+    every: str | None = Field(None, description="year, month or a pandas offset; empty: each time window of the series")
     min_cover: float = Field(0.5, ge=0, le=1, description="least covered share of a place and of a period's days")
     formats: list[Literal["csv", "gpkg", "parquet"]] = Field(
         default=["csv"], min_length=1, description="of the tables: csv, gpkg, parquet"

@@ -46,7 +46,7 @@ class StructureSection(AnalysisSection):
     }
 
     strain: bool | Literal["series"] = Field(
-        False, description="true: strain rates of the mean velocity; series: of each window of the series"
+        False, description="true: strain rates of the mean velocity; series: of each time window of the series"
     )
     width: float | None = Field(
         None, gt=0, allow_inf_nan=False, description="of the fit for strain and crevassing [m]; empty: by the chips"
@@ -78,7 +78,9 @@ class StructureSection(AnalysisSection):
         None, min_length=1, description="with the least snow, for outlines; empty: [8, 9], in the south [2, 3]"
     )
     min_scenes: int | None = Field(None, ge=1, description="fewest clear scenes of a pixel, for outlines; empty: 3")
-    check_outlines: bool = Field(False, description="compare stable.ice with the ground that moves")
+    check_outlines: bool = Field(
+        False, description="compare the ice's outlines (stable.ice) with the ground that moves"
+    )
 
     @field_validator("strain", mode="before")
     @classmethod

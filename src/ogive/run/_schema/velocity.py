@@ -149,4 +149,4 @@ class InvertSection(Section):
     """The time series; `invert: null` makes none."""
 
     method: str = Field("adaptive", description="adaptive, annual or ticoi")
-    every: str | None = Field(None, description="window as a pandas offset; default: calendar months for adaptive")
+    every: str | None = Field(None, description="time window as a pandas offset; default: calendar months for adaptive")

@@ -126,7 +126,10 @@ def _advise_on_errors(check: validate.ErrorCheck, *, has_ground: bool) -> str:
             "Check that the stable ground stands still and lies on all sides of the ice, and leave out cloudy scenes"
         )
     else:
-        remedy = "Name outlines in stable.ice or stable.rock, so that the offsets between the images are corrected"
+        remedy = (
+            "Name outlines in the setting stable.ice or stable.rock, so that the offsets between the images are "
+            "corrected"
+        )
     advice = f"{remedy}; or else {multiply}."
     if check.name == ACROSS_FLOW:
         advice += " Ice that changes its direction also counts as error here."
@@ -197,5 +200,5 @@ def _explain_absence(images: int, *, has_ground: bool) -> str:
         rock = "include more rock in the area"
     else:
         ground = "the run has no stable ground"
-        rock = "name outlines in stable.ice or stable.rock"
+        rock = "name outlines in the setting stable.ice or stable.rock"
     return f"The errors could not be checked: {flow}, and {ground}. {scenes}, or {rock}."

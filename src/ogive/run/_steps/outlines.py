@@ -111,7 +111,9 @@ def restore_outlines(config: RunConfig) -> RunConfig:
     ice = read_history(config.output).get("ice")  # only `Multipass` records it
     if ice is None and not has_outdated_matches(config.output):
         rule = "is lost, and said whether the area is the outline of the ice"
-        fix = advise("put it back, repeat the run or the update with its images, or set {stable.ice}")
+        fix = advise(
+            "put it back, repeat the run or the update with its images, or name the outlines of the ice in {stable.ice}"
+        )
         raise StoreError(str(as_path(config.output) / CHOICES), rule=rule, fix=fix)
     return name_ice(config, None if ice in (None, AUTO) else area)
 
@@ -140,8 +142,14 @@ def describe_outlines(config: RunConfig, files: list[str]) -> str:
     if not polygon.reason or (ice is None and polygon.is_ice):
         return ""
     if ice is None:
-        return f"The area was taken as a study area, because {polygon.reason}. If it is a glacier, set stable.ice."
-    return f"The area was taken as the outline of the ice, because {polygon.reason}. If it is not, set stable.ice."
+        return (
+            f"The area was taken as a study area, because {polygon.reason}. If it is a glacier, name its outline in "
+            "the setting stable.ice."
+        )
+    return (
+        f"The area was taken as the outline of the ice, because {polygon.reason}. If it is not, name the glacier's "
+        "outline in the setting stable.ice."
+    )
 
 
 def find_glacier(config: RunConfig) -> Glacier | None:
@@ -237,7 +245,7 @@ def _judge_motion(motion: xr.DataArray, inside: NDArray[np.bool_]) -> AreaChoice
     if moving_within > _MAJORITY and moving_around < 1 - _MAJORITY:
         return AreaChoice(is_ice=True, reason="it moves and the ground around it does not")
     if moving_within < 1 - _MAJORITY:
-        return AreaChoice(is_ice=False, reason="a trial match saw no flow in most of it")
+        return AreaChoice(is_ice=False, reason="a test on a few pairs saw no flow in most of it")
     if moving_around > _MAJORITY:
         return AreaChoice(is_ice=False, reason="the ground around it moves, too")
     return None

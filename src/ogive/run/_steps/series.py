@@ -61,7 +61,7 @@ def plan_series(config: RunConfig, velocity: xr.Dataset, mean: xr.Dataset | None
     span = velocity["acquisition_date_img2"].values.max() - velocity["acquisition_date_img1"].values.min()
     days = format_count(f"{span / pd.Timedelta(days=1):.0f}", "day")
     reason = (
-        f"There is no time series: no window of the method “{config.invert.method}” fits into the {days} "
+        f"There is no time series: no time window of the method “{config.invert.method}” fits into the {days} "
         "of the images. Add scenes, or shorten invert.every."
     )
     return SeriesPlan(None, reason)

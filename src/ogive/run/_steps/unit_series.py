@@ -67,7 +67,7 @@ def renew_series(
             if error.fix != NO_WINDOW_FIX:
                 raise
             series = None
-            reason = "Its images span no window of invert.every."
+            reason = "Its images span no time window of invert.every."
         reasons[name] = reason
         if series is not None:
             log_end_windows(series)

@@ -67,9 +67,9 @@ def _describe_registration(registered: Mapping[str, Registered]) -> str:
     moving = sorted(name for name, outcome in registered.items() if outcome.doubt)
     if moving:
         note += (
-            f" Ground outside the outlines moves in {join_names(moving)}, and was not used: name other ice in "
-            "stable.ice, the sea in stable.water, or the rock in stable.rock. "
-            f"{moving[0]}: {registered[moving[0]].doubt}"
+            f" Ground outside the outlines moves in {join_names(moving)}, and was not used: outline other ice in the "
+            f"setting stable.ice, the sea in stable.water, or the rock in stable.rock. {moving[0]}: "
+            f"{registered[moving[0]].doubt}"
         )
     return note
 

@@ -149,7 +149,7 @@ class RegionPlan:
             lines.append(f"mosaic: {height:,} x {width:,} cells of {size:g} m in {self.grid.crs}")
         if self.strips:
             steps = " or ".join(map(str, sorted({unit.step for unit in self.members.values()})))
-            lines.append(f"Margins are matched in strips along the outlines; cells are {steps} px wide.")
+            lines.append(f"Margins are matched with long, narrow chips along the outlines; cells are {steps} px wide.")
         if any(unit.choices is None for unit in self.members.values()):
             lines.append(
                 "These are the pairs for ice of unknown speed. A run previews each unit first, and adapts them."

@@ -31,7 +31,7 @@ from .inputs import KEYS, Inputs
 from .report import describe_results
 
 _NO_ICE_FIX = register_stored(advise("set {stable.ice}"))
-_NO_ICE = f"the run names no ice, so gullies and shadows on rock count as fractures. Fix: {_NO_ICE_FIX}"
+_NO_ICE = f"the run has no outlines of the ice, so gullies and shadows on rock count as fractures. Fix: {_NO_ICE_FIX}"
 _FRONT_METHOD = 2
 """Version of the method that finds fronts. Raise it when `find_fronts` gives other lines, so that runs replace the
 fronts that they have saved."""
