@@ -73,7 +73,7 @@ def test_tables_why_and_figures_of_a_series_show_that_its_map_may_be_stuck(metho
     series = og.invert(pairs, mean=mean, method=method)
     assert og.areas.table(series, BOX, every="year")["note"].str.contains("50 % .* stuck").all()
     assert "stuck" in og.areas.change_table(series, BOX, before=2019, after=2020)["note"].item()
-    assert ["relief" in og.why(series, x, BOX[3] - 40) for x in (BOX[0] + 40, BOX[2] - 40)] == [True, False]
+    assert ["bumps that stay" in og.why(series, x, BOX[3] - 40) for x in (BOX[0] + 40, BOX[2] - 40)] == [True, False]
     np.testing.assert_array_equal(np.isinf(read_errors(series, 0)), WEST)
 
 

@@ -100,7 +100,9 @@ def test_an_rgi_id_brings_the_outlines_of_its_neighbours(folder):
 def test_other_outlines_keep_the_matches_until_overwrite(folder, begun_with):
     result = run.run(settings(folder, *begun_with), progress=False)
     before = contents(result.matches)
-    expected = "100 % is narrower than a chip (320 m)" if begun_with else "too slow: name them in the setting stable.ice"
+    expected = (
+        "100 % is narrower than a chip (320 m)" if begun_with else "too slow: name them in the setting stable.ice"
+    )
     assert expected in result.notes["Narrow ice"]
     assert ("cells are 4 px wide" in result.notes["Matching"]) == bool(begun_with)
     assert ("outlines separating" if begun_with else "from the motion") in og.methods(result).text

@@ -55,8 +55,8 @@ VARIABLES = {
 }
 """Names and long names of the velocities of a place [meter/year]."""
 MAYBE_STUCK_NOTE = (
-    "reads near zero and may be faster: its matches may be stuck on bumps that stay in place while the ice flows "
-    "(add images a few weeks apart)"
+    "reads near zero, so the mean may be too slow: its matches may be stuck on bumps that stay in place while the ice "
+    "flows (add images a few weeks apart)"
 )
 NOT_SIGNIFICANT_NOTE = "no significant motion: the speed is below twice its error"
 _MIN_STUCK_SHARE = 0.05
