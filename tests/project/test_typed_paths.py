@@ -60,7 +60,7 @@ def test_mypy_finds_every_documented_name(tmp_path) -> None:
     statements = sorted({statement for text in read_documents() for statement in list_statements(text)})
     assert len(statements) > 100
     assert {"og.search", "og.view.speed_map"} <= set(statements)
-    statements += ["og.flags.RIM", "og.options.using", "provenance.read", *MISSPELT]
+    statements += ["og.flags.RIM", "og.options.using", "og.provenance.correction", *MISSPELT]
     # One function for each statement, so that equal names of two modules do not collide.
     lines = ["import ogive as og", *(f"def use_{k}() -> None: {line}" for k, line in enumerate(statements))]
     (tmp_path / "program.py").write_text("\n".join(lines), encoding="utf-8")
