@@ -15,6 +15,7 @@ import ogive as og
 from ogive.core import provenance
 from ogive.cube._any_array import as_cube
 from ogive.run import _prepare
+from ogive.run._defaults.choices import load_choices
 from ogive.run._defaults.survey import Survey
 from ogive.store.migrations import find_obstacle
 from ogive.track._coarse import decide_relief, plan_relief
@@ -104,7 +105,7 @@ def test_a_long_record_is_compared_with_sixteen_scenes_of_summer():
     assert plan_relief(decide_relief(cube, is_removed=False), og.Multipass(), 30.0) is None
 
 
-def measure(folder, dates):
+def measure(folder, dates, make_image=make_image):
     for date in dates:
         save(folder / "images" / f"{date:%Y%m%d}.tif", make_image(date), Affine(30, 0, WEST, 0, -30, NORTH))
     with answer_only():
@@ -125,6 +126,21 @@ def test_a_run_of_fast_ice_keeps_the_plain_images(tmp_path, monkeypatch):
     monkeypatch.setattr(_prepare, "_survey_scenes", lambda *_: Survey(fastest=400.0))
     assert provenance.RELIEF not in provenance.read(measure(tmp_path, DATES[:4]).open_velocity())
     assert provenance.RELIEF not in provenance.read(measure(tmp_path, DATES[4:5]).open_velocity())
+
+
+def make_drifting_image(date):
+    """Return still ice, and ground east of the outline that moves by 20 pixels a year."""
+    image = make_image(DATES[0])
+    moved = ndimage.shift(image, (20 * (date - DATES[0]).days / 365, 0), mode="grid-wrap")
+    return np.hstack([image, image, moved]) + np.random.default_rng(date.toordinal()).normal(0, 15, (SIDE, 3 * SIDE))
+
+
+def test_fast_ground_outside_the_outlines_does_not_count_as_fast_ice(tmp_path):
+    result = measure(tmp_path, DATES[:3], make_drifting_image)
+    survey = load_choices(tmp_path / "run").survey
+    assert survey.fastest == pytest.approx(600, rel=0.1)
+    assert survey.fastest_outlined == 0
+    assert provenance.RELIEF in provenance.read(result.open_velocity())
 
 
 @pytest.mark.parametrize(("pixel", "is_outdated"), [(30, True), (15, False)])

@@ -225,7 +225,7 @@ def prepare_matching(
     _, cube, choices, alignment = borrow_scenes(config, found, own, is_update=False)
 
     # 3. The lazy matches. The cells are chosen on the grid of the matches, so these may be built twice.
-    is_slow = choices.survey.is_bound or (choices.survey.fastest or 0.0) <= MAX_SPEED_M_PER_YR
+    is_slow = not choices.survey.has_ice_above(MAX_SPEED_M_PER_YR)
     is_removed = provenance.RELIEF in history if history else is_slow and cube.sizes["time"] >= MIN_SCENES
     cube_to_match = decide_relief(restore_stored_cube(config, cube), is_removed=is_removed)
     pairs = pairs_of(config, cube_to_match, choices, check=check)

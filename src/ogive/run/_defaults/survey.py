@@ -99,6 +99,8 @@ class Survey:
         True if the pattern of most ice lasts only for the shortest pairs. This is tested for radar alone.
     slow_share : float
         The share of the outlined ice that its pairs show to be slow; 0 without outlines.
+    fastest_outlined : float or None
+        Speed of the fastest ice within the outlines [meter/year]; 0 if none moved beyond the noise.
     """
 
     pairs: int = 0
@@ -108,11 +110,17 @@ class Survey:
     is_bound: bool = False
     is_brief: bool = False
     slow_share: float = 0.0
+    fastest_outlined: float | None = None
 
     @property
     def is_fast(self) -> bool:
         """True if some ice is so fast that it may match only in its shortest pairs."""
         return not self.is_bound and (self.fastest or 0.0) > _FAST_M_PER_YR
+
+    def has_ice_above(self, speed: float) -> bool:
+        """Test whether some ice exceeds a speed [meter/year]. Ground outside the outlines does not count."""
+        fastest = self.fastest if self.fastest_outlined is None else self.fastest_outlined
+        return not self.is_bound and (fastest or 0.0) > speed
 
     def estimate_bare_ice(self) -> NDArray[np.float64]:
         """Estimate the share of the ice that is free of snow in each of the twelve months.
@@ -188,7 +196,12 @@ def survey_speed(
     vectors = sample.shifts * sample.speed_per_px[:, None, None]
     noise = _NOISE_PX * sample.factor * sample.speed_per_px
     groups = [rows for rows in (is_leading, is_clear_annual) if rows.any()]
-    fastest = max(find_fastest(vectors[rows], noise[rows], sample.is_shown[rows]) for rows in groups)
+
+    def find_fastest_in(cells: NDArray[np.bool_] | bool) -> float:
+        chosen = np.where(cells, vectors, np.nan)
+        return max(find_fastest(chosen[rows], noise[rows], sample.is_shown[rows] & cells) for rows in groups)
+
+    fastest = find_fastest_in(True)
     bound = float(np.sort(noise[is_leading])[:2].max())  # it takes two pairs to show motion
     slow_speed = _SLOW_SHIFT_RANGE_PX[1] * ground.pixel_size(grids.geobox_of(cube))
     if slow_ice is False and fastest <= slow_speed:
@@ -199,6 +212,7 @@ def survey_speed(
         slow_ice=slow_ice,
         is_bound=fastest < bound,
         slow_share=0.0 if ice is None else _measure_slow_share(vectors[is_leading], ice, slow_speed),
+        fastest_outlined=None if ice is None else find_fastest_in(_reduce_mask(ice, sample.cells.shape.yx)),
     )
 
 
