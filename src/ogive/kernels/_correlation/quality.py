@@ -66,8 +66,8 @@ def flag_peaks(
 def _flag_peaks(
     peaks: NDArray[np.float32],
     kind: NDArray[np.uint8],
-    min_correlation: float,
-    max_peak_ratio: float,
+    min_correlation: np.float32,
+    max_peak_ratio: np.float32,
     quality: NDArray[np.float32],
     flag: NDArray[np.uint16],
 ) -> None:

@@ -116,7 +116,10 @@ class Strips:
             _keep_matches(fits, strips, places, width, expected, trials, self.results, is_too_long)
             if not is_too_long.any():
                 break
-            strips, places, width, expected = (rows[is_too_long] for rows in (strips, places, width, expected))
+            strips = strips[is_too_long]
+            places = places[is_too_long]
+            width = width[is_too_long]
+            expected = expected[is_too_long]
             trials = trials[is_too_long, :NEAR_TRIALS].copy()
 
 

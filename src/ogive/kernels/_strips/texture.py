@@ -77,9 +77,10 @@ def add_texture(
     inner = tuple(slice(before, n - after) for n, (before, after) in zip(image.shape, rims, strict=True))
     is_ice = np.zeros(image.shape, np.bool_)
     is_ice[inner] = outline.interior[inner] & valid[inner]
-    if valid[inner].any():
-        box = bounding_box(valid[inner])
-        texture[inner][box] = _filter_texture(image[inner][box], window.highpassed.valid[inner][box])
+    usable = np.asarray(window.highpassed.valid)[inner]
+    if usable.any():
+        box = bounding_box(usable)
+        texture[inner][box] = _filter_texture(image[inner][box], usable[box])
     foliation = separate_stripes(window.highpassed.pixels, is_ice, window.levels[-1].first)
     return window._replace(texture=Texture(Image(texture, window.highpassed.valid), outline, foliation))
 

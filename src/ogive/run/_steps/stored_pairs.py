@@ -12,7 +12,7 @@ from ...core._attrs import ORBITS
 from ...core._storage import storage_of
 from ...core._storage._ledger import Ledger, LostError, is_store
 from ...core._storage.paths import as_path
-from ...kernels import Kernel, Multipass
+from ...kernels import Multipass
 from ...store._append import pair_names
 from ...track import blocks
 from ...track._orbits import is_assumed
@@ -22,7 +22,7 @@ from ...track._partners import Positions
 from ...track._scenes import MATCHED_PAIRS, build_scene_table
 from ...track.ladder import candidate_pairs
 from ...track.pairs import EVERY_TILE, select_pairs
-from .._defaults.choices import chooses_pairs
+from .._defaults.choices import UserKernel, chooses_pairs
 from ..config import MATCHES, RunConfig, pair_rules
 
 PairId = tuple[str, ...]
@@ -79,7 +79,7 @@ def order_pairs(config: RunConfig, cube: xr.Dataset, pairs: pd.DataFrame) -> pd.
     return ordered.assign(pair_id=pairs["pair_id"].to_numpy())
 
 
-def choose_batch(config: RunConfig, cube: xr.Dataset, n_pairs: int, kernel: Kernel) -> int | None:
+def choose_batch(config: RunConfig, cube: xr.Dataset, n_pairs: int, kernel: UserKernel) -> int | None:
     """Return the number of pairs in a block, or None for that of `track`. A begun run keeps the blocks of its store."""
     if not isinstance(kernel, Multipass):
         return None
