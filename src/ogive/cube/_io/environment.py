@@ -27,6 +27,8 @@ GDAL_OPTIONS = {
     "GDAL_HTTP_LOW_SPEED_LIMIT": "1",
     # A lazily loaded tile index ends at a truncated response without an error: its tiles would be "no data".
     "GTIFF_USE_DEFER_STRILE_LOADING": "NO",
+    # Comparing a file's coordinate system with the EPSG registry takes longer than reading a small window.
+    "GTIFF_SRS_SOURCE": "GEOKEYS",
     # GDAL's JPEG 2000 threads do not inherit a reader's options, such as the endpoint or requester-pays.
     "GDAL_NUM_THREADS": "1",
 }
