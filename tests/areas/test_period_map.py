@@ -70,6 +70,18 @@ def test_the_map_of_selected_seasons_is_their_mean(name, caplog):
     assert "a typical cell has values on only" in caplog.text
 
 
+@pytest.mark.parametrize("speed", [0, 15])
+def test_a_series_has_the_speed_of_its_map_where_the_images_may_have_drifted(speed):
+    """Without rock, one summer leaves an error of 7 m/yr that all cells and windows share."""
+    pairs = make_changing(list_days(1, summers=True, seed=1), lambda day: speed + 0 * day, offset=1.5, seed=1).pairs
+    series = og.invert(pairs)
+    summer = series["time_bnds"].values[[0, -1], [0, 1]]
+    (of_map,) = og.areas.table(og.mean_map(pairs), BOX, crs=32632).itertuples()
+    (of_series,) = og.areas.table(series, BOX, crs=32632, every=summer).itertuples()
+    assert np.hypot(of_map.vx, of_map.vy) > of_map.v + 3
+    assert of_series.v == pytest.approx(of_map.v, abs=0.3)
+
+
 def test_maps_and_means_follow_a_scaling_and_a_join():
     months = make_routes()[1]["months"]
     scaled = months.assign(

@@ -228,11 +228,24 @@ class Place:
     def _straighten(self, flow: Float, noise: Float) -> None:
         """Learn the bends of the place from the mean map, so that all windows share them; or else from its own flow."""
         mean = self._source.times.read_mean_flow(self._block)[:, self._seen]
+        self._inflation = 0.0
         # The noise that a cell has in all its windows alike does not show in them, and would pass for bends.
         if mean.any():
+            self._inflation = self._measure_inflation(mean[:2, None], mean[2:])
             self._squares.straighten(mean[:2], mean[2], is_complete=True)
         elif np.count_nonzero(self._cover) > _ALIKE:
             self._squares.straighten(flow, noise)
+
+    def _measure_inflation(self, field: Float, noise: Float) -> float:
+        """Return by how much its error makes the speed of the mean map too large. All windows share that error."""
+        cover = self._cover[:, 0]
+        variance = (self._series.level[..., 0] ** 2).sum(axis=0) @ cover / max(cover.sum(), 1e-300)
+        speed = self._squares.speed(field, noise)[0]
+        return float((speed - self._reduce(speed, variance, field, noise))[0])
+
+    def _deflate(self, speed: Float) -> Float:
+        """Lower speeds to the level of the mean map. A change needs no such step: the level cancels in it."""
+        return np.maximum(speed - self._inflation, 0.0)
 
     def at_times(self) -> Columns:
         """The means at each time."""
@@ -294,8 +307,8 @@ class Place:
         dropped = ", ".join(calendar.month_abbr[k + 1] for k in range(12) if not months[:, k].all())
         columns: Columns = {
             "note": dropped and f"compared without {dropped}",
-            "v_before": speed_before,
-            "v_after": speed_after,
+            "v_before": self._deflate(speed_before),
+            "v_after": later._deflate(speed_after),
             "cover": np.array([min(first.cover, second.cover)]),
         }
         columns |= {"dv": speed_after - speed_before, "dv_error": np.sqrt(along**2 + unseen[2])}
@@ -342,10 +355,14 @@ class Place:
     def _speed(self, field: Float, noise: Float, errors: Errors) -> tuple[Float, Float]:
         """The mean speed (t,), and the variance that bends below the noise add to it."""
         speed, unresolved = self._squares.speed(field, noise)
-        reduced = without_noise(speed, errors.inflating())
+        return self._reduce(speed, errors.inflating(), field, noise), unresolved**2
+
+    def _reduce(self, speed: Float, variance: Float, field: Float, noise: Float) -> Float:
+        """Remove from the mean speeds (t,) of `field` what errors of this variance have added."""
+        reduced = without_noise(speed, variance)
         if (is_reduced := reduced < (1 - _NEGLIGIBLE) * speed).any():
             reduced = np.where(is_reduced, np.clip(self._squares.measure_least(field, noise), reduced, speed), reduced)
-        return np.where(reduced < _ROUNDING, 0.0, reduced), unresolved**2
+        return np.where(reduced < _ROUNDING, 0.0, reduced)
 
     def _columns(self, field: Float, noise: Float, errors: Errors, filling: Float) -> Columns:
         """Means and errors (t,) of fields (2, t, n) without gaps."""
@@ -357,7 +374,7 @@ class Place:
         gaps = filling.sum(axis=0) + unseen[2:]
         columns = {"vx": means[0], "vy": means[1], "vx_error": components[0], "vy_error": components[1]}
         speed, bends = self._speed(field, noise, errors)
-        columns |= {"v": speed, "v_gap_error": np.sqrt(gaps[0])}
+        columns |= {"v": self._deflate(speed), "v_gap_error": np.sqrt(gaps[0])}
         columns["v_error"] = np.sqrt(errors.along(_share_x(field, weights)) ** 2 + gaps[0] + bends)
         if self._cells.normals is not None:
             error = np.sqrt(errors.along(_share_x(self._cells.normals, weights)) ** 2 + gaps[1])
