@@ -18,7 +18,7 @@ jupyterhub:
     https:
       enabled: false
   singleuser:
-    image: {name: ogive, tag: "0.7.0.dev0", pullPolicy: Never}
+    image: {name: ogive, tag: "0.7.0", pullPolicy: Never}
     cpu: {guarantee: 0.1, limit: 2}
     memory: {guarantee: 1G, limit: 4G}
     storage:
@@ -38,7 +38,7 @@ jupyterhub:
 dask-gateway:
   gateway:
     backend:
-      image: {name: ogive, tag: "0.7.0.dev0", pullPolicy: Never}
+      image: {name: ogive, tag: "0.7.0", pullPolicy: Never}
       scheduler:
         cores: {request: 0.1, limit: 1}
         memory: {request: 500M, limit: 2G}

@@ -129,6 +129,7 @@ def measure_coarse(folder: Path) -> Texts:
         "Glacier": "{glacier}",
         "Speed read": "{ratio:.2f}",
         "Miss": "{miss:.1f}",
+        "RMSE": "{RMSE:.1f}",
         "Stated 1σ": "{median 1σ:.1f}",
         "Inside [%]": "{inside:.0f}",
         "Valid [%]": "{valid:.0f}",

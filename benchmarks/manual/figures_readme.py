@@ -8,8 +8,9 @@ import ogive as og
 from benchmarks.default_runs import run_glacier
 from benchmarks.manual.figures_pages import format_table
 from benchmarks.manual.figures_parts import Texts, score_outlets, score_winter
-from benchmarks.maps import outlets, stakes, winter, years
+from benchmarks.maps import coarse, outlets, stakes, winter, years
 from ogive.core.grid import YEAR_DAYS
+from support import DATA
 
 
 def measure_kinds(folder: Path) -> Texts:
@@ -21,10 +22,12 @@ def measure_kinds(folder: Path) -> Texts:
     ]
     fast = score_outlets(folder).assign(run=[folder / Path(name).name for name in outlets.SERIES.values()])
     still = score_winter(folder).assign(speed=0, run=[folder / Path(name).name for name in winter.SETS.values()])
+    coarse_runs = [coarse.run_coarse(DATA / path, folder) for path in coarse.GLACIERS.values()]
     kinds = {
         ("Rhone Glacier", "stakes"): pd.DataFrame([rhone]),
         ("Rhone, three single years", "stakes"): pd.DataFrame(single_years),
         ("Three slow Swiss glaciers", "stakes"): pd.DataFrame(small),
+        ("Eight Swiss glaciers, on 30 m pixels", "ogive at 10 m"): coarse.tabulate(folder).assign(run=coarse_runs),
         ("Jakobshavn Isbræ, two radar series", "autoRIFT"): fast,
         ("Five mountains that stand still", "zero"): still,
     }

@@ -58,9 +58,12 @@ def score(fine: xr.Dataset, coarse: xr.Dataset) -> dict[str, float]:
     is_fast = is_scored & (speed > FAST)
     is_resting = is_ice & np.isfinite(found) & (speed < AT_REST) & (own_error < 1.5 * AT_REST)
     along = (found * reference.conj()).real[is_fast] / speed[is_fast]
+    miss = np.abs(found - reference)[is_scored]
     return {
+        "speed": speed[is_scored].mean(),
         "ratio": along.sum() / speed[is_fast].sum(),
-        "miss": np.median(np.abs(found - reference)[is_scored]),
+        "miss": np.median(miss),
+        "RMSE": np.sqrt(np.mean(miss**2)),
         "median 1σ": np.median(error[is_scored]),
         "inside [%]": 100 * np.mean((np.abs(np.abs(found) - speed) < 1.96 * np.hypot(error, own_error))[is_scored]),
         "valid [%]": 100 * is_scored.sum() / is_known.sum(),
@@ -68,18 +71,20 @@ def score(fine: xr.Dataset, coarse: xr.Dataset) -> dict[str, float]:
     }
 
 
+def run_coarse(data: Path, folder: Path) -> Path:
+    """Return the folder of the default run of a set at 30 m."""
+    images = folder / f"{data.name}_30m"
+    if not images.exists():
+        write_coarse(data / "images", images)
+    return run_once(folder / f"{data.name}_30m_run", source=images, ice=data / "outline.geojson", invert=None)
+
+
 def tabulate(folder: Path) -> pd.DataFrame:
     """Score all glaciers."""
     rows = {}
     for name, path in GLACIERS.items():
-        data = DATA / path
-        images = folder / f"{data.name}_30m"
-        if not images.exists():
-            write_coarse(data / "images", images)
-        coarse = run_once(folder / f"{data.name}_30m_run", source=images, ice=data / "outline.geojson", invert=None)
-        rows[name] = score(
-            *(og.open_velocity(run / "map.zarr").compute() for run in (run_glacier(data, folder), coarse))
-        )
+        runs = run_glacier(DATA / path, folder), run_coarse(DATA / path, folder)
+        rows[name] = score(*(og.open_velocity(run / "map.zarr").compute() for run in runs))
     return pd.DataFrame(rows).T.rename_axis("glacier").reset_index()
 
 

@@ -35,7 +35,7 @@ jupyterhub:
   singleuser:
     image:
       name: REGISTRY/ogive
-      tag: "0.7.0.dev0"
+      tag: "0.7.0"
     # What ogive is, and where to begin.
     defaultUrl: /lab/tree/ogive/1_quickstart.ipynb
     startTimeout: 600
@@ -115,7 +115,7 @@ jupyterhub:
               display_name: Another image
               display_name_in_choices: Another image, with ogive in it
               validation_regex: ^[^\s:]+(:\d+/[^\s:]+)?:[\w.-]+$
-              validation_message: An image and its tag, such as REGISTRY/ogive:0.7.0.dev0
+              validation_message: An image and its tag, such as REGISTRY/ogive:0.7.0
               kubespawner_override: {image: "{value}"}
       - display_name: Eight cores
         description: For runs without a cluster.
@@ -125,7 +125,7 @@ jupyterhub:
         description: Only for NCC(backend="cupy"). Default runs gain little from a GPU; take more cores for them.
         profile_options: *options
         kubespawner_override:
-          image: REGISTRY/ogive:0.7.0.dev0-gpu
+          image: REGISTRY/ogive:0.7.0-gpu
           cpu_guarantee: 2
           cpu_limit: 4
           mem_guarantee: 8G
@@ -161,7 +161,7 @@ dask-gateway:
       # The image of the notebooks: versions must agree, and ogive checks that they do.
       image:
         name: REGISTRY/ogive
-        tag: "0.7.0.dev0"
+        tag: "0.7.0"
       scheduler:
         cores: {request: 0.5, limit: 1}
         memory: {request: 2G, limit: 4G}
@@ -176,7 +176,7 @@ dask-gateway:
         SHARED = "/home/jovyan/shared"
         SCRATCH = "s3://BUCKET/scratch"
         # The usual image; with "-gpu" behind it, the one with CuPy.
-        IMAGE = "REGISTRY/ogive:0.7.0.dev0"
+        IMAGE = "REGISTRY/ogive:0.7.0"
 
         # The scripts that the Gateway starts by default are gone since distributed 2026.6.
         c.KubeClusterConfig.scheduler_cmd = ["dask", "scheduler"]
