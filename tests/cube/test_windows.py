@@ -1,5 +1,7 @@
 """`map_windows`: the same bits for any tiling and any form of cube, as a job that `explain` and `write` know."""
 
+import gc
+import threading
 from functools import partial
 
 import dask.array as da
@@ -57,6 +59,21 @@ def expected(cube):
     mask = np.pad(cube["mask"].values, ((0, 0), (2, 2), (2, 2)), constant_values=quality.NO_DATA)
     scenes = list(map(relief, image, mask))
     return {name: np.stack([scene[name][2:-2, 2:-2] for scene in scenes]) for name in OUTPUTS}
+
+
+def test_reading_leaves_no_thread_local_data_to_the_garbage_collector(cube):
+    """Up to Python 3.11.8, a worker freezes if such data are freed while Dask's profiler looks at its threads."""
+    lazy = og.map_windows(cube, relief, halo=2, outputs=OUTPUTS, tile=25)
+    gc.collect()
+    gc.set_debug(gc.DEBUG_SAVEALL)
+    try:
+        lazy.compute(scheduler="synchronous")
+        gc.collect()
+        left = [value for value in gc.garbage if issubclass(type(value), threading.local)]
+    finally:
+        gc.set_debug(0)
+        gc.garbage.clear()
+    assert not left
 
 
 FORMS = {

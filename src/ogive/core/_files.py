@@ -9,6 +9,7 @@ import errno
 import os
 import re
 import shutil
+import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
@@ -58,13 +59,13 @@ def expand_home(path: T) -> T:
 
 def retry_while_open(action: Callable[..., T], *arguments: object) -> T:
     """Retry a file operation while Windows denies it: readers and virus scanners soon close their handles."""
-    if not WINDOWS:
-        return action(*arguments)
-    from tenacity import Retrying, retry_if_exception_type, stop_after_delay, wait_exponential
-
-    stop, wait = stop_after_delay(BUSY_TIMEOUT_S), wait_exponential(0.001, max=0.05)
-    retrying = Retrying(stop=stop, wait=wait, retry=retry_if_exception_type(PermissionError), reraise=True)
-    return retrying(action, *arguments)
+    deadline = time.monotonic() + BUSY_TIMEOUT_S
+    while WINDOWS and time.monotonic() < deadline:
+        try:
+            return action(*arguments)
+        except PermissionError:
+            time.sleep(0.01)
+    return action(*arguments)
 
 
 @contextmanager

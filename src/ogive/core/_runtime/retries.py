@@ -16,15 +16,6 @@ from email.utils import mktime_tz, parsedate_tz
 from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
-from tenacity import (
-    RetryCallState,
-    Retrying,
-    retry_if_exception,
-    retry_if_not_exception_type,
-    stop_after_attempt,
-    wait_exponential,
-)
-
 from ... import options
 from ..._advice import advise, register_stored
 from .interrupts import pause
@@ -109,24 +100,27 @@ class Retries:
         is_transient : callable
             Tells whether another attempt may avoid an exception. It gets no `BusyError`.
         """
-        retrying = Retrying(
-            retry=retry_if_not_exception_type(BusyError) & retry_if_exception(is_transient),
-            stop=stop_after_attempt(self._options.attempts),
-            wait=wait_exponential(self._options.backoff),
-            before_sleep=self._log_failure,
-            sleep=pause,
-            reraise=True,
-        )
-        while_busy = Retrying(retry=retry_if_exception(self.wait_after))
-        return retrying(lambda: while_busy(request, retrying.statistics["attempt_number"]))
+        # No tenacity here: each call would leave thread-local data to the garbage collector. Freeing those while Dask's
+        # profiler looks at the threads freezes a worker for good, up to Python 3.11.8 (CPython's issue 106883).
+        attempt = 1
+        while True:
+            try:
+                return request(attempt)
+            except BusyError as error:
+                if not self.wait_after(error):
+                    raise
+            except Exception as error:
+                if attempt >= self._options.attempts or not is_transient(error):
+                    raise
+                pause_s = self._options.backoff * 2 ** (attempt - 1)
+                text = "%s: attempt %d of %d failed, next in %.1f s"
+                log.warning(text, self._what, attempt, self._options.attempts, pause_s)
+                pause(pause_s)
+                attempt += 1
 
-    def _log_failure(self, state: RetryCallState) -> None:
-        text = "%s: attempt %d of %d failed, next in %.1f s"
-        log.warning(text, self._what, state.attempt_number, self._options.attempts, state.upcoming_sleep)
-
-    def wait_after(self, error: BaseException) -> bool:
+    def wait_after(self, error: BusyError) -> bool:
         """Wait until a busy service may be asked again; return False, at once, if it is not to be asked."""
-        if not isinstance(error, BusyError) or self._options.attempts == 1:
+        if self._options.attempts == 1:
             return False
         now = time.monotonic()
         max_wait_s = self._options.patience

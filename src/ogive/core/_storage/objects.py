@@ -22,7 +22,6 @@ from typing import Any, Protocol, TypeVar
 
 import obstore
 from obstore.exceptions import AlreadyExistsError, BaseError, PreconditionError
-from tenacity import Retrying, retry_if_exception, stop_after_attempt
 
 from ... import options
 from ...errors import StoreError
@@ -172,10 +171,15 @@ class Folder(Storage):
 
     def clear(self) -> None:
         # Retry if a task of another run adds or renames a file meanwhile; that run stops at its next block.
-        has_changed = retry_if_exception(lambda error: getattr(error, "errno", 0) in (errno.ENOENT, errno.ENOTEMPTY))
-        retrying = Retrying(stop=stop_after_attempt(100), retry=has_changed, reraise=True)
         with _wrap_write_errors(self.path):
-            retrying(lambda: self.path.exists() and retry_while_open(shutil.rmtree, self.path))
+            for attempts_left in reversed(range(100)):
+                if not self.path.exists():
+                    return
+                try:
+                    retry_while_open(shutil.rmtree, self.path)
+                except OSError as error:
+                    if not attempts_left or error.errno not in (errno.ENOENT, errno.ENOTEMPTY):
+                        raise
 
     def zarr(self) -> Any:
         from zarr.storage import LocalStore
