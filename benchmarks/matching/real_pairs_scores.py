@@ -44,13 +44,13 @@ class Scorer:
         """Fast ice beside a strong shear margin; the mean of two pairs."""
         shares = []
         for pair, reference in zip(ICE_STREAM, self._ice_stream, strict=True):
-            shifts, stride, _ = track(pair)
+            shifts, stride, *_ = track(pair)
             shares.append(_right_and_wrong(shifts, reference[::stride, ::stride]))
         return _named("Ice Stream D", shares)
 
     def yahtse(self, track: Tracker) -> Figures:
         """Ice that moves up to 24 px, water on which every vector is wrong, and rock that stands still."""
-        shifts, stride, _ = track(YAHTSE)
+        shifts, stride, *_ = track(YAHTSE)
         within = {name: shifts[self.areas[name][::stride, ::stride]] for name in ("tongue", "fjord", "rock")}
         figures = {f"Yahtse, {name}: valid [%]": 100 * np.isfinite(part).mean() for name, part in within.items()}
         residuals = within["rock"] - median(within["rock"])
@@ -59,7 +59,7 @@ class Scorer:
 
     def yahtse_trunk(self, track: Tracker) -> Figures:
         """The whole glacier."""
-        shifts, stride, _ = track(YAHTSE)
+        shifts, stride, *_ = track(YAHTSE)
         trunk = self.areas["trunk"][::stride, ::stride]
         return _named("Yahtse, trunk", [_right_and_wrong(shifts[trunk], self._trunk[::stride, ::stride][trunk])])
 
@@ -73,7 +73,7 @@ class Scorer:
         """Steady flow; the mean of some pairs."""
         shares = []
         for pair in pairs:
-            shifts, stride, _ = track(pair)
+            shifts, stride, *_ = track(pair)
             expected = self._steady_flow[::stride, ::stride] * pair.days
             ice = self.areas["ice"][::stride, ::stride] & np.isfinite(expected)
             shifts, expected = shifts[ice], expected[ice]
