@@ -298,16 +298,16 @@ def _fit_correlation_on_rock(vectors: xr.Dataset, rock: Rock, pairs: NDArray[np.
     """Fit the spatial error correlation on stable ground; `vectors` holds the uncorrected vectors of `pairs`."""
     rows = select_evenly(np.flatnonzero(rock.corrected[pairs]), CORRELATION_PAIRS)
     used_pairs = pairs[rows]
-    normalised_residuals = []
+    residuals = []
+    errors = []
     for component, name in enumerate(COMPONENTS):
         shift = rock.shifts[component, used_pairs, None]
         scale = rock.scales[component, used_pairs, None]
         floor = rock.floors[component, used_pairs, None]
         kernel_errors = vectors[f"{name}_error_px"].values[rows] if f"{name}_error_px" in vectors else np.nan
-        errors = np.hypot(np.nan_to_num(kernel_errors) * scale, floor)
-        residuals = vectors[name].values[rows] - shift
-        normalised_residuals.append(residuals / np.where(errors > 0, errors, 1.0))
-    return fit_cell_correlation(vectors, np.concatenate(normalised_residuals))
+        errors.append(np.hypot(np.nan_to_num(kernel_errors) * scale, floor))
+        residuals.append(vectors[name].values[rows] - shift)
+    return fit_cell_correlation(vectors, np.concatenate(residuals), np.concatenate(errors))
 
 
 def _add_count_and_flag(

@@ -121,6 +121,7 @@ def change_table(
     GeoDataFrame
         A row for each place: `name`, the variables of `change`, with lines `dv_normal` and its error, `area` or
         `length`, `note`, `geometry`. `cover` is the share of the place and of the days, in the period that has less.
+        Where a speed is 0 because it lies within its error, `dv` may exceed the difference of both speeds.
 
     Raises
     ------

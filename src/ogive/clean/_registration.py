@@ -320,8 +320,9 @@ def select_evenly(indices: NDArray[np.intp], count: int) -> NDArray[np.intp]:
     return indices[np.linspace(0, indices.size - 1, min(count, indices.size)).round().astype(np.intp)]
 
 
-def fit_cell_correlation(vectors: xr.Dataset, z: Float) -> Correlation | None:
-    """Fit the spatial correlation of residuals z (rows, cells) at the cells of `select_cells`; None if it cannot be."""
+def fit_cell_correlation(vectors: xr.Dataset, residuals: Float, errors: Float) -> Correlation | None:
+    """Fit the spatial correlation of residuals (rows, cells) at the cells of `select_cells`; None if it cannot be."""
+    z = residuals / np.where(errors > 0, errors, 1.0)
     chips = vectors["chip_size_width"].values if "chip_size_width" in vectors else np.zeros(0)
     chips = chips[chips > 0]
     if not (chips.size and z.size):
@@ -416,8 +417,4 @@ def _calibrate_pairs(across: Float, errors: Float, pixel: float) -> Float:
 def _correlation_on_ice(ice: _IceFit, scales: Float, floors: Float) -> Correlation | None:
     pairs = select_evenly(np.flatnonzero(np.isfinite(ice.fit.offsets)), CORRELATION_PAIRS)
     total_errors = np.hypot(ice.errors[pairs] * scales[pairs, None], floors[pairs, None])
-    return (
-        fit_cell_correlation(ice.cells, ice.across[pairs] / np.where(total_errors > 0, total_errors, 1.0))
-        if pairs.size >= 3
-        else None
-    )
+    return fit_cell_correlation(ice.cells, ice.across[pairs], total_errors) if pairs.size >= 3 else None

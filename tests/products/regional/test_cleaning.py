@@ -174,8 +174,3 @@ def test_a_block_is_corrected_for_sunlight_whatever_its_extent(unit):
     assert np.isfinite(part["v"]).any()
     for name, values in part.items():
         np.testing.assert_array_equal(values, corrected[name][:, 2:7, 3:8], name)
-
-
-def test_default_settings_keep_the_checksums_of_stored_blocks():
-    state = UnitState("A", "m", "r", cleaning=Cleaning(json.dumps(RunConfig().filters)))
-    assert str(state) == "UnitState(area='A', matches='m', registration='r', has_failed=False)"

@@ -1,14 +1,17 @@
 """A unit's rock widens the errors of the ice that it owns in the mosaic."""
 
+from dataclasses import replace
+
 import numpy as np
 import pytest
 import shapely
 import xarray as xr
 
 import ogive as og
+from ogive.clean._correlation import read_correlation
 from ogive.core._storage import storage_of
 from ogive.core._velocity.rock_check import RockCheck
-from ogive.products.regional._block import compute_block
+from ogive.products.regional._block import compute_block, describe_correlation
 from ogive.products.regional._glaciers import Glaciers, write_glaciers
 from ogive.products.regional._on_rock import _choose_squares, check_unit
 from ogive.products.regional._registration.rock import measure_rock
@@ -16,7 +19,7 @@ from ogive.products.regional._registration.table import REGISTRATION, read_table
 from ogive.products.regional._registration.table import ROCK as ROCK_TABLE
 from ogive.products.regional._vectors import UnitState
 from ogive.products.regional.ownership import UnitArea
-from support.coasts import matches, scatter
+from support.coasts import mask_of, matches, scatter
 from support.snow import ICE, ROCK, make_patches
 
 GLACIER = shapely.box(490_000, 7_000_000 - 38 * 80, 520_000, 7_000_000 - 23 * 80)
@@ -32,13 +35,13 @@ def write_unit(output, flow):
     (output / "units/A").mkdir(parents=True)
     raw = raw.assign({name: array.chunk() for name, array in raw.items() if array.ndim == 3})
     og.write(raw, output / "units/A/matches.zarr", progress=False)
-    measure_rock(str(output), "A", "1", np.nonzero(ROCK), None)
+    correlation = measure_rock(str(output), "A", "1", np.nonzero(ROCK), None)["correlation"]
     storage = storage_of(output)
     write_table(storage, "A", REGISTRATION, read_table(storage, "A", ROCK_TABLE))
     write_glaciers(str(output), "A", Glaciers(np.zeros(ROCK.shape, np.int32), (), ROCK))
     grid = raw.odc.geobox
     corners = tuple(grid.pad(20).extent.geom.envelope.exterior.coords)[:-1]
-    return UnitState(UnitArea("A", "A", 0, str(grid.crs), corners), "1", "1"), grid
+    return UnitState(UnitArea("A", "A", 0, str(grid.crs), corners), "1", "1", correlation=correlation), grid
 
 
 @pytest.mark.slow
@@ -60,6 +63,22 @@ def test_false_motion_on_the_rock_of_a_unit_widens_the_errors_of_its_year(tmp_pa
     assert measure_inside(checked) > 0.9
     np.testing.assert_array_equal(checked["vx"], unchecked["vx"])
     np.testing.assert_array_equal(compute(grid[25:35, 10:30])["v_error"], checked["v_error"][:, 25:35, 10:30])
+
+
+@pytest.mark.slow
+def test_a_mosaic_has_the_correlation_of_errors_that_a_run_finds_on_the_same_rock(tmp_path):
+    unit, grid = write_unit(tmp_path, make_patches(25.0))
+    raw = og.open_store(tmp_path / "units/A/matches.zarr")
+    of_run, of_mosaic, beside_a_unit_without_rock = (
+        read_correlation(attrs).at(np.zeros(1), np.array([1000.0])).item()
+        for attrs in (
+            og.correct.stable_ground(raw, mask_of(raw, ROCK)).attrs,
+            describe_correlation(str(tmp_path), [unit], grid),
+            describe_correlation(str(tmp_path), [unit, replace(unit, correlation=None)], grid),
+        )
+    )
+    assert of_mosaic == pytest.approx(of_run, rel=0.25)
+    assert beside_a_unit_without_rock > 3 * of_run
 
 
 def test_the_sample_of_a_large_unit_takes_few_squares():

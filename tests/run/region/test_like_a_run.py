@@ -49,7 +49,7 @@ def write_surge(folder):
     gpd.GeoDataFrame(geometry=[make_box(15, 95, 125, 200)], crs=CRS).to_file(folder / "sea.gpkg")
 
 
-def compare_routes(ice, images, year, output, mean_factor=1.5, run=None, **stable):
+def compare_routes(ice, images, year, output, run=None, **stable):
     """Check that maps, yearly means and errors agree; return the region's row and the results of both routes."""
     options = {"source": images, "workers": 1, "progress": False}
     with answer_only(), blank_pictures():
@@ -62,7 +62,7 @@ def compare_routes(ice, images, year, output, mean_factor=1.5, run=None, **stabl
     alone = og.areas.table(series, ice, every=period, min_cover=0.2)
     rows = region.glaciers
     assert (abs(rows["v_whole"] - alone["v"]) < 0.5 * alone["v_error"]).all()
-    assert (rows["v_whole_error"] / alone["v_error"]).between(1 / 1.5, mean_factor).all()
+    assert (rows["v_whole_error"] / alone["v_error"]).between(1 / 1.5, 1.5).all()
 
     of_run = map_period(series, period, ["v"]).squeeze("time").interp(x=mosaic["x"], y=mosaic["y"], method="nearest")
     is_ice = og.masks.ice(region.glaciers, mosaic)
@@ -121,8 +121,7 @@ def test_a_fast_outlet(data, tmp_path, stable):
 @pytest.mark.real("imagery/still_s2_planchon_clear")
 def test_a_still_snowy_mountain(data, tmp_path):
     folder = data / "imagery/still_s2_planchon_clear"
-    # The run's rock shows that errors are correlated over 1 km. A region assumes 10 km, so its means err more widely.
-    options = {"mean_factor": 1.8, "run": measure_outlined(folder)}
-    rows, region, _ = compare_routes(folder / "outline.geojson", folder / "images", 2026, tmp_path, **options)
+    run = measure_outlined(folder)
+    rows, region, _ = compare_routes(folder / "outline.geojson", folder / "images", 2026, tmp_path, run=run)
     assert (rows["v_whole"] < 1.96 * rows["v_whole_error"]).all()
     assert region.summary["Speed"].count("±") == region.summary["Speed"].count("not clearly moving")

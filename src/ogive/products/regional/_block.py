@@ -17,7 +17,7 @@ from odc.geo.geobox import GeoBox
 from scipy import ndimage
 
 from ... import flags
-from ...clean._correlation import assume_correlation
+from ...clean._correlation import Correlation, assume_correlation
 from ...clean._scales import scales_of
 from ...clean._smoothing import measure_blend, measure_window
 from ...core import grid as grids
@@ -321,9 +321,11 @@ def _split(cells: Indices, n_pairs: int) -> list[Indices]:
 
 
 def describe_correlation(output: str, units: Sequence[UnitState], grid: GeoBox) -> dict[str, float]:
-    """Return the global attributes that state how the errors of a mosaic of these units are correlated."""
-    setting = _describe_ground(output, [unit for unit in units if unit.matches], grid, np.empty(0, np.bool_))
-    return pool_correlation(setting.correlation, setting.cell).attributes()
+    """Return the global attributes that state how the errors of a mosaic are correlated: as strongly as in any unit."""
+    matched = [unit for unit in units if unit.matches]
+    setting = _describe_ground(output, matched, grid, np.empty(0, np.bool_))
+    strongest = np.max([unit.correlation or setting.correlation for unit in matched], axis=0)
+    return pool_correlation(Correlation(*strongest), setting.cell).attributes()
 
 
 def _describe_ground(output: str, units: Sequence[UnitState], grid: GeoBox, is_ice: Mask) -> Ground:

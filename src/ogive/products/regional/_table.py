@@ -14,6 +14,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ... import areas, flags
+from ...clean._correlation import correlation_attributes
 from ...core._affine import apply_affine
 from ...core._inputs.untrusted import parse_error_classes
 from ...core._runtime.progress import count_parts
@@ -78,9 +79,9 @@ def renew_table(
     ids = outlines.table["id"].to_numpy()
     level = store.levels[0]
     blocks = {name: sorted({tile for k in group for tile in tiles_of[k]}) for name, group in groups.items()}
-    outlines_checksum = outlines.hash_ice()
+    shared_inputs = outlines.hash_ice(), correlation_attributes(level.metadata["attributes"])
     inputs = {
-        name: hash_values(outlines_checksum, ids[group].tolist(), [store.versions[tile] for tile in blocks[name]])
+        name: hash_values(shared_inputs, ids[group].tolist(), [store.versions[tile] for tile in blocks[name]])
         for name, group in groups.items()
     }
     # 2. Rows with unchanged inputs come from the last table.

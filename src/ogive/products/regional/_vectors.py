@@ -13,6 +13,7 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ... import flags
+from ...clean._correlation import Correlation
 from ...clean._parallax.offsets import remove_parallax
 from ...clean._scales import scales_of
 from ...core import grid as grids
@@ -67,17 +68,16 @@ class UnitState:
     has_failed : bool
         It lacks some or all of its pairs.
     cleaning : Cleaning
+    correlation : Correlation or None
+        Of its errors in space, if its rock shows that.
     """
 
     area: UnitArea
     matches: str = ""
     registration: str = ""
     has_failed: bool = False
-    cleaning: Cleaning = dataclasses.field(default=DEFAULT_CLEANING, repr=False)
-
-    def __str__(self) -> str:
-        """The text that checksums take. Stored ones were made without the default `cleaning`."""
-        return repr(self) + (repr(self.cleaning) if self.cleaning != DEFAULT_CLEANING else "")
+    cleaning: Cleaning = DEFAULT_CLEANING
+    correlation: Correlation | None = None
 
 
 class Vectors(NamedTuple):

@@ -16,6 +16,7 @@ from odc.geo.geobox import GeoBox
 from scipy import ndimage
 from shapely.geometry.base import BaseGeometry
 
+from ...clean._correlation import Correlation
 from ...core import ground
 from ...core._crs import get_transformer
 from ...core._runtime.progress import begin_step
@@ -40,7 +41,7 @@ from .ownership import UnitArea, find_owners
 
 Mask = NDArray[np.bool_]
 
-_METHOD = 10
+_METHOD = 11
 """The version of the estimates. It is raised with every change of them, so that an update computes all blocks again."""
 _LARGE_RADIUS_M = 20_000.0
 """An outline with a larger radius, such as an ice sheet, is projected once, and not for each of its blocks."""
@@ -150,7 +151,9 @@ def register_units(
             problem = unit.problem if result is None else result.message
             outcomes[name] = Registered(UnitState(unit.area, has_failed=bool(problem)), problem, [], 0.0)
         else:
-            state = UnitState(unit.area, unit.matches, result["checksum"], bool(unit.problem))
+            fitted = measured[name]["correlation"]
+            correlation = Correlation(*fitted) if fitted else None
+            state = UnitState(unit.area, unit.matches, result["checksum"], bool(unit.problem), correlation=correlation)
             ground_notes = measured[name]["drift"], measured[name]["doubt"]
             outcomes[name] = Registered(state, unit.problem, result["sources"], *ground_notes)
     return outcomes

@@ -8,11 +8,13 @@ import xarray as xr
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
+from ....clean._correlation import Correlation
 from ....clean._ground.drift import Drift, measure_drift
 from ....clean._ground.outlined import check_outlined_ground
 from ....clean._ground.parts import choose_pairs
 from ....clean._ground.register import COLUMNS, MIN_COUNT, PLANE, VARIABLES, GroundCells, register_pairs
 from ....clean._ground.rigid import largest_offsets
+from ....clean._registration import CORRELATION_PAIRS, date_order, fit_cell_correlation, select_evenly
 from ....core import grid as grids
 from ....core import ground
 from ....core._storage import storage_of
@@ -38,7 +40,7 @@ def measure_rock(
     -------
     dict
         `checksum` of the table, `pairs`, `on_rock` (those with a shift), `moving` (the positions in `rock` of the cells
-        that failed the test), and `drift` and `doubt` as in `Registered`.
+        that failed the test), `correlation` as in `UnitState`, and `drift` and `doubt` as in `Registered`.
     """
     matches = open_matches(output, unit, version)
     pairs = matches.pairs
@@ -52,9 +54,10 @@ def measure_rock(
         fitted = _fit_planes(matches, rock, limits)
         if not is_named:
             is_stable, doubt = _test_ground(matches, rock, fitted)
+    still = rock[0][is_stable], rock[1][is_stable]
     if is_stable.sum() >= MIN_COUNT:
         if not is_stable.all():
-            fitted = _fit_planes(matches, (rock[0][is_stable], rock[1][is_stable]), limits)
+            fitted = _fit_planes(matches, still, limits)
         drift = measure_rock_drift(fitted.join(table[["t1", "t2"]]), pixel)
         if drift.is_motion:
             speed = round(abs(drift.to_velocity(pixel)), 1)
@@ -65,7 +68,29 @@ def measure_rock(
     on_rock = int((table["stable_shift_flag"] == ShiftSource.ROCK).sum())
     moving = np.flatnonzero(~is_stable).tolist()
     counts = {"pairs": len(table), "on_rock": on_rock}
-    return {"checksum": checksum, **counts, "moving": moving, "drift": speed, "doubt": doubt}
+    correlation = _fit_correlation(matches, still, table) if on_rock else None
+    notes = {"drift": speed, "doubt": doubt}
+    return {"checksum": checksum, **counts, "moving": moving, "correlation": correlation, **notes}
+
+
+def _fit_correlation(matches: Matches, rock: Cells, table: pd.DataFrame) -> Correlation | None:
+    """Fit the spatial correlation of errors to what the planes leave on rock; None if the rock cannot show it."""
+    order = date_order(matches.pairs)
+    is_on_rock = table["stable_shift_flag"].to_numpy()[order] == ShiftSource.ROCK
+    chosen = select_evenly(order[is_on_rock], CORRELATION_PAIRS)
+    planes = table.iloc[chosen]
+    cells = {name: values[chosen] for name, values in matches.read_all_cells(*rock).items()}
+    *shifts, _ = evaluate_planes(planes, matches.pairs["x"].values[rock[1]], matches.pairs["y"].values[rock[0]])
+    residuals = []
+    errors = []
+    for name, shift in zip(COMPONENTS, shifts, strict=True):
+        scale, floor = (planes[[f"{name}_error_{part}"]].to_numpy() for part in ("scale", "floor"))
+        errors.append(np.hypot(np.nan_to_num(cells[f"{name}_error_px"]) * scale, floor))
+        residuals.append(cells[name] - shift)
+    side = ground.pixel_size(matches.grid)
+    positions = {"y": ("cell", rock[0] * side), "x": ("cell", rock[1] * side)}
+    chips = xr.Dataset({"chip_size_width": (("mid_date", "cell"), cells["chip_size_width"])}, positions)
+    return fit_cell_correlation(chips, np.concatenate(residuals), np.concatenate(errors))
 
 
 def _fit_planes(matches: Matches, rock: Cells, limits: Float) -> pd.DataFrame:
