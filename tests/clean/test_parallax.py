@@ -21,6 +21,7 @@ from scipy import ndimage
 import ogive as og
 from ogive import flags, run
 from ogive.clean._parallax.offsets import find_correctable, remove_parallax
+from ogive.core._velocity.rounding import round_pairs
 from ogive.errors import ParameterError
 from ogive.run import summary
 from ogive.run.update import update
@@ -276,7 +277,7 @@ def test_an_update_corrects_old_pairs_and_their_series_anew(items, tmp_path):
     assert updated.notes["Parallax"].startswith("9 of 9")
     expected = run.correct_and_filter(config, og.open_velocity(updated.matches)).compute().sortby("mid_date")
     stored = og.open_velocity(updated.velocity)
-    np.testing.assert_array_equal(stored["vx"], expected["vx"])
+    np.testing.assert_array_equal(stored["vx"], round_pairs(expected)["vx"])
     series = og.open_velocity(updated.series)["vx"].compute()
     np.testing.assert_array_equal(series, og.invert(stored, every="10D")["vx"])
     assert float(series.isel(ON_ICE).median()) == pytest.approx(SPEED, abs=1)

@@ -163,7 +163,7 @@ def test_a_run_file_works_from_the_shared_folder(client, shared, monkeypatch) ->
     assert og.explain(run.prepare(config)[1], client, calibrate=True).blocks
     seen: list[str] = []
     run.run(config, client=client, progress=False, watch=lambda path, row: seen.append(Path(path).name))
-    assert set(seen) == {MATCHES, FILTERED, VELOCITY, SERIES}
+    assert set(seen) == {MATCHES, Path(FILTERED).name, VELOCITY, SERIES}
     assert np.isfinite(og.open_velocity(shared / "result" / SERIES)["vx"].values).mean() > 0.5
     in_the_home = config.model_copy(update={"output": str(HOME / "result")})
     with pytest.raises(ClusterError, match=f"^{HOME / 'result' / MATCHES}: workers must see"):
