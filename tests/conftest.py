@@ -18,6 +18,7 @@ import pytest
 import xarray as xr
 from hypothesis import HealthCheck, settings
 from odc.geo.geobox import GeoBox
+from rasterio._env import del_gdal_config
 
 import ogive as og
 from support import DATA, ROOT, once, programs, real_data
@@ -78,6 +79,13 @@ def pytest_collection_finish() -> None:
 def usual_log_level() -> None:
     """The command line lowers the level for its process, and tests of warnings would see all its messages."""
     logging.getLogger("ogive").setLevel(logging.NOTSET)
+
+
+@pytest.fixture(autouse=True)
+def no_settings_left_in_gdal() -> None:
+    """Leaving a `rasterio.Env` copies variables into GDAL's own options, which outlive a test's environment."""
+    for name in ("AWS_NO_SIGN_REQUEST", "AWS_S3_ENDPOINT", "AWS_HTTPS"):
+        del_gdal_config(name)
 
 
 @pytest.fixture(scope="module", autouse=True)

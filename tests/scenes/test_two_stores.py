@@ -5,7 +5,6 @@ import re
 
 import numpy as np
 import pytest
-from rasterio._env import del_gdal_config
 
 import ogive as og
 from ogive.core._storage.paths import as_path, put_file
@@ -66,9 +65,6 @@ def images(endpoint, tmp_path):
                 OGIVE_STORE_SECRET_ACCESS_KEY="planted",
             )
             yield front
-    # Leaving a `rasterio.Env` copies the variables into GDAL's own options, which outlive the environment.
-    for name in ("AWS_NO_SIGN_REQUEST", "AWS_S3_ENDPOINT", "AWS_HTTPS"):
-        del_gdal_config(name)
 
 
 def write_mean(items):
