@@ -7,6 +7,7 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive.core._velocity.path import measure_gradient
+from ogive.core._velocity.rounding import round_pairs
 from ogive.testing.velocity_cubes import velocity_of
 
 GRID = GeoBox((14, 14), Affine(80, 0, 500_000, 0, -80, 5_100_000), "EPSG:32632")
@@ -59,7 +60,7 @@ def test_results_stand_at_the_start_of_the_path(rate):
 def test_a_path_within_its_cell_only_widens_the_error():
     pairs, flow = make_pairs(40, 0.04)
     mean = og.mean_map(pairs)
-    assert og.apply_mean_map(pairs, mean)["vx"].equals(pairs["vx"])
+    assert og.apply_mean_map(pairs, mean)["vx"].equals(round_pairs(pairs)["vx"])
     assert (abs(mean["v"] - abs(flow)) < 1.96 * mean["v_error"]).mean() > 0.9
     of_relief = np.hypot(mean["vx_stuck_error"], mean["vy_stuck_error"])
     assert (np.sqrt((mean["v_error"] ** 2 - of_relief**2).clip(0)) / mean["v"]).median() < 0.03
