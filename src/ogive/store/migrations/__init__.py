@@ -82,7 +82,8 @@ def migrate_variables(ds: xr.Dataset) -> xr.Dataset:
     ds = ds.set_coords([name for name in str(ds.attrs.get(_LABELS, "")).split() if name in ds.data_vars])
     ds.attrs.pop(_LABELS, None)
     # Only a mean map has made these; a user's own variable of such a name stays.
-    made = {"outline": "pace_gain", "vx_mean": "v_mean_noise", "vy_mean": "v_mean_noise"}
+    of_pace = "pace_gain" if "pace_gain" in ds else "pace_share"  # a series of 0.3 has only the second
+    made = {"outline": of_pace, "vx_mean": "v_mean_noise", "vy_mean": "v_mean_noise"}
     names = {old: new for old, new in FORMER_NAMES.items() if {old, made.get(old, old)} <= set(ds) and new not in ds}
     ds = ds.rename_vars(names)
     for variable in ds.variables.values():
