@@ -201,7 +201,7 @@ CALLS = {
     "track": lambda d, _: og.track(d.cube, d.pairs[:3], KERNEL, prior=d.prior, tile=16),
     "try_tile": lambda d, _: og.try_tile(d.cube, d.pairs, KERNEL, x=X, y=Y, cells=8),
     "map_windows": lambda d, _: og.map_windows(d.cube, _southward_step, halo=1, outputs={"step": "f4"}, tile=128),
-    "write": lambda d, tmp: og.mosaic(_stored(d.velocity, tmp)),
+    "write": lambda d, tmp: og.mosaic(_stored(d.velocity, tmp), "mean"),
     "append": _appended,
     "overview": lambda d, tmp: _overview(d.series, tmp),
     "outlines": lambda d, _: og.masks.outlines(ICE, d.raw, buffer=50),

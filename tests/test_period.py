@@ -32,6 +32,7 @@ FITS = {
     "read_pace",
     "invert",
     "compare",
+    "stake_table",
     "pairs_hold_out",
     "images_hold_out",
     "series_halves",

@@ -300,6 +300,7 @@ from support.synthetic.stores import COMPUTED, contents, lazy_velocity
 
 def pixels(scene, y, x):
     time.sleep(0.002)  # blocks long enough to be hit in the middle
+    x = x + 3 * int(scene.split("_")[3])  # equal images would be refused
     return 3000 + 400 * np.cos(0.021 * y + 0.043 * x) + 300 * np.cos(0.061 * y - 0.017 * x)
 
 grid = GeoBox((240, 264), Affine(10, 0, 600000, 0, -10, 5100000), "EPSG:32632")
