@@ -164,6 +164,7 @@ def fly(folder, year, east=0.0):
     """An orthophoto whose header is `east` metres off; ice flows south between x = 600080 and 600120."""
     image = texture((128, 208))
     image[:, 80:120] = texture((128, 208), (3 * (year % 10), 0), 1)[:, 80:120]
+    image += 0.05 * (texture((128, 208), seed=year) - image.mean())  # or each decade would repeat the same images
     save(folder / "images" / f"ortho_{year}0801.tif", image, Affine(1, 0, 600000 + east, 0, -1, 5200000))
 
 
@@ -188,7 +189,7 @@ def test_a_run_that_has_lost_its_alignment_takes_the_shifts_of_its_matches(tmp_p
     fly(tmp_path, 2010, -16.0)
     start(on_outlines(tmp_path))
     shifts = load_alignment(tmp_path / "result").shifts
-    (tmp_path / "result" / ALIGNMENT).unlink()
+    (tmp_path / "result" / "internal" / ALIGNMENT).unlink()
     fly(tmp_path, 2011, 16.0)
     update(on_outlines(tmp_path))
     assert stream_centres(tmp_path) == pytest.approx([84, 84], abs=4.5)
