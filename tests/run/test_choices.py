@@ -325,7 +325,8 @@ def test_an_update_keeps_old_pairs_and_measures_a_surge(finished: Path, tmp_path
     # Ground and map are found again, which may change the shifts a little, and reject a few other vectors.
     old_pairs = after.sel(mid_date=before["mid_date"])
     for name in ("vx", "vy"):
-        assert abs(old_pairs[name] - before[name]).max() < 0.2
+        rounding = before[f"{name}_error_px"] / 64  # both are stored to half of this
+        assert float((abs(old_pairs[name] - before[name]) - rounding).max()) < 0.2
         assert (old_pairs[name].isnull() != before[name].isnull()).mean() < 0.002
     assert float(after["date_dt"][-1]) == 10
     assert speed_of(after.isel(mid_date=-1)) == pytest.approx(9000, rel=0.01)

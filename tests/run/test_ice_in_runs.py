@@ -14,7 +14,7 @@ from ogive.core import provenance
 from ogive.errors import StoreError
 from ogive.run import summary
 from ogive.run._steps.checks import RunCheck
-from ogive.run.config import ICE
+from ogive.run.config import ICE, INTERNAL
 from ogive.run.script import script
 from ogive.validate._why import coverage
 from support.own_scenes import GRID, save, sentinel, texture
@@ -117,24 +117,24 @@ def test_other_outlines_keep_the_matches_until_overwrite(folder, begun_with):
     assert "Outlines" not in result.notes
     assert begun != plan(config) == plan(settings(folder, WIDE, output=str(folder / "new")))
     run.run(settings(folder), progress=False, overwrite=True)
-    assert not (folder / "result" / ICE).exists()
+    assert not (folder / "result" / INTERNAL / ICE).exists()
 
 
 @pytest.mark.long
 def test_a_lost_mask_is_made_again_or_named(folder):
     run.run(settings(folder, NARROW), progress=False)
-    (folder / "result" / ICE).unlink()
+    (folder / "result" / INTERNAL / ICE).unlink()
     with pytest.raises(StoreError, match=r"ice\.npz.*overwrite=True"):
         plan(settings(folder, WIDE))
     assert "Outlines" not in run.run(settings(folder, NARROW), progress=False).notes
-    assert (folder / "result" / ICE).exists()
+    assert (folder / "result" / INTERNAL / ICE).exists()
 
 
 @pytest.mark.long
 def test_pictures_take_a_painted_mask_of_about_their_size(folder):
     (folder / "pictures").mkdir()
     for day in (1, 11):
-        Image.fromarray(texture(SHAPE).astype("u2")).save(folder / "pictures" / f"2020-06-{day:02}.png")
+        Image.fromarray(texture(SHAPE, (day // 10, 0)).astype("u2")).save(folder / "pictures" / f"2020-06-{day:02}.png")
     painted = np.zeros(np.add(SHAPE, 4), "u1")
     painted[:, slice(*NARROW)] = 255
     Image.fromarray(painted).save(folder / "ice.png")
