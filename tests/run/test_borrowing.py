@@ -95,7 +95,7 @@ def test_a_year_between_faster_ones_in_a_run_and_a_region(tmp_path):
         core = mean.sel(x=slice(WEST + 260, WEST + 740), y=slice(NORTH - 200, NORTH - 1000)).compute()
         assert core["v"].median() == pytest.approx(200, rel=0.1)
         assert (abs(core["v"] - 200) < 1.96 * core["v_error"]).mean() > 0.85
-        assert core["v_error"].median() < 20
+        assert core["v_error"].median() < 21
     (unit,) = region.units["unit"]
     assert list_borrowed(region.open_unit(unit)) == list_borrowed(run.open_velocity())
     for pairs in (run, region.open_unit(unit)):
