@@ -19,7 +19,8 @@ from support import GOLDEN
 
 make = runpy.run_path(str(GOLDEN / "make.py"))
 READINGS = json.loads((GOLDEN / "readings.json").read_bytes())
-NEWEST = "stores-274e04ad.zip.xz"
+STORES_0_6 = "stores-274e04ad.zip.xz"
+STORES_0_7 = "stores-45d11099.zip.xz"
 
 
 @pytest.fixture(autouse=True)
@@ -37,7 +38,7 @@ def read_files() -> dict[Path, bytes]:
 
 @pytest.mark.parametrize("name", sorted(path.name for path in GOLDEN.glob("*.zip*")))
 def test_every_store_opens_with_the_values_that_were_read_from_it(name: str) -> None:
-    """Release 0.6.0 has taken the checksums of its own stores and of all earlier ones."""
+    """Each release has taken the checksums of its own stores, and 0.6.0 also those of all earlier ones."""
     unpack(name)
     before = read_files()
     assert make["read_checksums"](Path()) == READINGS[name] != {}
@@ -49,8 +50,8 @@ def test_every_store_opens_with_the_values_that_were_read_from_it(name: str) -> 
     [
         ("schema-2.zip", "velocity.zarr", "map"),
         ("schema-2.zip", "series.zarr", "map"),
-        (NEWEST, "on-map.zarr", "map"),
-        (NEWEST, "velocity.zarr", "ground"),
+        (STORES_0_6, "on-map.zarr", "map"),
+        (STORES_0_6, "velocity.zarr", "ground"),
     ],
 )
 def test_every_velocity_states_its_lengths(name: str, path: str, lengths: str) -> None:
@@ -61,7 +62,7 @@ def test_every_velocity_states_its_lengths(name: str, path: str, lengths: str) -
 
 
 def test_a_series_names_the_options_of_today() -> None:
-    unpack(NEWEST)
+    unpack(STORES_0_6)
     assert "huber" in xr.open_zarr("series.zarr").attrs["parameters"]
     parameters = json.loads(og.open_store("series.zarr").attrs["parameters"])
     options = json.loads(json.dumps(asdict(AdaptiveOptions())))
@@ -75,7 +76,7 @@ def test_a_series_records_the_map_that_has_corrected_its_pairs() -> None:
 
 
 def test_the_warning_of_a_store_is_read() -> None:
-    unpack(NEWEST)
+    unpack(STORES_0_6)
     assert og.store.search_warning("velocity.zarr") == "pass search=20"
 
 
@@ -93,8 +94,8 @@ def assert_same_values(found: str, expected: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("step", ["filtered", "series", "mosaic"])
-def test_an_unfinished_result_of_the_last_release_is_not_mixed_with_new_values(step: str) -> None:
-    unpack(NEWEST)
+def test_an_unfinished_result_of_0_6_is_not_mixed_with_new_values(step: str) -> None:
+    unpack(STORES_0_6)
     path = f"{step}-unfinished.zarr"
     planned = make["plan_stores"](og.open_velocity("velocity.zarr"))[step]
     with pytest.raises(og.OgiveError, match=r"ogive 0\.6\.0 computed it.*overwrite"):
@@ -103,8 +104,8 @@ def test_an_unfinished_result_of_the_last_release_is_not_mixed_with_new_values(s
 
 
 @pytest.mark.slow
-def test_unfinished_matches_of_the_last_release_are_finished_with_their_values() -> None:
-    unpack(NEWEST)
+def test_unfinished_matches_of_0_6_are_finished_with_their_values() -> None:
+    unpack(STORES_0_6)
     step = "on-map"
     path = f"{step}-unfinished.zarr"
     rows = [row for row in og.store.ledger(path) if row["status"] == "done"]
@@ -115,15 +116,29 @@ def test_unfinished_matches_of_the_last_release_are_finished_with_their_values()
 
 
 @pytest.mark.slow
-def test_an_unfinished_append_of_the_last_release_is_finished_with_its_values() -> None:
-    unpack(NEWEST)
+@pytest.mark.parametrize("step", ["on-map", "filtered", "series", "mosaic"])
+def test_an_unfinished_result_of_0_7_is_finished(step: str) -> None:
+    unpack(STORES_0_7)
+    path = f"{step}-unfinished.zarr"
+    rows = [row for row in og.store.ledger(path) if row["status"] == "done"]
+    assert 0 < len(rows) < og.status(path)["blocks"]
+    og.write(make["plan_stores"](og.open_velocity("velocity.zarr"))[step], path, progress=False)
+    assert all(row in og.store.ledger(path) for row in rows)
+    assert og.verify(path).empty
+    # On another processor, a pair may be rounded the other way.
+    np.testing.assert_allclose(og.open_store(path)["vx"], og.open_store(f"{step}.zarr")["vx"], rtol=0, atol=0.05)
+
+
+@pytest.mark.slow
+def test_an_unfinished_append_of_0_6_is_finished_with_its_values() -> None:
+    unpack(STORES_0_6)
     og.append(make["matches"](slice(20, None)), "extension-unfinished.zarr", progress=False)
     assert_same_values("extension-unfinished.zarr", "extended.zarr")
 
 
 @pytest.mark.slow
 def test_other_lengths_are_refused_with_those_of_the_store() -> None:
-    unpack(NEWEST)
+    unpack(STORES_0_6)
     with pytest.raises(StoreError, match=r"lengths: ground, .*store map.*Fix: track.*lengths=.map"):
         og.write(make["matches"](), "on-map-unfinished.zarr", progress=False)
 
