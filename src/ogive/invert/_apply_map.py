@@ -224,7 +224,7 @@ def _find_corrections(velocity: xr.Dataset, mean: xr.Dataset) -> xr.Dataset:
     if is_screened(velocity):
         findings[SCREENED] = True
 
-    is_stuck = _find_stuck(velocity, offsets, flow, short_days, layers, paces)
+    is_stuck = _find_stuck(velocity, offsets, _drop_carried_flow(flow, velocity), short_days, layers, paces)
     if is_coarse_stuck.any():
         is_coarse_vector = velocity.variables["vx"].notnull() & find_coarse_long(velocity)
         is_stuck |= is_coarse_vector & xr.Variable(("y", "x"), is_coarse_stuck)
@@ -338,6 +338,17 @@ def _read_flow_layers(maps: Layers) -> Layers:
     noise = np.sqrt((vx_variance + vy_variance) / 2)
     layers = dict(zip(MEAN_FLOW, (maps["vx"], maps["vy"], noise), strict=True))
     return {name: values.astype(np.float32) for name, values in layers.items()}
+
+
+def _drop_carried_flow(flow: NDArray[np.complex64], velocity: xr.Dataset) -> NDArray[np.complex64]:
+    """Return the flow with 0 in the cells whose vectors have already been tested against it.
+
+    They have since been corrected for their paths and rounded, so a second test could drop one that the first kept.
+    """
+    if not flow.any() or not {"mean_vx", "mean_vy"} <= set(velocity):
+        return flow
+    carried = velocity.variables["mean_vx"] + 1j * velocity.variables["mean_vy"]
+    return np.where(flow == carried.transpose("y", "x").values, np.complex64(0), flow)
 
 
 def _find_stuck(
