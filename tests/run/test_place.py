@@ -94,11 +94,11 @@ def test_the_scene_is_read_once_renewed_by_overwrite_and_no_input(tmp_path: Path
         return og.measure(source=images, output=images / "run", workers=1, **settings, **more)
 
     with answer_only(), mock.patch.object(place, "read_thumbnail", wraps=read_thumbnail) as read:
-        result = measure()
+        measure()
         first = (images / "run/scene.tif").read_bytes()
         measure()
         assert read.call_count == 1
-        measure(overwrite=True)
+        result = measure(overwrite=True)
         assert read.call_count == 2
     assert (images / "run/scene.tif").read_bytes() == first
     assert "scene.tif" not in caplog.text

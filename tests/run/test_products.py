@@ -21,6 +21,7 @@ SETTINGS = {"kernel": {"name": "ncc", "chip": 16, "search": 4, "step": 8}, "pair
 def _in_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(run._reporting, "_report_stores", lambda *_, **__: None)
+    monkeypatch.setattr("ogive.run._chain.move_result", lambda *_: None)
 
 
 @pytest.fixture

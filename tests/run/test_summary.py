@@ -74,7 +74,7 @@ def test_tables_count_what_is_there(moving, tmp_path, monkeypatch) -> None:
     velocity = og.track(cube, og.make_pairs(cube), og.NCC(chip=16, search=3, step=8)).compute()
     rock = xr.zeros_like(velocity["vx"][0], bool)
     rock[:, :20] = True
-    corrected = og.correct.stable_ground(velocity, rock)
+    corrected = og.correct.stable_ground(velocity, og.masks.stable(velocity, rock=rock))
     corrected["vx"][0, :7, 25:] = np.nan
     corrected["flag"][0, :7, 25:] = og.flags.NO_DATA
     found = summary.tables(velocity, corrected, rock, ~rock)

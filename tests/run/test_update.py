@@ -256,7 +256,8 @@ def test_other_filters_are_applied_to_all_pairs(job: Path, caplog: pytest.LogCap
         update(run_file(job, [*FIRST, LATE], filters=filters))
     assert f"{len(FIRST)} new pairs" in caplog.text
     velocity = store.open_store(job / "result" / VELOCITY)
-    assert not (velocity["corr"].where(velocity["vx"].notnull()) < 0.9).any()
+    unrounded = store.open_store(job / "result" / MATCHES)["corr"].sel(mid_date=velocity["mid_date"])
+    assert not (unrounded.where(velocity["vx"].notnull()) < 0.9).any()
     config = run.load(job / "run.yaml")
     expected = run.correct_and_filter(config, store.open_velocity(job / "result" / MATCHES))
     expected = og.apply_mean_map(expected.sortby("mid_date"), store.open_velocity(job / "result" / MAP))
