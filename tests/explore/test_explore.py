@@ -359,9 +359,9 @@ def test_steps_built_late_catch_up_and_nothing_stays_stale(world: World) -> None
 
 
 def shifted(first: Any, second: Any, *valid: Any) -> Any:
-    """A user's kernel: everything moved by one pixel south."""
+    """A user's kernel: everything moved as it does in ten days."""
     cells = tuple((n - 64) // 8 for n in first.shape)
-    return np.ones(cells), np.zeros(cells)
+    return np.full(cells, -0.5), np.full(cells, -0.6)
 
 
 def counted(folder: Path, **sections: Any) -> run.RunConfig:
@@ -549,7 +549,7 @@ def test_a_folder_with_another_run_keeps_its_run_file(tmp_path: Path) -> None:
 
 @pytest.mark.long
 def test_failed_blocks_are_shown_with_their_reason(tmp_path: Path) -> None:
-    with counted_run(), unreadable("20210716", 601_500.0):
+    with counted_run(), unreadable("20210716", 602_000.0):
         app = started(tmp_path / "app")
         with og.options.using(attempts=1):
             app.running.start_button.click()
@@ -566,6 +566,18 @@ def test_failed_blocks_are_shown_with_their_reason(tmp_path: Path) -> None:
     assert any("no such tile" in text for text in texts)
 
 
+@pytest.mark.slow
+def test_a_run_whose_blocks_all_fail_can_be_started_again(tmp_path: Path) -> None:
+    with counted_run(), unreadable("20210716", 601_500.0):
+        app = started(tmp_path / "app")
+        with og.options.using(attempts=1):
+            app.running.start_button.click()
+            app.finish()
+    assert "no such tile" in app.running.notice.text
+    assert not Path(app.session.config.output, MATCHES).exists()
+    assert not app.running.start_button.disabled
+
+
 @pytest.mark.long
 def test_a_function_of_the_user_is_run_and_named(tmp_path: Path) -> None:
     with counted_run():
@@ -578,7 +590,7 @@ def test_a_function_of_the_user_is_run_and_named(tmp_path: Path) -> None:
     assert json.loads(velocity.attrs["provenance"])["kernel"]["function"].endswith("shifted")
     assert app.session.config.kernel["function"].endswith("shifted")
     moved = velocity["vy"].values * velocity["date_dt"].values[:, None, None] / 365
-    np.testing.assert_allclose(moved[np.isfinite(moved)], -10.0, rtol=1e-3)
+    np.testing.assert_allclose(moved[np.isfinite(moved)], 5.0, rtol=1e-3)
     with pytest.raises(ParameterError, match=r"kernel\.name"):
         app.session.config.make_kernel()
 

@@ -5,6 +5,7 @@ import os
 import re
 import threading
 import time
+from contextlib import suppress
 from contextvars import copy_context
 from pathlib import Path
 from typing import Any
@@ -17,7 +18,7 @@ from ..core._inputs.urls import strip_secrets
 from ..core._runtime.words import format_count
 from ..core._storage import status
 from ..core._storage.paths import as_path, reading
-from ..errors import CancelledError, ParameterError
+from ..errors import CancelledError, ParameterError, StoreError
 from ..run._display import shorten_path
 from ..run._steps.memory import explain_run
 from ..run.config import FILTERED, INVERTED, MAP, MATCHES, SERIES, VELOCITY
@@ -224,7 +225,9 @@ class Running:
             self.notice.news(Advice("Done.", *(" " + remark for remark in remarks)))
             self.report.layout.display = ""
         finally:
-            progress.draw()
+            # The store is gone if all its blocks have failed, or if it has replaced that of an earlier run.
+            with suppress(StoreError):
+                progress.draw()
             self._busy(False)
 
     def _config(self) -> runs.RunConfig:
