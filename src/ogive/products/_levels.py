@@ -65,14 +65,14 @@ class Pyramid:
         self.name, store = self._storage.name, self._storage.zarr()
         with wrap_parse_errors(self.name, StoreError):
             root = zarr.open_group(store, mode="r", zarr_format=3)
-            self._attrs: dict[str, Any] = dict(root.attrs)
-            count = _count_levels(self._attrs)
+            count = _count_levels(root.attrs)
             self._groups: list[Any] = [root, *(root[str(level)] for level in range(1, count))]
             for group in self._groups:
                 assert_codecs(group, self.name)
             labels = xr.open_zarr(store, chunks=None, zarr_format=3, drop_variables=list(VARIABLES))
             labels = labels.set_coords(list(labels.data_vars)).load()
             self.years = [int(year) for year in labels["year"].values]
+        self._attrs = labels.attrs
         self.is_complete = self._attrs.get(STATUS) == COMPLETE
         self.grids = [grid_of_level(grid.geobox_of(labels), level) for level in range(count)]
         self._dates = {name: labels[name].variable for name in ("time", "time_bnds", "year")}
