@@ -355,6 +355,7 @@ def test_from_a_run_file_and_an_outline_to_downloads_with_dates(world: World, tm
         for _ in range(2):
             page.get_by_role("button", name="Clear").first.click()
             page.locator(".ogive-look-picture").wait_for(state="hidden")
+            page.locator(".ogive-map [title=here]").wait_for(state="detached")  # the pin would take the click
             page.locator(".ogive-map").click()
             says(seen, ".ogive-look-words", "m/yr on average")
         go_on(seen, "", ".ogive-areas-map")
