@@ -60,7 +60,7 @@ def test_the_maps_show_a_slowdown_and_no_season(data, tmp_path):
     names = run_page(data / CUBE, tmp_path)
     maps = names["maps"]
     assert (tmp_path / "trends.png").exists()
-    assert maps["v_phase"].count() == 3
+    assert maps["v_phase"].count() == 5
     is_fast = maps["v"].median("time").values > 30
     plain = np.array([fit_trend(names["trunk"].isel(y=[j], x=[i])) for j, i in np.argwhere(is_fast)])
     trend = maps["dv_dt"].values[is_fast]
