@@ -121,7 +121,8 @@ def test_a_filter(tree: Path) -> None:
     follow(tree, "A filter")
     program = """
 import json, numpy as np, ogive as og
-from ogive.run import RunConfig, apply_filters
+from ogive.run import RunConfig
+from ogive.run._steps.cleaning import apply_filters
 from ogive.testing.velocity_cubes import velocity_cube
 velocity = velocity_cube("100")[0].isel(y=slice(2), x=slice(2))
 velocity = velocity.assign(flag=(velocity["vx"].dims, np.zeros(velocity["vx"].shape, np.uint16)))

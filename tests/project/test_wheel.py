@@ -68,11 +68,12 @@ import ogive as og
 from ogive import catalog
 from ogive.cli import app
 from ogive.invert._water import Observations, Screening, find_water
+from ogive.scenes.sensors import sensors
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import make_world
 
 assert Path(og.__file__).is_relative_to(sys.prefix), og.__file__
-assert set(catalog.sensors()) >= {"sentinel-2", "landsat"}
+assert set(sensors()) >= {"sentinel-2", "landsat"}
 assert "earth-search" in catalog.open_catalog("stac")
 card = og.kernels.FlowNet()._card
 assert all(card.path.with_suffix(suffix).is_file() for suffix, _ in card.sha256), card
