@@ -497,7 +497,7 @@ def test_import_is_light_and_pyplot_is_never_loaded() -> None:
         "assert 'matplotlib' in sys.modules; assert 'matplotlib.pyplot' not in sys.modules"
     )
     subprocess.run([sys.executable, "-c", code], check=True)
-    with pytest.raises(AttributeError, match="no attribute 'nothing'"):
+    with pytest.raises(AttributeError, match="attribute nothing"):
         view.nothing  # noqa: B018
     assert set(view.__all__) <= set(dir(view))
 
