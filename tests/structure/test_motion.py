@@ -1,5 +1,7 @@
 """Motion classes, the check of outlines by them, and moving ground in the stable mask."""
 
+import json
+
 import geopandas as gpd
 import numpy as np
 import pandas as pd
@@ -148,6 +150,13 @@ def test_the_blur_of_a_chip_is_not_reported_but_a_short_outline_is(speed):
     assert short[["kind", "glacier"]].to_numpy().tolist() == [["glacier", "a"], ["extension", "a"]]
     assert short["moving_outside"][0] == short["area"][1] == pytest.approx(0.4 * 0.8, rel=0.15)
     assert short["reach"][1] == pytest.approx(400)
+
+
+def test_a_short_outline_is_reported_although_the_kernel_also_has_a_large_chip(speed):
+    origin = {"kernel": {"name": "multipass", "chip": [32, 64], "step": 8}, "cube": {"pixel_size": 10.0}}
+    short = check_outlines(make_map(speed).assign_attrs(provenance=json.dumps(origin)), table(a=box((5, 15), (5, 26))))
+    assert short["kind"].tolist() == ["glacier", "extension"]
+    assert short["reach"][1] == pytest.approx(320)
 
 
 @pytest.mark.slow

@@ -38,12 +38,15 @@ _CLIPPED_SIGMA = 0.985
 
 
 def find_chip(velocity: xr.Dataset) -> float:
-    """Return the side of a chip [m]: the largest of the kernel, else that of the errors' correlation, else 32 px."""
+    """Return the side of a chip [m]: the smallest of the kernel, else that of the errors' correlation, else 32 px.
+
+    A kernel takes its larger chips only where the smallest fails, so the smallest sets the blur of the map.
+    """
     history = provenance.without_versions(velocity.attrs).get("provenance", {})
     kernel = history.get("kernel")
     chip_px = kernel.get("chip") if isinstance(kernel, dict) else None
     if isinstance(chip_px, int | float | list):
-        return float(np.max(chip_px) * image_pixel(velocity))
+        return float(np.min(chip_px) * image_pixel(velocity))
     return float(velocity.attrs.get("error_correlation_chip", _DEFAULT_CHIP_PX * image_pixel(velocity)))
 
 
