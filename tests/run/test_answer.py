@@ -267,3 +267,12 @@ def test_the_error_of_a_mean_allows_for_the_margin_that_the_cells_miss(width, er
     outline = shapely.box(400_400 - width / 2, box.bounds[1], 400_400 + width / 2, box.bounds[3])
     speed = measure_speed(mean.assign(glacier=(("y", "x"), is_ice.astype(np.uint16))), outline, is_ice=True)
     assert (speed.v, speed.v_error) == pytest.approx((168, error), abs=0.2)
+
+
+def test_the_mean_of_a_narrow_glacier_is_right_if_its_outline_runs_through_the_centres_of_cells():
+    is_ice = np.tile(np.isin(np.arange(10), (4, 5, 6)), (30, 1))
+    across = (40 + 80 * np.arange(10) - 410) / 110
+    mean, box = make_map(200 * (1 - across**2) * is_ice, 0.1)
+    outline = shapely.box(400_300, box.bounds[1], 400_520, box.bounds[3])
+    speed = measure_speed(mean.assign(glacier=(("y", "x"), is_ice.astype(np.uint16))), outline, is_ice=True)
+    assert abs(speed.v - 200 * 2 / 3) < speed.v_error < 10

@@ -43,6 +43,7 @@ def select_ice(source: AreaInput, shape: Any, cells: Footprint, block: NDArray[A
 
     A cell that an outline cuts has the speed of its centre. If that is rock, it would slow a narrow glacier by a fifth.
     So a polygon that follows the edge of the ice takes the cells with their centre inside, and weighs them alike.
+    Ice with its centre on the outline counts half, which matters where outlines follow the pixels of the images.
     """
     weights = cells.weights
     edge_error = 0.0
@@ -51,10 +52,10 @@ def select_ice(source: AreaInput, shape: Any, cells: Footprint, block: NDArray[A
     if is_rock.any():
         is_inside = shapely.contains_xy(shape, x, y)
         if is_inside.sum() > 2 * (is_rock & is_inside).sum() and (is_rock & ~is_inside).any():
-            weights = is_inside.astype(np.float64)
-            if is_rock[~is_inside].mean() > _MIN_ROCK_BORDER:
+            weights = np.where(is_inside, 1.0, 0.5 * (shapely.intersects_xy(shape, x, y) & ~is_rock))
+            if is_rock[weights == 0].mean() > _MIN_ROCK_BORDER:
                 # The margin that these cells miss or add may have any speed between zero and their mean.
-                covered = is_inside.sum() * abs(source.geobox.affine.determinant)
+                covered = weights.sum() * abs(source.geobox.affine.determinant)
                 edge_error = float(abs(covered / (shape.area * cells.weights.sum()) - 1) / np.sqrt(3))
     is_water = _find_water(source, cells, block)
     water_share = float(np.average(is_water, weights=weights))
