@@ -40,6 +40,13 @@ def test_a_stopped_update_leaves_the_year_as_it_was(output):
     assert_same_map(output, life.make_run(Settings()))
 
 
+def test_an_update_of_the_old_year_drops_the_pairs_that_a_stopped_one_had_begun(output):
+    with pytest.raises(KeyboardInterrupt), life.interrupt("matches.zarr", 8, life.press_ctrl_c, repeat=True):
+        life.update(output, Settings(TWO_YEARS))
+    assert life.update(output, Settings()).summary["Period"].startswith("2019-01-01 to 2019-12-31")
+    assert_same_map(output, life.make_run(Settings()))
+
+
 def test_an_update_that_has_added_its_pairs_is_not_taken_for_the_old_year(output, caplog):
     with pytest.raises(KeyboardInterrupt), life.interrupt("matches.zarr", 1000, life.press_ctrl_c):
         life.update(output, Settings(TWO_YEARS))

@@ -216,9 +216,10 @@ def _restore_kernel(config: RunConfig, choices: Choices, stored: xr.Dataset, own
 def _tabulate_pairs(config: RunConfig, cube: xr.Dataset, choices: Choices, stored: StoredMatches) -> pd.DataFrame:
     """Return the pairs of the current scenes, plus stored or begun pairs that are no longer selected.
 
-    That happens when a clearer new scene takes the place of one of their scenes.
+    That happens when a clearer new scene takes the place of one of their scenes. A stopped update to other dates may
+    have begun short pairs of scenes that are now borrowed. These are left out: they would add their year to the run.
     """
-    started = {*stored.pairs, *stored.begun}
+    started = {*stored.pairs, *(pair for pair in stored.begun if set(pair).isdisjoint(choices.borrowed))}
     pairs = pairs_of(config, cube, choices, matched=started)
     table = pairs
     if chooses_pairs(config):
