@@ -6,6 +6,7 @@ import zipfile
 from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
+from unittest import mock
 
 import numpy as np
 import pytest
@@ -18,6 +19,7 @@ from ogive.cli._stores import status
 from ogive.core._storage import open_ledger, storage_of
 from ogive.core._storage._ledger import LostError
 from ogive.errors import StoreError
+from ogive.store import _restore
 from ogive.store._lost import find_losses, is_intact
 from support import GOLDEN, long
 from support.buckets import bucket_server
@@ -143,6 +145,22 @@ def test_files_of_the_user_beside_an_old_ledger_stay(path) -> None:
     with raises_with(StoreError, rule="is not an ogive store"):
         write(lazy_velocity(), path, overwrite=True)
     assert storage_of(path).objects() == ["photo.jpg"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("look", [og.open_velocity, og.open_store, og.status])
+def test_a_store_that_was_stopped_before_its_root_is_not_finished(tmp_path, look) -> None:
+    path = tmp_path / "stopped.zarr"
+    with (
+        pytest.raises(KeyboardInterrupt),
+        mock.patch.object(_restore, "mark_unfinished", side_effect=KeyboardInterrupt),
+    ):
+        write(lazy_velocity(), path)
+    assert not (path / "zarr.json").exists()
+    with raises_with(StoreError, rule="is not finished", fix="run the same write again"):
+        look(path)
+    write(lazy_velocity(), path)
+    assert og.verify(path).empty
 
 
 @pytest.mark.slow

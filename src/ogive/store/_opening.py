@@ -34,10 +34,9 @@ from ..core._storage._ledger import (
     attributes_of,
     check_schema,
     count_blocks,
-    has_lost_root,
+    explain_missing_root,
     is_finished,
     is_store,
-    make_loss_error,
 )
 from ..core._storage.drafts import DRAFT_SUFFIX, locate_draft
 from ..core._storage.icechunk import Snapshot
@@ -310,12 +309,12 @@ def _open_present(path: Any, target: Storage, partial: bool, overrides: Given) -
         return _open_foreign(path, partial, overrides)
     except StoreError:
         found = None
-        is_lost = False
+        root_error = None
         with contextlib.suppress(StoreError, OSError, ValueError):  # the first error says more
-            is_lost = has_lost_root(target)
+            root_error = explain_missing_root(target)
             found = next(filter(is_finished, (locate_draft(target), target)), None)
-        if found is None and is_lost:
-            raise make_loss_error(target.name, ROOT) from None
+        if found is None and root_error:
+            raise root_error from None
         if found is None:
             raise
     return _open_version(found, partial, overrides)

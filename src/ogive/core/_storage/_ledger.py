@@ -435,13 +435,12 @@ def attributes_of(target: Storage) -> dict[str, Any]:
     """
     attrs = _read_attributes(target)
     if not attrs.keys() >= _REQUIRED_ATTRIBUTES:
-        if has_lost_root(target):
-            raise make_loss_error(target.name, ROOT)
-        exists = target.exists()
+        if error := explain_missing_root(target):
+            raise error
         fix = "choose another path; ogive never touches what it did not write"
-        if exists and isinstance(target, Folder | Bucket) and Ledger(target).storage.exists():
+        if _lies_beside_ledger(target):
             fix += ". If an edit has dropped its attributes, rename it, and run the same line again"
-        raise StoreError(target.name, rule="is not an ogive store" if exists else "does not exist", fix=fix)
+        raise StoreError(target.name, rule="is not an ogive store" if target.exists() else "does not exist", fix=fix)
     check_schema(target.name, attrs["schema_version"])
     return attrs
 
@@ -472,15 +471,27 @@ def is_finished(target: Storage) -> bool:
 
 def has_lost_root(target: Storage) -> bool:
     """Return whether the storage holds nothing but objects of Zarr arrays, without a root and beside a ledger."""
-    ledger = Ledger(target)
     # The user's own folder may be huge, so it is listed only if a ledger is beside it.
-    if not (isinstance(target, Folder | Bucket) and target.exists() and ledger.storage.exists()):
-        return False
-    keys = target.objects()
-    if not keys or not all(map(_ARRAY_OBJECT.fullmatch, keys)):
-        return False
-    plan = ledger.plan()
-    return plan is None or not plan.drafting
+    keys = target.objects() if _lies_beside_ledger(target) else []
+    return bool(keys) and all(map(_ARRAY_OBJECT.fullmatch, keys)) and not _is_drafting(target)
+
+
+def explain_missing_root(target: Storage) -> StoreError | None:
+    """Return the error for a store that has lost its root, or has none yet; None if ogive did not write it."""
+    if has_lost_root(target):
+        return make_loss_error(target.name, ROOT)
+    if _lies_beside_ledger(target) and _is_drafting(target):
+        return StoreError(target.name, rule="is not finished", value="no block done", fix="run the same write again")
+    return None
+
+
+def _lies_beside_ledger(target: Storage) -> bool:
+    return isinstance(target, Folder | Bucket) and target.exists() and Ledger(target).storage.exists()
+
+
+def _is_drafting(target: Storage) -> bool:
+    plan = Ledger(target).plan()
+    return plan is not None and plan.drafting
 
 
 def _read_attributes(target: Storage) -> dict[str, Any]:
