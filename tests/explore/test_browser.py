@@ -382,8 +382,8 @@ def test_the_words_on_the_map_of_one_pair_explain_its_chart(world: World, tmp_pa
         browser.watched(url, size=(1440, 900), timeout=WAIT) as seen,
     ):
         drawn(seen, ".ogive-look-picture")
-        seen.page.locator(".ogive-map").click()
-        says(seen, ".ogive-look-words", "from 1 good pair.*The chart shows the pair's own vector")
+        seen.page.locator(".ogive-map").click(position={"x": 210, "y": 195})  # this pair has a gap in the middle
+        says(seen, ".ogive-look-words", r"8\.00[4-8]\d° E.*from 1 good pair.*The chart shows the pair's own vector")
 
 
 def fills_its_pane(seen: Watched, picture: str) -> None:
