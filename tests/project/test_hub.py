@@ -394,6 +394,7 @@ def test_links_lead_somewhere_and_an_ended_cluster_blocks_nothing(hub: hubs.Hub,
         run_cell(page, 2).get_by_text(re.compile("Place: .*Period: 2022.*Unit: meter/year")).wait_for()
         page.screenshot(path=tmp_path / "map.png")
         run_cell(page, 3).get_by_text("cluster: has ended").wait_for()
+        page.get_by_text("(ipykernel) | Idle").wait_for()  # until then, the error cancels any cell that is sent
         outputs = run_cell(page, 4)
         outputs.get_by_text(re.compile("cells: |Error")).first.wait_for()
         assert re.match(r"cells: \d+", outputs.inner_text().strip())
