@@ -97,3 +97,14 @@ def test_the_lock_file_is_part_of_the_ledger(tmp_path: Path) -> None:
             file.unlink()
     og.write(velocity, path, progress=False)
     assert og.verify(path).empty
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows has no umask")
+@pytest.mark.parametrize("umask", [0o002, 0o077])
+def test_the_umask_says_who_may_take_a_lock_over(umask: int, tmp_path: Path) -> None:
+    before = os.umask(umask)
+    try:
+        with _lock.only_writer(Folder(tmp_path / "v.zarr")):
+            assert stat.S_IMODE((tmp_path / "v.zarr.lock").stat().st_mode) == 0o666 & ~umask
+    finally:
+        os.umask(before)

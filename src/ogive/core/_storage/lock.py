@@ -119,7 +119,7 @@ def _lock_file(path: Path) -> Iterator[None]:
         fix = command("mkdir", *([] if _files.WINDOWS else ["-p"]), path.parent)
         raise StoreError(str(path).removesuffix(".lock"), rule="its folder must exist", fix=fix)
     try:
-        while not _try_lock(descriptor := _files.retry_while_open(os.open, path, os.O_RDWR | os.O_CREAT, 0o644), path):
+        while not _try_lock(descriptor := _files.retry_while_open(os.open, path, os.O_RDWR | os.O_CREAT, 0o666), path):
             # The previous holder has just deleted the file that was opened here.
             os.close(descriptor)
     except OSError as error:
