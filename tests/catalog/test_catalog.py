@@ -1,5 +1,6 @@
 """Sensors, bands, grids and radiometry of real items from every provider; refusal of hostile catalogs."""
 
+import errno
 import math
 import shutil
 from contextlib import nullcontext
@@ -325,6 +326,20 @@ def own(tmp_path, monkeypatch):
     (folder / "mine.yaml").write_text(text.replace("s3://my-bucket/glaciers", str(tmp_path)))
     monkeypatch.setenv("OGIVE_CATALOGS", str(folder))
     return folder
+
+
+def test_a_folder_that_may_not_be_read_is_named_and_left_out(own, monkeypatch, caplog):
+    iterdir = type(own).iterdir
+
+    def deny(folder):  # root may read a folder of any mode
+        if folder == own:
+            raise PermissionError(errno.EACCES, "Permission denied")
+        return iterdir(folder)
+
+    shipped = set(og.catalog()) - {"mdg", "my-archive"}
+    monkeypatch.setattr(type(own), "iterdir", deny)
+    assert set(og.catalog()) == shipped
+    assert str(own) in caplog.text
 
 
 @pytest.mark.slow

@@ -6,6 +6,7 @@ is listed here, and the catalog is built from the very text that was checked. It
 entry may still point at any file or address.
 """
 
+import logging
 import os
 import re
 from collections.abc import Iterator, Mapping
@@ -25,6 +26,8 @@ from ..core._inputs.untrusted import assert_image, check_href, wrap_parse_errors
 from ..core._inputs.urls import is_http
 from ..errors import ParameterError, SearchError, join_names
 from ..scenes.sensors import catalog_folder
+
+log = logging.getLogger("ogive")
 
 OWN_FOLDER = "OGIVE_CATALOGS"
 """The environment variable that names the folder of the user's catalogs; default `~/.ogive/catalogs`."""
@@ -51,7 +54,7 @@ _LEVELS = {
 
 def own_folder() -> Path:
     """Return the folder of the user's own catalogs; it need not be there."""
-    return Path(os.environ.get(OWN_FOLDER) or "~/.ogive/catalogs").expanduser()
+    return Path(expand_home(os.environ.get(OWN_FOLDER) or "~/.ogive/catalogs"))
 
 
 def catalog_files() -> dict[str, Path]:
@@ -62,10 +65,22 @@ def catalog_files() -> dict[str, Path]:
     SearchError
         One of the user's has the name of a shipped one.
     """
-    shipped, own = ({f.stem: f for f in sorted(d.glob("*.yaml"))} for d in (catalog_folder(), own_folder()))
+    shipped, own = _list_catalogs(catalog_folder()), _list_catalogs(own_folder())
     if both := sorted(set(shipped) & set(own)):
         raise SearchError(f"catalogs in {own_folder()}", rule="need names of their own", value=both, fix="rename them")
     return shipped | own
+
+
+def _list_catalogs(folder: Path) -> dict[str, Path]:
+    """Return the catalogs in a folder by name. One that cannot be read, as a home on a compute node, has none."""
+    try:
+        return {file.stem: file for file in sorted(folder.iterdir()) if file.match("*.yaml")}
+    except (FileNotFoundError, NotADirectoryError):
+        return {}
+    except OSError as error:
+        text = "%s: cannot be read (%s), so its catalogs are left out; get access, or set %s to another folder"
+        log.warning(text, folder, error.strerror, OWN_FOLDER)
+        return {}
 
 
 def open_catalog(name_or_path: str | Path | None = None, /, **parameters: str | float | Path) -> Catalog:
