@@ -1,14 +1,16 @@
 """What readers ask of a store."""
 
+import json
 from pathlib import Path
 
 import numpy as np
 import pytest
 import xarray as xr
+import zarr
 
 import ogive as og
 from support.servers import range_server
-from support.synthetic.stores import lazy_velocity, velocity_of_pairs
+from support.synthetic.stores import contents, lazy_velocity, velocity_of_pairs
 
 pytestmark = pytest.mark.slow
 
@@ -58,3 +60,28 @@ def test_lazy_dates_keep_their_unit(tmp_path: Path) -> None:
     ds = lazy_velocity((4, 8, 8), (2, 8, 8)).assign(seen=xr.Variable("mid_date", days).chunk({"mid_date": 2}))
     path = og.write(ds, tmp_path / "v.zarr", progress=False)
     np.testing.assert_array_equal(og.open_velocity(path)["seen"].values, days)
+
+
+def test_the_default_format_of_zarr_changes_no_byte(tmp_path: Path) -> None:
+    ds = velocity_of_pairs(0, 2)
+    with zarr.config.set({"default_zarr_format": 2}):
+        path = og.write(ds, tmp_path / "a.zarr", progress=False)
+        opened = og.open_velocity(path).compute()
+        assert zarr.config.get("default_zarr_format") == 2
+    assert contents(path) == contents(og.write(ds, tmp_path / "b.zarr", progress=False))
+    np.testing.assert_array_equal(opened["vx"], ds["vx"])
+
+
+def test_attributes_that_are_not_finite_are_valid_json_and_come_back(tmp_path: Path) -> None:
+    attrs = {"nodata": np.float32("nan"), "range": np.array([-np.inf, 2]), "fit": {"limits": [0.5, np.inf]}}
+    values = np.array([[1.0, np.nan]])
+    ds = xr.Dataset({"depth": (("y", "x"), values, attrs | {"missing_value": np.nan})}, attrs=attrs).chunk()
+    path = og.write(ds, tmp_path / "v.zarr", progress=False)
+    assert isinstance(ds["depth"].attrs["nodata"], np.float32)
+    documents = [json.loads(file.read_bytes(), parse_constant=pytest.fail) for file in path.rglob("zarr.json")]
+    assert [document["attributes"]["range"] for document in documents] == [["-Infinity", 2]] * 2
+    opened = og.open_store(path)
+    for owner in (opened, opened["depth"]):
+        np.testing.assert_equal({name: owner.attrs[name] for name in attrs}, attrs)
+    for reader in (opened, xr.open_zarr(path)):
+        np.testing.assert_array_equal(reader["depth"], values)

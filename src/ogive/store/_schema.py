@@ -5,6 +5,8 @@ get `v_error` and global attributes. Only mosaics declare the Zarr conventions, 
 with that declaration to netCDF.
 """
 
+import json
+from collections.abc import Callable
 from math import ceil
 from typing import Any
 
@@ -46,6 +48,8 @@ _MIN_SHARD_BYTES = 2**21
 """Smaller blocks are one chunk, unless they hold many columns of pairs. GDAL reads shards from version 3.13 on."""
 _INNER_CHUNK_CELLS = 32
 """Side of the chunks in a shard: a reader of one time series decodes 32 x 32 cells, not a whole block."""
+_NON_FINITE_TEXTS = ("NaN", "Infinity", "-Infinity")
+"""JSON has no such numbers, so attributes hold them as text, as Zarr's fill values do."""
 
 
 def add_derived(ds: xr.Dataset) -> xr.Dataset:
@@ -90,7 +94,39 @@ def to_stored_form(ds: xr.Dataset) -> xr.Dataset:
         expected |= {"units": "days"} if base_name(name) == "date_dt" else {}
         variable.attrs = {**expected, **variable.attrs}
         variable.encoding = {}
-    return stored
+    return _convert_attributes(stored, _spell_number)
+
+
+def restore_numbers(ds: xr.Dataset) -> xr.Dataset:
+    """Give the attributes of an opened store the NaNs and infinities back that it holds as text."""
+    return _convert_attributes(ds, _parse_number)
+
+
+def _convert_attributes(ds: xr.Dataset, convert: Callable[[Any], Any]) -> xr.Dataset:
+    """Convert all values of all attributes, in place. xarray encodes `_FillValue` by itself."""
+    owners: list[xr.Dataset | xr.Variable] = [ds, *ds.variables.values()]
+    for owner in owners:
+        attrs = owner.attrs.items()
+        owner.attrs = {name: value if name == "_FillValue" else _map_values(convert, value) for name, value in attrs}
+    return ds
+
+
+def _map_values(convert: Callable[[Any], Any], value: Any) -> Any:
+    if isinstance(value, np.ndarray) and value.dtype.kind == "f":
+        value = value.tolist()
+    if isinstance(value, dict):
+        return {name: _map_values(convert, entry) for name, entry in value.items()}
+    if isinstance(value, list | tuple):
+        return [_map_values(convert, entry) for entry in value]
+    return convert(value)
+
+
+def _spell_number(value: Any) -> Any:
+    return json.dumps(float(value)) if isinstance(value, float | np.floating) and not np.isfinite(value) else value
+
+
+def _parse_number(value: Any) -> Any:
+    return float(value) if isinstance(value, str) and value in _NON_FINITE_TEXTS else value
 
 
 def base_name(path: object) -> str:

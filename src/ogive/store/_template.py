@@ -67,12 +67,14 @@ def build_template(ds: xr.Dataset, like: Mapping[str, Any] | None = None) -> dic
         encoding[name]["fill_value"] = value
     buffers: dict[str, Any] = {}
     with warnings.catch_warnings():
-        # Consolidated metadata and fixed-width text are extensions of Zarr 3: readers have them, the specification not.
+        # zarr warns of both, though Zarr 3 specifies consolidated metadata, and readers know fixed-width text.
         warnings.filterwarnings("ignore", message=".*[Cc]onsolidated metadata.*")
         warnings.filterwarnings("ignore", message=".*FixedLengthUTF32.*")
         for group, part in _split_groups(stored).items():
             # Chunks of fill values are written too: in a bucket that may not be listed, a missing object is an error.
-            store = xr.backends.ZarrStore.open_group(MemoryStore(buffers), "w-", group=group, write_empty=True)
+            store = xr.backends.ZarrStore.open_group(
+                MemoryStore(buffers), "w-", group=group, write_empty=True, zarr_format=3
+            )
             # Like `to_zarr(compute=False)`, which would also plan how to write the blocks.
             chosen = {name: encoding.get(f"{group}/{name}") or encoding[str(name)] for name in part.variables}
             part.dump_to_store(store, encoding=chosen)
@@ -192,7 +194,7 @@ def open_dataset(source: Any, blocks: Chunks, arrays: Mapping[str, Any], *, stat
     state : str
         A token that changes with the values (`_resume.state_token`); it identifies results computed from them.
     """
-    ds = _open_groups(source, is_consolidated=bool(arrays))
+    ds = _schema.restore_numbers(_open_groups(source, is_consolidated=bool(arrays)))
     ds = ds.set_coords([name for name in ("mapping", "time_bnds", "image_id1", "image_id2") if name in ds.data_vars])
     maps = [name for name, variable in ds.data_vars.items() if variable.ndim > 1]
     loaded = {name: variable.load() for name, variable in ds.variables.items() if name not in maps}
