@@ -3,6 +3,7 @@
 import itertools
 import pickle
 import shutil
+import sys
 import time
 from contextlib import contextmanager, suppress
 from unittest import mock
@@ -12,7 +13,7 @@ import pytest
 import xarray as xr
 
 import ogive as og
-from ogive.core._storage import drafts, storage_of
+from ogive.core._storage import drafts, lock, storage_of
 from ogive.core._storage.objects import Bucket, Folder
 from ogive.errors import StoreError
 from ogive.store import _opening, _write
@@ -176,3 +177,56 @@ def test_a_store_that_is_swapped_while_it_is_opened_opens_as_the_new_one(folder,
 
     monkeypatch.setattr(_opening, "_read_plan", swap_first)
     xr.testing.assert_equal(og.open_store(path), lazy_velocity())
+
+
+@pytest.fixture
+def link(tmp_path):
+    """Return a function that links names in the folder `home` to those in `scratch`, and returns the store's link."""
+    if sys.platform == "win32":
+        pytest.skip("links need special rights")
+    for name in ("home", "scratch"):
+        (tmp_path / name).mkdir()
+
+    def make(*names):
+        for name in names:
+            (tmp_path / "home" / name).symlink_to(f"../scratch/{name}")
+        return tmp_path / "home" / "v.zarr"
+
+    return make
+
+
+@pytest.mark.slow
+def test_links_to_a_store_and_its_ledger_stand_for_the_original(link, tmp_path) -> None:
+    original = write(OLD, tmp_path / "scratch" / "v.zarr")
+    path = link("v.zarr", "v.zarr.ledger")
+    with lock.only_writer(storage_of(original)), raises_with(StoreError, rule="another run"):
+        write(NEW, path, overwrite=True)
+    write(NEW, path, overwrite=True)
+    assert [entry.is_symlink() for entry in path.parent.iterdir()] == [True, True]
+    assert list_names(original.parent) == {"v.zarr", "v.zarr.ledger"}
+    assert og.verify(original).empty
+    np.testing.assert_array_equal(og.open_store(path)["vx"], NEW["vx"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_finished", [True, False])
+@pytest.mark.parametrize("moved", ["v.zarr", "v.zarr.ledger"])
+def test_a_single_link_gives_way_to_the_new_store(link, moved, is_finished, tmp_path) -> None:
+    path = tmp_path / "home" / "v.zarr"
+    with suppress(KeyboardInterrupt):
+        write(OLD, path, watch=None if is_finished else interrupt)
+    path.with_name(moved).rename(tmp_path / "scratch" / moved)
+    assert og.status(link(moved))["done"] > 0
+    write(NEW, path, overwrite=True)
+    assert sorted(entry.name for entry in path.parent.iterdir()) == ["v.zarr", "v.zarr.ledger"]
+    assert og.verify(path).empty
+    np.testing.assert_array_equal(og.open_store(path)["vx"], NEW["vx"])
+
+
+def test_a_successor_takes_the_place_of_a_link_to_a_removed_store(link, tmp_path) -> None:
+    """So a run moves its new stores up."""
+    path = link("v.zarr")
+    successor = Folder(tmp_path / "next")
+    successor.put("key", b"ice")
+    successor.rename(Folder(path))
+    assert Folder(path).get("key") == b"ice"

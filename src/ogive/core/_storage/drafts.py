@@ -37,8 +37,9 @@ def remove_draft(target: Storage) -> None:
     suffixes = [DRAFT_SUFFIX, _OLD_SUFFIX] if isinstance(target, Folder) else [DRAFT_SUFFIX]
     for suffix in suffixes:
         ledger = Ledger(target.sidecar(suffix))
-        if isinstance(ledger.target, Folder) and ledger.target.path.is_symlink():
-            ledger.target.path.unlink()
+        for storage in (ledger.target, ledger.storage):
+            if isinstance(storage, Folder) and storage.path.is_symlink():
+                storage.path.unlink()
         if ledger.target.exists() or ledger.storage.exists():
             ledger.target.delete(ROOT)
             for key in (WRITE_ID, PLAN):

@@ -1,5 +1,6 @@
 """Find a store by its path, URL or repository, and read its progress from the ledger."""
 
+import os
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -28,7 +29,17 @@ def storage_of(path: Any) -> Storage:
         return path
     if not isinstance(path, str | Path) or str(path).rstrip("/").endswith(".icechunk"):
         return snapshot_of(path)
-    return folder_or_bucket(path)
+    storage = folder_or_bucket(path)
+    return _follow_links(storage) if isinstance(storage, Folder) else storage
+
+
+def _follow_links(store: Folder) -> Folder:
+    """Return the original if a store and its ledger are links to one, so that both names share a lock and a draft."""
+    if not os.path.islink(store.path):  # noqa: PTH114  # it never raises
+        return store
+    original = Folder(Path(os.path.realpath(store.path)))
+    ledgers = {os.path.realpath(folder.sidecar(".ledger").path) for folder in (store, original)}
+    return original if len(ledgers) == 1 else store
 
 
 @accepts_text

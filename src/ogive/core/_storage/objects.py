@@ -90,7 +90,7 @@ class Storage(Protocol):
         """List the keys of all objects, sorted."""
 
     def clear(self) -> None:
-        """Delete all objects, and the folder itself."""
+        """Delete all objects, and the folder itself; of a link to a folder, only the link."""
 
     def zarr(self) -> Any:
         """Return a Zarr store for reading."""
@@ -157,8 +157,10 @@ class Folder(Storage):
             retry_while_open((self.path / key).unlink, True)
 
     def rename(self, target: "Folder") -> None:
-        """Rename the folder; the new name must be free."""
+        """Rename the folder; the new name must be free, or a link to nothing."""
         with _wrap_write_errors(self.path):
+            if target.path.is_symlink() and not target.exists():
+                target.path.unlink()
             retry_while_open(self.path.rename, target.path)
 
     def objects(self) -> list[str]:
@@ -172,6 +174,9 @@ class Folder(Storage):
     def clear(self) -> None:
         # Retry if a task of another run adds or renames a file meanwhile; that run stops at its next block.
         with _wrap_write_errors(self.path):
+            if self.path.is_symlink():
+                self.path.unlink()
+            # Retry if a task of another run adds or renames a file meanwhile; that run stops at its next block.
             for attempts_left in reversed(range(100)):
                 if not self.path.exists():
                     return
