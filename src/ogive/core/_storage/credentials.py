@@ -143,7 +143,8 @@ def settings_for(url: str, service: str) -> dict[str, Any]:
             rule = f"would override {_STORE_PREFIX}ENDPOINT_URL"
             fix = "name the object store of the scenes by AWS_ENDPOINT_URL instead"
             raise StoreError("AWS_ENDPOINT_URL_S3", rule=rule, value=strip_secrets(general), fix=fix)
-        return s3_settings()
+        # Some servers lack the request that deletes many objects, and obstore would send it even for one.
+        return s3_settings() | {"disable_bulk_delete": True}
     if url.startswith("http://"):  # the published cubes of ITS_LIVE have such addresses
         return {"client_options": {"allow_http": True}}
     return _azure_settings(url) if service == "azure" else {}

@@ -302,12 +302,13 @@ class Bucket(Storage):
         self.delete_all(self.objects())
 
     def delete_all(self, keys: Collection[str]) -> None:
-        """Delete many objects; S3 takes a thousand in one request."""
-        if self.service != "s3":
-            map_keys(self.delete, keys, self)
-        elif keys:
-            with self._wrap_write_errors(min(keys), _DELETE_FIX):
-                self._send(lambda: obstore.delete(self.client, [self.prefix + key for key in keys]))
+        """Delete many objects: on S3 a thousand in one request; if that fails, and elsewhere, one by one."""
+        if self.service == "s3" and keys:
+            settings = self._settings | {"disable_bulk_delete": False, "retry_config": {"max_retries": 0}}
+            with self._wrap_write_errors(min(keys), _DELETE_FIX), suppress(BaseError, FileNotFoundError):
+                obstore.delete(get_client(self._root, self.service, settings), [self.prefix + key for key in keys])
+                return
+        map_keys(self.delete, keys, self)
 
     def copy_from(self, source: "Bucket", key: str) -> None:
         """Let the server copy an object from another folder of this bucket."""
