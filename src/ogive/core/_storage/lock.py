@@ -299,6 +299,13 @@ class _Lease:
                 continue
             if self._is_own(entry):
                 break
+            if entry == stale:
+                raise StoreError(
+                    self._store,
+                    rule="its server must support conditional writes, by which a lock is taken over",
+                    value=f"a lock of {_describe_holder(entry) or 'another run'}",
+                    fix=f"if that run has ended, delete {bucket.name}/{_LEASE_KEY}",
+                )
             if stale is not None:
                 raise _busy_error(bucket.name, entry)
             stale = entry

@@ -264,6 +264,16 @@ class Bucket(Storage):
         Tag or None
             The new tag; None if another writer was faster.
         """
+        new_tag = self._put_if(key, data, tag)
+        if new_tag is not None or tag is None or self.service != "s3":
+            return new_tag
+        # Ceph refuses an ETag in the quotes with which it has sent it. An object that is unchanged shows that.
+        with suppress(FileNotFoundError):
+            if (e_tag := self.head(key)["e_tag"]) == tag["e_tag"]:
+                return self._put_if(key, data, tag | {"e_tag": e_tag.strip('"')})
+        return None
+
+    def _put_if(self, key: str, data: bytes, tag: Tag | None) -> Tag | None:
         mode: Any = "create" if tag is None else tag
         conflicts = (AlreadyExistsError, PreconditionError, *([] if tag is None else [FileNotFoundError]))
         with self._wrap_write_errors(key), suppress(*conflicts):
