@@ -22,8 +22,8 @@ class Options:
     backoff : float
         Pause before the second attempt [s]; doubles each time.
     timeout : float
-        Longest wait for one response of a server or a worker [s]. A download that makes progress may take ten times as
-        long; a request that gets no response for 15 s is repeated first.
+        Longest wait for one response of a server or a worker [s]. A download that makes progress, or an upload to a
+        bucket, may take ten times as long. A request for a scene that gets no response for 15 s is repeated first.
     patience : float
         Longest wait for a busy service, or for a response of the scheduler [s]. The wait for a first or a replacement
         worker is twice as long.

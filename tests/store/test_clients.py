@@ -114,3 +114,12 @@ def test_a_missing_right_to_delete_is_named(bucket, front):
     front.refuse = lambda request: denial if request.command == "DELETE" or "?delete" in request.path else None
     with pytest.raises(StoreError, match="Fix: get the right to delete"):
         write(f"{bucket}/kept.zarr")
+
+
+def test_variables_still_set_the_options_of_a_connection(bucket, front):
+    agents = []
+    front.refuse = lambda request: agents.append(request.headers["User-Agent"])
+    front.patch.setenv("AWS_USER_AGENT", "glaciology")
+    for size in (1, 2**20):
+        Bucket(f"{bucket}/agent").put("key", bytes(size))
+    assert agents == ["glaciology"] * 2

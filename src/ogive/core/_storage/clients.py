@@ -1,7 +1,9 @@
 """The clients of object stores. Each holds connections and the keys of a role, so a process has one per bucket."""
 
 import os
+import re
 from collections.abc import Mapping
+from datetime import timedelta
 from pathlib import Path
 from threading import Lock
 from typing import Any
@@ -15,6 +17,13 @@ from .._inputs.urls import strip_secrets
 
 _VARIABLES = ("AWS_", "AZURE_", "GOOGLE_", "OGIVE_STORE_", "SSL_")
 """The beginnings of the environment variables from which a client is made."""
+_OPTION_PREFIXES = {"s3": "AWS_", "azure": "AZURE_", "gcs": "GOOGLE_"}
+_CONNECTION_OPTION = re.compile(
+    r"ALLOW_(HTTP|INVALID_CERTIFICATES)|(CONNECT_|READ_|POOL_IDLE_)?TIMEOUT|DEFAULT_CONTENT_TYPE|USER_AGENT"
+    r"|HTTP[12]_ONLY|HTTP2_KEEP_ALIVE_(INTERVAL|TIMEOUT|WHILE_IDLE)|HTTP2_MAX_FRAME_SIZE|POOL_MAX_IDLE_PER_HOST"
+    r"|PROXY_(URL|CA_CERTIFICATE|EXCLUDES)|RANDOMIZE_ADDRESSES"
+)
+"""The options of a connection that obstore takes from variables, after the prefix of their service."""
 _clients: LRUCache[tuple[Any, ...], Any] = LRUCache(64)
 _lock = Lock()
 _is_forked = False
@@ -39,7 +48,9 @@ def split_address(url: str) -> tuple[str, str]:
     return f"{parts.scheme}://{parts.netloc}", f"{folder}/"
 
 
-def get_client(url: str, service: str, settings: Mapping[str, Any]) -> Any:
+def get_client(
+    url: str, service: str, settings: Mapping[str, Any], timeouts: Mapping[str, timedelta] | None = None
+) -> Any:
     """Return this process's client for an address; a new one if the credentials in the environment have changed."""
     if _is_forked:
         raise ForkedError(
@@ -49,12 +60,25 @@ def get_client(url: str, service: str, settings: Mapping[str, Any]) -> Any:
         )
     variables = {name: value for name, value in os.environ.items() if _is_of_client(name)}
     key_file = Path(variables.get("GOOGLE_APPLICATION_CREDENTIALS", ""))
-    key_time = key_file.stat().st_mtime_ns if key_file.is_file() else None
-    key = url, repr(settings), frozenset(variables.items()), key_time
+    key_time = key_file.stat().st_mtime_ns if os.path.isfile(key_file) else None  # noqa: PTH113  # it never raises
+    key = url, repr(settings), repr(timeouts), frozenset(variables.items()), key_time
     with _lock:
         if key not in _clients:
+            if timeouts:
+                connection = {**timeouts, **_read_connection_options(service), **settings.get("client_options", {})}
+                settings = {**settings, "client_options": connection}
             _clients[key] = (HTTPStore.from_url if service == "http" else from_url)(url, **settings)
         return _clients[key]
+
+
+def _read_connection_options(service: str) -> dict[str, str]:
+    """Return the options that obstore would find by itself; it drops all of them as soon as it is given one."""
+    if service not in _OPTION_PREFIXES:
+        return {}
+    prefix = _OPTION_PREFIXES[service]
+    variables = {name.removeprefix(prefix): value for name, value in os.environ.items() if name.startswith(prefix)}
+    defaults = {"allow_http": "true"} if service == "gcs" else {}
+    return defaults | {name.lower(): value for name, value in variables.items() if _CONNECTION_OPTION.fullmatch(name)}
 
 
 def _is_of_client(name: str) -> bool:

@@ -24,6 +24,7 @@ import obstore
 from obstore.exceptions import AlreadyExistsError, BaseError, PreconditionError
 
 from ... import options
+from ..._advice import advise
 from ...errors import StoreError
 from .. import _files
 from .._files import CLOSE_FILE_FIX, expand_home, retry_while_open
@@ -39,6 +40,10 @@ _MAX_OPEN_FILES = 14
 _NEW_FILE_FLAGS = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | getattr(os, "O_BINARY", 0)
 CONNECTIONS = 16
 """Objects that are read from or written to a bucket at the same time."""
+_TRANSFER_TIMEOUTS = 10
+"""A request may last so many times `options.timeout`. By default, 16 parts of 5 MB at once then need 1.1 Mbit/s."""
+_SMALL_UPLOAD_BYTES = 2**16
+"""Up to this size, the time that an upload takes is negligible beside `options.timeout`."""
 Tag = dict[str, str]
 """The identifier of an object's version: the ETag for S3 and Azure, the generation for Google."""
 _Response = TypeVar("_Response")
@@ -172,7 +177,6 @@ class Folder(Storage):
         return _hash_listing((key, state.st_size, state.st_mtime_ns) for key, state in states.items())
 
     def clear(self) -> None:
-        # Retry if a task of another run adds or renames a file meanwhile; that run stops at its next block.
         with _wrap_write_errors(self.path):
             if self.path.is_symlink():
                 self.path.unlink()
@@ -207,13 +211,14 @@ class Bucket(Storage):
         self.name = self.url.split("?")[0]
         self.service = ""
         self._is_patient = retry_timeout is None
+        self._timeout = timedelta(seconds=options.current().timeout)
         try:
             self.service = credentials.service_of(self.url)
             self._settings = credentials.settings_for(self.url, self.service)
             if retry_timeout is not None:
                 self._settings.setdefault("retry_config", {"retry_timeout": timedelta(seconds=retry_timeout)})
             self._root, self.prefix = split_address(self.url)
-            get_client(self._root, self.service, self._settings)  # it refuses a wrong address
+            self._get_client()  # it refuses a wrong address
         except StoreError:
             raise
         except Exception as error:
@@ -227,7 +232,14 @@ class Bucket(Storage):
     @property
     def client(self) -> Any:
         """obstore's client of the whole bucket, in which the keys of this storage begin with `prefix`."""
-        return get_client(self._root, self.service, self._settings)
+        return self._get_client()
+
+    def _get_client(self, upload_bytes: int = 0) -> Any:
+        """Return the client for a request. obstore's own allows 30 s for each, however many bytes it carries."""
+        timeouts = {"timeout": _TRANSFER_TIMEOUTS * self._timeout}
+        if upload_bytes <= _SMALL_UPLOAD_BYTES:  # obstore counts the time of an upload as a wait for the response
+            timeouts["read_timeout"] = self._timeout
+        return get_client(self._root, self.service, self._settings, timeouts)
 
     @property
     def store(self) -> Any:
@@ -254,7 +266,9 @@ class Bucket(Storage):
 
     def put(self, key: str, data: bytes) -> None:
         with self._wrap_write_errors(key):
-            self._send(lambda: obstore.put(self.client, self.prefix + key, data))
+            client = self._get_client(len(data))
+            # Many objects are under way at once. If all their parts were too, none would end in time on a slow line.
+            self._send(lambda: obstore.put(client, self.prefix + key, data, max_concurrency=1))
 
     def swap(self, key: str, data: bytes, tag: Tag | None) -> Tag | None:
         """Write an object only if its version is still `tag`, or, with None, only if it does not exist.
@@ -349,7 +363,7 @@ class Bucket(Storage):
         try:
             yield
         except Exception as error:
-            fix = _advise_on_refusal(error) or fix or credentials.LOGIN_FIXES.get(self.service, _WRITE_FIX)
+            fix = _choose_fix(error, fix or credentials.LOGIN_FIXES.get(self.service, _WRITE_FIX))
             if isinstance(error, FileNotFoundError):  # in a write, only the bucket can be missing
                 fix = "make the bucket, or check its name"
             if isinstance(error, BusyBucketError):
@@ -367,7 +381,7 @@ class Bucket(Storage):
                 raise FileNotFoundError(name) from None
             if isinstance(error, BusyBucketError | ForkedError):
                 raise
-            fix = _advise_on_refusal(error) or credentials.LOGIN_FIXES.get(self.service, _READ_FIX)
+            fix = _choose_fix(error, credentials.LOGIN_FIXES.get(self.service, _READ_FIX))
             raise _read_error(name, error, fix) from None
 
 
@@ -375,10 +389,12 @@ def _hash_listing(entries: Iterable[tuple[Any, ...]]) -> str:
     return hashlib.sha256(repr(sorted(entries)).encode()).hexdigest()
 
 
-def _advise_on_refusal(error: Exception) -> str:
-    """Return the fix if S3 has refused a request that went to the wrong region, or whose key has expired; else ""."""
+def _choose_fix(error: Exception, usual: str) -> str:
+    """Return the fix for a failed request. A timeout keeps the usual one: a login without keys ends so, too."""
+    if re.search("timed out|TimedOut", str(error)):
+        return advise("$usual", "wait longer: with {ogive.options.using(timeout=600)}: ...", usual=usual)
     if not re.search("incorrectly configured region|PermanentRedirect|AuthorizationHeaderMalformed", str(error)):
-        return credentials.advise_on_keys(str(error))
+        return credentials.advise_on_keys(str(error)) or usual
     variable = "OGIVE_STORE_REGION" if credentials.get_for_results("REGION") else "AWS_REGION"
     expected = re.search(r"expecting (?:'|&apos;)([\w-]+)", str(error))
     return f"the bucket is in another region; set {variable} to {expected[1] if expected else 'that region'}"
@@ -493,8 +509,8 @@ def _wrap_write_errors(path: Path | str) -> Iterator[None]:
 def _write_error(name: str, error: Exception, fix: str = _WRITE_FIX) -> UnwritableError:
     if _files.WINDOWS and isinstance(error, PermissionError) and fix == _WRITE_FIX:
         fix = f"{CLOSE_FILE_FIX} or get write access"
-    again = "then run the same line again; what is written stays valid"
-    return UnwritableError(name, rule="cannot be written", value=_first_line(error), fix=f"{fix}, {again}")
+    again = ", then run the same line again; what is written stays valid"
+    return UnwritableError(name, rule="cannot be written", value=_first_line(error), fix=fix + again)
 
 
 def _read_error(name: str, error: Exception, fix: str = _READ_FIX) -> StoreError:
