@@ -5,7 +5,9 @@ import os
 import re
 import signal
 import sys
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 
 import numpy as np
@@ -28,6 +30,8 @@ pytestmark = pytest.mark.slow
 
 SLOW_DOWN = 503, b"<Error><Code>SlowDown</Code></Error>"
 EXPIRED = 400, b"<Error><Code>ExpiredToken</Code></Error>"
+MISMATCH = 412, b"<Error><Code>PreconditionFailed</Code></Error>"
+OTHER_HOLDER = json.dumps({"pid": 7, "host": "elsewhere", "since": "noon"}).encode()
 HEARTBEAT_S = 0.05
 
 
@@ -113,7 +117,7 @@ def test_a_run_that_took_over_during_an_outage_is_reported(front, url, has_ended
     with lock.only_writer(storage_of(url)) as check_lock:
         front.refuse = lambda request: SLOW_DOWN if request.headers["If-Match"] else None
         time.sleep(HEARTBEAT_S * lock.TIMEOUT_HEARTBEATS)
-        lease.put("writer.json", json.dumps({"pid": 7, "host": "elsewhere", "since": "noon"}).encode())
+        lease.put("writer.json", OTHER_HOLDER)
         if has_ended:
             lease.clear()
         refuse_for(front, 0)
@@ -125,7 +129,7 @@ def test_a_run_that_took_over_during_an_outage_is_reported(front, url, has_ended
 
 def test_a_holder_that_ends_while_another_run_waits_is_followed(front, url) -> None:
     lease = storage_of(f"{url}.lock")
-    lease.put("writer.json", json.dumps({"pid": 7, "host": "elsewhere", "since": "noon"}).encode())
+    lease.put("writer.json", OTHER_HOLDER)
     ended = []
 
     def end_before_the_takeover(request) -> None:
@@ -137,6 +141,76 @@ def test_a_holder_that_ends_while_another_run_waits_is_followed(front, url) -> N
     with lock.only_writer(storage_of(url)) as check_lock:
         check_lock()
         assert b"elsewhere" not in lease.get("writer.json")
+
+
+def refuse_quoted_tags(request):
+    """Answer as Ceph does, which takes an ETag only without its quotes."""
+    if (tag := request.headers["If-Match"]) is None:
+        return None
+    request.headers.replace_header("If-Match", f'"{tag}"')
+    return MISMATCH if tag.startswith('"') else None
+
+
+def test_a_server_that_refuses_quoted_tags_keeps_a_live_lock_and_frees_a_dead_one(front, url, monkeypatch) -> None:
+    front.refuse = refuse_quoted_tags
+    lease = storage_of(f"{url}.lock")
+    lease.put("writer.json", OTHER_HOLDER)
+    _, outdated = lease.get_with_tag("writer.json")
+
+    def wait_for_heartbeat(_) -> None:
+        entry, end = lease.get("writer.json"), time.monotonic() + TIMEOUT_S
+        while lease.get("writer.json") == entry and time.monotonic() < end:
+            time.sleep(HEARTBEAT_S)
+
+    with lock.only_writer(storage_of(url)) as check_lock:
+        assert lease.swap("writer.json", OTHER_HOLDER, outdated) is None
+        with monkeypatch.context() as patch, raises_with(StoreError, rule="written by another run"):
+            patch.setattr(lock, "pause", wait_for_heartbeat)
+            write(url)
+        check_lock()
+    assert lease.objects() == []
+
+
+def test_a_server_that_never_replaces_a_lock_is_blamed_and_no_other_run(front, url) -> None:
+    front.refuse = lambda request: MISMATCH if request.headers["If-Match"] else None
+    storage_of(f"{url}.lock").put("writer.json", OTHER_HOLDER)
+    with raises_with(StoreError, rule="conditional writes", value="elsewhere", fix=r"delete .*\.lock/writer\.json"):
+        write(url)
+
+
+def test_a_server_that_deletes_only_single_objects_is_enough(front, url) -> None:
+    front.refuse = lambda request: (501, b"") if "?delete" in request.path else None
+    storage = storage_of(url)
+    for key in "abc":
+        storage.put(key, b"")
+    storage.delete("a")
+    assert storage.objects() == ["b", "c"]
+    storage.clear()
+    assert storage.objects() == []
+
+
+def test_an_upload_outlasts_the_wait_for_a_response(front, url) -> None:
+    """The server holds a large upload until it has let a small request time out, which was sent later."""
+    is_uploading, has_timed_out = threading.Event(), threading.Event()
+
+    def hold(request):
+        is_uploading.set()
+        has_timed_out.wait(TIMEOUT_S)
+        return None if request.command == "PUT" else (404, b"")
+
+    front.refuse = hold
+    with og.options.using(timeout=0.5), ThreadPoolExecutor(1) as pool:
+        storage = storage_of(url)
+        upload = pool.submit(storage.put, "large", bytes(2**20))
+        try:
+            assert is_uploading.wait(TIMEOUT_S)
+            with raises_with(StoreError, rule="cannot be read", fix="timeout="):
+                storage.get("small")
+        finally:
+            has_timed_out.set()
+        upload.result()
+    refuse_for(front, 0)
+    assert storage_of(url).head("large")["size"] == 2**20
 
 
 @pytest.mark.parametrize(("source", "suffix"), [("profile", ""), *long(("profile", ".icechunk"), ("endpoint", ""))])
