@@ -10,7 +10,7 @@ import sys
 import time
 import types
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from platform import python_version
@@ -34,6 +34,7 @@ from ogive.cluster._execute import execute
 from ogive.errors import ClusterError, ParameterError, StoreError
 from support.error_fields import raises_with
 from support.synthetic.stores import contents
+from support.workers import workers_of_kinds
 
 SMALL = GeoBox((120, 136), Affine(10, 0, 600000, 0, -10, 5100000), "EPSG:32632")
 QUIET = {"silence_logs": 50}
@@ -344,19 +345,6 @@ def test_few_tasks_are_in_the_scheduler_at_any_time() -> None:
             seen.append(len(scheduler.tasks) - len(scheduler.unrunnable))  # placeholders have no graph
         assert len(seen) == 300
         assert max(seen) <= _dispatch.TASKS_PER_THREAD * 4 + 2
-
-
-@contextmanager
-def workers_of_kinds(*kinds: dict[str, Any]) -> Iterator[Any]:
-    """A client of workers in this process, with one thread each and options of their own."""
-    scheduler = {"cls": distributed.Scheduler, "options": {"protocol": "inproc://", "dashboard_address": "127.0.0.1:0"}}
-    workers = {k: {"cls": distributed.Worker, "options": {"nthreads": 1, **kind}} for k, kind in enumerate(kinds)}
-    with (
-        distributed.SpecCluster(workers=workers, scheduler=scheduler, silence_logs=50) as started,
-        distributed.Client(started) as client,
-    ):
-        client.wait_for_workers(len(kinds), timeout=60)
-        yield client
 
 
 def address(_: Any) -> str:

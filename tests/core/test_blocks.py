@@ -16,7 +16,6 @@ from ogive.errors import ClusterError, StoreError
 from ogive.store import search_warning
 from ogive.store._preflight.shared_files import find_scene_files
 from ogive.store._resume import fingerprint
-from ogive.store._runner import resources_of
 from ogive.store.explain import TASK, UNUSED, assert_fits
 from ogive.testing.velocity_cubes import velocity_cube
 
@@ -129,14 +128,10 @@ def test_a_stated_identity_replaces_attributes_but_not_code() -> None:
 
 def test_a_job_that_fails_its_trial_writes_nothing(tmp_path) -> None:
     class Licensed(Scale):
-        def resources(self):
-            return {"licence": self.factor}
-
         def worker_check(self):
             return lambda: OSError("no licence")
 
     ds = apply(Licensed(1.0), apply(Licensed(2.0))["dh"].data)
-    assert resources_of(ds) == {"licence": 2.0}
     with pytest.raises(OSError, match="no licence"):
         og.write(ds, tmp_path / "dh.zarr", progress=False)
     assert not any(tmp_path.iterdir())

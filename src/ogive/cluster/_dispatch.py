@@ -1,9 +1,9 @@
 """Dispatch tasks to a Dask cluster whose workers may join, leave, die or turn out to be unsuitable.
 
-A task is sent only to workers whose versions and access to the run's files have been checked, never to one that joined
-since. A worker that cannot import a task's function drops off the scheduler and takes the task with it, and one with
-another disk would report scenes as unreadable. Warnings of tasks are logged on the client too. Every wait ends: with a
-result, at the next poll of the cluster, or in a ClusterError.
+A task is sent only to workers whose versions, access to the run's files and fitness have been checked, never to one
+that joined since. A worker that cannot import a task's function drops off the scheduler and takes the task with it, and
+one with another disk would report scenes as unreadable. Warnings of tasks are logged on the client too. Every wait
+ends: with a result, at the next poll of the cluster, or in an error.
 """
 
 import logging
@@ -41,14 +41,13 @@ from ._connect import (
     some_of,
     workers_of,
 )
+from ._fitness import MAX_WORKER_LOSSES, Fitness
 from ._turns import let_others_run
 
 log = logging.getLogger("ogive")
 
 TASKS_PER_THREAD = 2
 """Tasks that are submitted per thread of the cluster: one runs, and the next waits."""
-MAX_WORKER_LOSSES = 3
-"""A task that has lost all its workers this many times counts as the cause of their deaths."""
 _POLL_INTERVAL_S = 1.0
 """Interval between two polls of the cluster [s]."""
 _QUERY_TIMEOUT_S = 10.0
@@ -117,19 +116,29 @@ class Dispatch:
         Dask resources that one task needs, such as `{"GPU": 1}`; workers without them get no task.
     files : sequence of str
         Files that a worker must see; one that does not gets no task.
+    fitness : Fitness, optional
+        The trial of the workers, and what earlier runs of the same job have found.
 
     Raises
     ------
     ClusterError
         The scheduler, or every worker, has other versions than the client, or no worker sees the files.
+    Exception
+        That of the trial, if no worker passes it.
     """
 
     def __init__(
-        self, function: Callable[..., Any], client: Any, resources: dict[str, float], files: Sequence[str] = ()
+        self,
+        function: Callable[..., Any],
+        client: Any,
+        resources: dict[str, float],
+        files: Sequence[str] = (),
+        fitness: Fitness | None = None,
     ) -> None:
         self._function = function
         self._client = client
         self._resources = resources
+        self._fitness = fitness or Fitness()
         # Keys are unique to the run: for a key that it knows, the scheduler would return the previous run's result.
         self._run_id = uuid4().hex
         self._timeout_s = options.current().patience
@@ -161,7 +170,7 @@ class Dispatch:
         self._scale_up_task: Any = None
         with let_others_run():
             self._poll()
-        if SCHEDULER in self._mismatches or (self._mismatches and not self._slots):
+        if SCHEDULER in self._mismatches or (self._mismatches and not self._slots and not self._is_awaiting()):
             raise mismatch(self._mismatches)
         show_waits(client)
         _shorten_message_log(client)
@@ -297,12 +306,10 @@ class Dispatch:
         # 1. Find the nodes and their problems.
         if self._client.status != "running":
             raise self._scheduler_error(f"client {self._client.status}")
-        try:
+        with self._asking_scheduler():
             workers = workers_of(self._client, self._timeout_s)
             if new := {SCHEDULER, *workers} - self._checked - self._recently_unresponsive():
                 self._check_nodes(new)
-        except OSError as error:  # TimeoutError is one
-            raise self._scheduler_error(repr(error)) from error
         self._checked = {SCHEDULER, *workers} - self._unresponsive.keys()
         self._mismatches = {node: texts for node, texts in self._mismatches.items() if node in self._checked}
         self._missing_files = {node: files for node, files in self._missing_files.items() if node in self._checked}
@@ -310,14 +317,19 @@ class Dispatch:
         suitable = self._checked - self._mismatches.keys() - self._missing_files.keys()
         # A paused worker has too little memory left and starts no task; it may resume.
         self._paused = {worker for worker, info in workers.items() if info.get("status") == "paused"}
-        slots = {
-            worker: self._count_slots(info) for worker, info in workers.items() if worker in suitable - self._paused
-        }
-        self._slots = {worker: threads for worker, threads in slots.items() if threads}
+        slots = {worker: self._count_slots(info) for worker, info in workers.items() if worker in suitable}
+        candidates = {worker for worker, threads in slots.items() if threads}
+        with self._asking_scheduler():
+            usable = self._fitness.select(self._client, candidates, workers, self._timeout_s) - self._paused
+        self._slots = {worker: threads for worker, threads in slots.items() if worker in usable}
         self._last_poll = time.monotonic()
         # 3. Without any slot, raise an error, at once or after the timeout.
-        if self._missing_files and not self._slots and not self._submitted:
-            raise self._missing_files_error()
+        if not self._slots and not self._submitted and not self._is_awaiting():
+            if self._missing_files:
+                raise self._missing_files_error()
+            if self._fitness.refusal is not None and self._checked.issuperset(workers):
+                raise self._fitness.refusal
+        self._fitness.report()
         for worker in self._missing_files.keys() - self._reported:
             log.warning(
                 "%s gets no block: it does not see %s. Fix: %s",
@@ -330,11 +342,22 @@ class Dispatch:
             self._last_usable = self._last_poll
             self._scale_up_task = None
         elif self._last_poll > self._last_usable + self._worker_timeout_s:
-            raise self._no_worker_error()
+            raise self._fitness.refusal or self._no_worker_error()
         elif self._scale_up_task is None:
             # An adaptive cluster that has shrunk to nothing starts a worker only when a task waits for one. Any
             # worker can run this task.
             self._scale_up_task = self._client.submit(python_version, pure=False, resources=self._resources or None)
+
+    def _is_awaiting(self) -> bool:
+        """Test whether a worker that is present may yet become usable."""
+        return bool(self._fitness.trials)
+
+    @contextmanager
+    def _asking_scheduler(self) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:  # TimeoutError is one
+            raise self._scheduler_error(repr(error)) from error
 
     def _recently_unresponsive(self) -> set[str]:
         """Return the nodes that did not respond, and whose next query is not due yet."""
@@ -351,7 +374,7 @@ class Dispatch:
         self._unresponsive = {node: queried_at for node, queried_at in self._unresponsive.items() if node not in new}
         self._unresponsive |= dict.fromkeys(unresponsive, time.monotonic())
         self._mismatches |= {node: texts for node, texts in mismatches.items() if node not in unresponsive}
-        if self._files and (suitable := new - mismatches.keys() - {SCHEDULER}):
+        if self._files and (suitable := new - mismatches.keys() - self._fitness.unfit.keys() - {SCHEDULER}):
             self._check_files(suitable)
 
     def _check_files(self, workers: set[str]) -> None:
@@ -385,6 +408,8 @@ class Dispatch:
         needs = ",".join(f"{name}={math.ceil(need)}" for name, need in self._resources.items())
         workers = format_count(len(self._checked) - 1, "worker")
         fix = f"start workers with --resources {needs}" if needs else "look at the logs of scheduler and workers"
+        if self._fitness.unfit:
+            workers += f", {len(self._fitness.unfit)} of them unfit, as the warnings say"
         if self._paused:
             workers += f", {len(self._paused)} of them paused for lack of memory"
             fix = "give each more memory, or fewer threads"

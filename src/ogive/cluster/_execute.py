@@ -14,6 +14,7 @@ from dask.system import CPU_COUNT
 from ..core._runtime.interrupts import interruptible_pool
 from ._affinity import Rows, Task
 from ._dispatch import Dispatch
+from ._fitness import Fitness, run_checks
 
 
 def execute(
@@ -25,6 +26,7 @@ def execute(
     resources: dict[str, float] | None = None,
     files: Callable[[], list[str]] = list,
     n_tasks: int | None = None,
+    fitness: Fitness | None = None,
 ) -> Generator[tuple[str, Any]]:
     """Run a function on every task, in any order.
 
@@ -44,6 +46,8 @@ def execute(
         Returns the local files that workers must see too. It is called before the first task, and only on a cluster.
     n_tasks : int, optional
         The number of tasks, where they come from a generator; an adaptive cluster grows by those that remain.
+    fitness : Fitness, optional
+        On a cluster, only workers that pass its trial get tasks.
 
     Yields
     ------
@@ -59,7 +63,17 @@ def execute(
     if client is None:
         yield from _run_in_threads(function, tasks, workers)
     else:
-        yield from Dispatch(function, client, resources or {}, files()).run(tasks, n_tasks or length_hint(tasks))
+        dispatch = Dispatch(function, client, resources or {}, files(), fitness)
+        yield from dispatch.run(tasks, n_tasks or length_hint(tasks))
+
+
+def assert_fit(fitness: Fitness, client: Any, resources: dict[str, float] | None) -> None:
+    """Wait until one worker has passed a trial, or run it here if there is no client. Raise its error if all fail."""
+    if client is None:
+        if (error := run_checks(fitness.checks)) is not None:
+            raise error
+    elif fitness.checks:
+        list(execute(abs, [("first", (0,))], client=client, resources=resources, fitness=fitness))
 
 
 def _run_in_threads(

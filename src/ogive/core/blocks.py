@@ -128,12 +128,11 @@ class BlockJob(ABC):
         """
         return None
 
-    def resources(self) -> dict[str, float]:
-        """Return the Dask resources that one block needs, such as `{"GPU": 1}`."""
-        return {}
-
     def worker_check(self) -> Callable[[], Exception | None] | None:
-        """Return a function that `write` first runs on a worker; the error that it returns, if any, is raised."""
+        """Return a function that each worker runs before its first block; one where it returns an error gets no block.
+
+        If it fails on all workers, or in this process without a client, `write` raises that error and writes nothing.
+        """
         return None
 
     def warm_up(self, context: "JobContext") -> None:

@@ -12,7 +12,8 @@ import xarray as xr
 
 from .. import options
 from ..cluster._affinity import Rows, Task
-from ..cluster._execute import execute
+from ..cluster._execute import assert_fit, execute
+from ..cluster._fitness import Fitness
 from ..core._runtime.allocator import retain_freed_memory, return_freed_memory
 from ..core._runtime.progress import count_blocks, is_notebook, on_compiling, show_steps, shows_steps
 from ..core._runtime.unreadable import log_unreadable
@@ -82,14 +83,17 @@ class Runner:
         self._suspects: dict[BlockIndex, list[dict[str, Any]]] = {}
         self._cache = TileCachePolicy(int(1e9 * cost.kept_gigabytes), cost.region) if cost and cost.region else None
         self.block = partial(run_block, settings=asdict(options.current()), run=self._run, pixels=self._cache)
+        checks = (context.job.worker_check() for context in find_jobs(ds))
+        fitness = Fitness(tuple(dict.fromkeys(filter(None, checks))))
+        assert_fit(fitness, client, resources)
         self.execute = partial(
             execute,
             client=client,
             workers=self._threads,
-            resources=resources_of(ds) if resources is None else resources,
+            resources=resources,
             files=partial(sample_shared_files, ds, target),
+            fitness=fitness,
         )
-        check_workers(ds, partial(self.execute, files=list))  # the store is not there yet
 
     def compute(
         self,
@@ -254,28 +258,3 @@ def _bar(name: str, total: int, done: int, show: bool, threads: int | None = Non
                 yield lambda: bar.update(task, advance=1, description=name)
         finally:
             bar.refresh()  # the last frame, which rich does not draw in every console
-
-
-# --- workers ----------------------------------------------------------------------------------------------------------
-# The demands of jobs on their workers: Dask resources, and a trial before anything is written.
-
-
-def resources_of(ds: xr.Dataset) -> dict[str, float]:
-    """Return the resources that a block of a dataset needs; its jobs run one after the other."""
-    demands = [context.job.resources() for context in find_jobs(ds)]
-    return {name: max(other.get(name, 0) for other in demands) for demand in demands for name in demand}
-
-
-def check_workers(ds: xr.Dataset, execute: Callable[..., Iterator[tuple[str, Any]]]) -> None:
-    """Run the `worker_check` of each job on a worker, and raise the error that it returns."""
-    checks = dict.fromkeys(filter(None, (context.job.worker_check() for context in find_jobs(ds))))
-    tasks = [(f"trial.{k}", (check,)) for k, check in enumerate(checks)]
-    for _, outcome in execute(_collect_errors, tasks) if tasks else ():
-        # Anything but a list means that the worker died, which the blocks then report.
-        if isinstance(outcome, list) and outcome:
-            raise outcome[0]
-
-
-def _collect_errors(check: Callable[[], Exception | None]) -> list[Exception]:
-    error = check()
-    return [] if error is None else [error]

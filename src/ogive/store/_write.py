@@ -88,7 +88,8 @@ def write(
         Number of threads, if there is no client. Default: one for each core, or fewer if their blocks would fill the
         memory.
     resources : dict of str to float, optional
-        Dask resources of one block, such as `{"GPU": 1}`. By default, a block on a GPU takes a small fraction of one.
+        Dask resources of one block, such as `{"GPU": 1}`; only workers that declare them get blocks. Matching on a GPU
+        needs none: each worker's card is tried before its first block.
     watch : callable, optional
         Called once with None before the first block, then with the ledger row of each block as it ends or fails. An
         exception from it acts like an interruption: running blocks finish, no other starts, and the same call resumes.

@@ -1,12 +1,8 @@
-"""Matching on a GPU: the resource that a block needs, and a trial of the card before anything is written."""
+"""Matching on a GPU: the trial of a worker's card before it gets a block."""
 
 from ..kernels import NCC, Kernel, Multipass
 from ..kernels._gpu import ncc
 from ..kernels._gpu.device import GpuError
-
-CARD_FRACTION = 1 / 256
-"""The part of a worker's GPU that one block reserves. It is so small that every thread gets a block; the threads then
-take turns on the GPU."""
 
 
 def on_gpu(kernel: Kernel | None) -> bool:

@@ -1,0 +1,154 @@
+"""Workers that cannot compute a job get none of its blocks, and the others finish it."""
+
+import os
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import dask.array as da
+import distributed
+import numpy as np
+import pytest
+import xarray as xr
+
+import ogive as og
+from ogive.cluster import _dispatch, _fitness
+from ogive.cluster._execute import assert_fit, execute
+from ogive.cluster._fitness import Fitness
+from ogive.core.blocks import BlockCost, BlockJob
+from ogive.errors import ClusterError, ParameterError
+from support.error_fields import raises_with
+from support.workers import add_worker, workers_of_kinds
+
+pytestmark = pytest.mark.slow
+TIMEOUT_S = 60
+TRIED: list[int] = []
+"""The names of the workers that have run the trial; they are threads of this process."""
+
+
+@pytest.fixture(autouse=True)
+def _quick_polls(monkeypatch) -> None:
+    monkeypatch.setattr(_dispatch, "_POLL_INTERVAL_S", 0.05)
+    TRIED.clear()
+
+
+def name_worker(*_: Any) -> int:
+    return distributed.get_worker().name
+
+
+def need_odd_name() -> Exception | None:
+    TRIED.append(name_worker())
+    return None if name_worker() % 2 else ParameterError("card", rule="is missing")
+
+
+def wait_until(condition: Callable[[], Any]) -> None:
+    deadline = time.monotonic() + TIMEOUT_S
+    while not condition():
+        if time.monotonic() > deadline:
+            raise TimeoutError
+        time.sleep(0.01)
+
+
+def hold_worker_0(permit: str) -> None:
+    wait_until(lambda: name_worker() != 0 or Path(permit).exists())
+
+
+@dataclass(frozen=True)
+class NameWorker(BlockJob):
+    """Fills each block with the name of its worker."""
+
+    check: Callable[[], Exception | None] | None = None
+
+    def __call__(self, block):
+        return block + name_worker()
+
+    def cost(self, context):
+        return BlockCost(memory_bytes=1000, read_bytes=0)
+
+    def worker_check(self):
+        return self.check
+
+
+def make_blocks(function: Any, n_blocks: int = 8) -> xr.Dataset:
+    values = da.zeros((n_blocks, 2, 2), chunks=(1, 2, 2)).map_blocks(function, meta=np.empty((0, 0, 0)))
+    return xr.Dataset({"worker": (("time", "y", "x"), values)})
+
+
+def write_names(ds: xr.Dataset, path: Any, client: Any, **options: Any) -> set[float]:
+    og.write(ds, path, client=client, progress=False, **options)
+    return set(og.open_store(path)["worker"].compute(scheduler="sync").values.ravel())
+
+
+def list_warned(caplog: Any, client: Any) -> list[int]:
+    """Return the name of the worker of each warning that one gets no block."""
+    names = {address: info["name"] for address, info in client.scheduler_info(n_workers=-1)["workers"].items()}
+    return [names[text.split()[0]] for text in caplog.messages if " gets no block: " in text]
+
+
+def test_a_mixed_cluster_computes_on_the_workers_that_pass_the_trial(tmp_path, caplog) -> None:
+    with workers_of_kinds({}, {}, {}, {}) as client:
+
+        def await_trials(_: Any) -> None:
+            wait_until(lambda: len(TRIED) == 4 and not any(client.processing().values()))
+
+        ds = make_blocks(NameWorker(need_odd_name))
+        assert write_names(ds, tmp_path / "a.zarr", client, watch=await_trials) <= {1, 3}
+        assert sorted(list_warned(caplog, client)) == [0, 2]
+    assert sorted(TRIED) == [0, 1, 2, 3]
+    assert "card: is missing" in caplog.text
+
+
+def test_a_trial_that_all_workers_fail_is_raised_and_nothing_is_written(tmp_path) -> None:
+    with workers_of_kinds({}) as client, raises_with(ParameterError, what="card", rule="is missing"):
+        write_names(make_blocks(NameWorker(need_odd_name)), tmp_path / "a.zarr", client)
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_a_trial_that_raises_has_failed() -> None:
+    with workers_of_kinds({}) as client, pytest.raises(ZeroDivisionError):
+        assert_fit(Fitness([lambda: 1 / 0]), client, None)
+
+
+def test_workers_that_join_are_tried(caplog) -> None:
+    with workers_of_kinds() as client:
+        add_worker(client, 1)
+        names: set[int] = set()
+        deadline = time.monotonic() + TIMEOUT_S
+
+        def tasks() -> Iterator[Any]:
+            add_worker(client, 2)
+            add_worker(client, 3)
+            while not (3 in names and list_warned(caplog, client)) and time.monotonic() < deadline:
+                yield "block", ()
+
+        for _, name in execute(name_worker, tasks(), client=client, fitness=Fitness([need_odd_name])):
+            names.add(name)
+        assert names == {1, 3}
+        assert list_warned(caplog, client) == [2]
+
+
+def test_a_long_trial_holds_back_neither_its_worker_s_answers_nor_other_workers(tmp_path) -> None:
+    check = partial(hold_worker_0, str(tmp_path / "permit"))
+    with workers_of_kinds({}, {}) as client:
+        assert write_names(make_blocks(NameWorker(check)), tmp_path / "a.zarr", client) == {1}
+        og.cluster.check_versions(client)
+        (tmp_path / "permit").touch()
+
+
+def test_only_workers_with_the_user_s_resources_are_tried_and_used(tmp_path) -> None:
+    with workers_of_kinds({}, {}, {}, {"resources": {"GPU": 1}}) as client:
+        ds = make_blocks(NameWorker(need_odd_name))
+        assert write_names(ds, tmp_path / "a.zarr", client, resources={"GPU": 1}) == {3}
+    assert TRIED == [3]
+
+
+@pytest.mark.long
+def test_a_trial_that_kills_its_workers_ends_the_run(monkeypatch) -> None:
+    monkeypatch.setattr(_fitness, "MAX_WORKER_LOSSES", 2)
+    with og.cluster.connect("local", workers=1, timeout=TIMEOUT_S, silence_logs=50) as client:
+        with raises_with(ClusterError, rule="survive the trial", value="^2 "):
+            assert_fit(Fitness([lambda: os._exit(1)]), client, None)
+        client.wait_for_workers(1, timeout=TIMEOUT_S)
