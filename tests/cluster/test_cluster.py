@@ -379,13 +379,14 @@ def test_tasks_whose_workers_are_all_gone_go_to_those_that_came_instead(monkeypa
 
     def all_replaced(lives: int) -> dict[str, Any]:
         monkeypatch.setattr(_dispatch, "MAX_WORKER_LOSSES", lives)
-        permit = tmp_path / f"permit {lives}"
+        permit, begun = tmp_path / f"permit {lives}", tmp_path / f"begun {lives}"
         with workers_of_kinds({}) as client:
             (first,) = client.nthreads()
             new: list[Any] = []
 
             def slow(k: int) -> int:
                 while k == 1 and distributed.get_worker().address == first and not permit.exists():
+                    begun.touch()
                     time.sleep(0.05)
                 return k
 
@@ -395,6 +396,8 @@ def test_tasks_whose_workers_are_all_gone_go_to_those_that_came_instead(monkeypa
 
             def tasks() -> Iterator[Any]:
                 yield from (("0", (0,)), ("1", (1,)))
+                while not begun.exists():  # only the loss of a worker that has the task counts
+                    time.sleep(0.01)
                 client.cluster.sync(replace)
                 yield from (("2", (2,)), ("3", (3,)))
 

@@ -3,6 +3,7 @@
 import os
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -152,3 +153,25 @@ def test_a_trial_that_kills_its_workers_ends_the_run(monkeypatch) -> None:
         with raises_with(ClusterError, rule="survive the trial", value="^2 "):
             assert_fit(Fitness([lambda: os._exit(1)]), client, None)
         client.wait_for_workers(1, timeout=TIMEOUT_S)
+
+
+def test_workers_that_retire_in_turn_fail_no_block(tmp_path) -> None:
+    last, permit = _fitness.MAX_WORKER_LOSSES, tmp_path / "permit"
+
+    def outlast_workers() -> int:
+        (tmp_path / f"begun {name_worker()}").touch()
+        wait_until(lambda: name_worker() == last or permit.exists())
+        return name_worker()
+
+    def replace_workers() -> None:
+        for name in range(last):
+            wait_until((tmp_path / f"begun {name}").exists)
+            client.retire_workers([client.cluster.workers[name].address], close_workers=False)
+            add_worker(client, name + 1)
+
+    with workers_of_kinds({}) as client, ThreadPoolExecutor(1) as pool:
+        replaced = pool.submit(replace_workers)
+        results = dict(execute(outlast_workers, [("block", ())], client=client))
+        permit.touch()
+        replaced.result()
+    assert results == {"block": last}

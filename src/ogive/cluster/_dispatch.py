@@ -41,7 +41,7 @@ from ._connect import (
     some_of,
     workers_of,
 )
-from ._fitness import MAX_WORKER_LOSSES, Fitness
+from ._fitness import MAX_WORKER_LOSSES, Fitness, find_crashed
 from ._turns import let_others_run
 
 log = logging.getLogger("ogive")
@@ -277,14 +277,15 @@ class Dispatch:
         return [(submission.name, result)]
 
     def _resubmit_stranded(self) -> list[tuple[str, Any]]:
-        """Resubmit tasks whose workers are all gone or paused; return an error for each that was stranded too often."""
+        """Resubmit tasks whose workers are all gone or paused; return an error for each that saw too many crashes."""
         failed = []
-        for key, submission in list(self._submitted.items()):
-            if submission.workers & self._checked or not self._slots:
-                continue
-            del self._submitted[key]
+        stranded = [key for key, task in self._submitted.items() if self._slots and not task.workers & self._checked]
+        with self._asking_scheduler():
+            crashed = find_crashed(self._client, stranded, self._timeout_s)
+        for key in stranded:
+            submission = self._submitted.pop(key)
             submission.future.release()
-            submission.n_losses += 1
+            submission.n_losses += key in crashed
             if submission.n_losses < MAX_WORKER_LOSSES:
                 self._submit(submission, self._least_loaded(math.inf))
             else:
