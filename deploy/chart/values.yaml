@@ -131,7 +131,11 @@ jupyterhub:
           mem_guarantee: 8G
           mem_limit: 16G
           extra_resource_limits: {nvidia.com/gpu: "1"}
-          tolerations: [{key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}]
+          # This list replaces the hub's own tolerations, so it repeats them.
+          tolerations:
+            - {key: hub.jupyter.org/dedicated, operator: Equal, value: user, effect: NoSchedule}
+            - {key: hub.jupyter.org_dedicated, operator: Equal, value: user, effect: NoSchedule}
+            - {key: nvidia.com/gpu, operator: Exists, effect: NoSchedule}
   prePuller:
     # Else the installation would wait until every node has the image with CuPy, which few operators build.
     pullProfileListImages: false
@@ -231,7 +235,7 @@ dask-gateway:
                     told["image"] = f"{IMAGE}-gpu"
                 gpus = {"nvidia.com/gpu": str(options.gpus)}
                 tolerations = [{"key": "nvidia.com/gpu", "operator": "Exists", "effect": "NoSchedule"}]
-                # Blocks that want a GPU go to workers that say that they have one.
+                # Only for users who pass resources={"GPU": 1}. Matching needs no resource.
                 told["worker_cmd"] = ["dask", "worker", "--resources", f"GPU={options.gpus}"]
                 mounted["resources"] = {"requests": gpus, "limits": gpus}
             told["worker_extra_container_config"] = mounted

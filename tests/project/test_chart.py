@@ -271,6 +271,14 @@ def test_clusters_have_the_limits_of_the_guide(releases, way, cores, memory_gib,
             make_cluster(config, **options)
 
 
+def test_a_notebook_with_a_gpu_keeps_the_tolerations_of_the_others(releases, tmp_path):
+    config = releases["hub"].configure_hub(tmp_path)
+    usual, gpu = (make_notebook({"profile": name}, config=config)["spec"] for name in ("two-cores", "one-gpu"))
+    assert "hub.jupyter.org/dedicated" in [toleration["key"] for toleration in usual["tolerations"]]
+    for_gpus = {"key": "nvidia.com/gpu", "operator": "Exists", "effect": "NoSchedule"}
+    assert gpu["tolerations"] == [*usual["tolerations"], for_gpus]
+
+
 def test_notebooks_have_the_limits_of_the_guide(releases, tmp_path):
     config = releases["hub"].configure_hub(tmp_path)
     pods = [make_notebook({"profile": profile}, config=config) for profile in PROFILES]

@@ -289,6 +289,8 @@ def test_every_profile_makes_a_right_pod(name: str) -> None:
             assert body["spec"]["serviceAccountName"] == "ogive"
             assert {"cpu", "memory"} <= set(container["resources"]["limits"])
             assert ("nvidia.com/gpu" in container["resources"]["limits"]) == ("GPU" in profile["display_name"])
+            if tolerations := body["spec"].get("tolerations"):  # a profile's list replaces that of the hub
+                assert "hub.jupyter.org/dedicated" in [toleration["key"] for toleration in tolerations]
             # What the notebook's Gateway client then asks for.
             told = {entry["name"]: entry["value"] for entry in container["env"]}
             asked = told["DASK_GATEWAY__CLUSTER__OPTIONS__IMAGE"]
