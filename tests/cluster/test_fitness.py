@@ -17,10 +17,11 @@ import xarray as xr
 
 import ogive as og
 from ogive.cluster import _dispatch, _fitness
+from ogive.cluster._affinity import Rows
 from ogive.cluster._execute import assert_fit, execute
 from ogive.cluster._fitness import Fitness
 from ogive.core.blocks import BlockCost, BlockJob
-from ogive.errors import ClusterError, ParameterError
+from ogive.errors import ClusterError, ParameterError, StoreError
 from support.error_fields import raises_with
 from support.workers import add_worker, workers_of_kinds
 
@@ -175,3 +176,62 @@ def test_workers_that_retire_in_turn_fail_no_block(tmp_path) -> None:
         permit.touch()
         replaced.result()
     assert results == {"block": last}
+
+
+def fail_on(block: Any, names: tuple[int, ...]) -> Any:
+    if name_worker() in names:
+        TRIED.append(name_worker())
+        raise OSError("stale file handle")
+    return block + name_worker()
+
+
+@pytest.mark.parametrize("name", ["a.zarr", "a.icechunk"])
+def test_a_worker_that_alone_fails_is_named_and_its_blocks_are_computed_by_others(tmp_path, caplog, name) -> None:
+    with workers_of_kinds({}, {}) as client:
+        assert write_names(make_blocks(partial(fail_on, names=(0,)), 24), tmp_path / name, client) == {1}
+        assert list_warned(caplog, client) == [0]
+    assert "OSError: stale file handle" in caplog.text
+    assert og.status(tmp_path / name) == {"blocks": 24, "done": 24, "failed": 0}
+
+
+def test_workers_that_fail_at_once_take_few_tasks() -> None:
+    """Their tasks raise, and are bound to them."""
+    rows = Rows([map(str, range(200))], lambda _: (0, (0, 1)))
+    with workers_of_kinds({}, {}, {}) as client:
+        results = dict(execute(fail_on, rows, client=client, find_error=lambda _: ""))
+    assert list(results.values()) == 200 * [2]
+    assert 0 < len(TRIED) < 100
+
+
+def test_a_block_that_fails_everywhere_fails_and_blames_no_worker(tmp_path, caplog) -> None:
+    with workers_of_kinds({}, {}, {}, {}) as client:
+        with raises_with(StoreError, rule="^8 of 8 blocks failed", value="stale file handle"):
+            write_names(make_blocks(partial(fail_on, names=(0, 1, 2, 3))), tmp_path / "a.zarr", client)
+        assert list_warned(caplog, client) == []
+    assert len(TRIED) == 8 * _dispatch.MAX_ATTEMPTS
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_a_worker_that_recovers_stays_fit() -> None:
+    fitness, slots = Fitness(), {"a": 4, "b": 4}
+
+    def fail_on_a(n_tasks: int) -> None:
+        for _ in range(n_tasks):
+            fitness.record_failure("a")
+            fitness.record_success("b", {"a": "OSError"}, slots)
+
+    for _ in range(3):
+        fail_on_a(slots["a"])
+        fitness.record_success("a", {}, slots)
+    assert fitness.unfit == {}
+    fail_on_a(2 * slots["a"])
+    assert list(fitness.unfit) == ["a"]
+
+
+def test_a_failed_task_goes_to_a_sound_worker_on_another_machine() -> None:
+    fitness = Fitness()
+    failed, neighbour, failing, sound = workers = ["tcp://a:1", "tcp://a:2", "tcp://b:1", "tcp://c:1"]
+    fitness.record_failure(failing)
+    assert fitness.choose_others(workers, [failed]) == [sound]
+    assert fitness.choose_others(workers, [failed, sound]) == [neighbour]
+    assert fitness.choose_others([failed], [failed]) == []

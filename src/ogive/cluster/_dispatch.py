@@ -48,6 +48,8 @@ log = logging.getLogger("ogive")
 
 TASKS_PER_THREAD = 2
 """Tasks that are submitted per thread of the cluster: one runs, and the next waits."""
+MAX_ATTEMPTS = 3
+"""A task that has failed on this many workers counts as the cause of its failures."""
 _POLL_INTERVAL_S = 1.0
 """Interval between two polls of the cluster [s]."""
 _QUERY_TIMEOUT_S = 10.0
@@ -63,18 +65,28 @@ _warnings: ContextVar[list[tuple[int, str]] | None] = ContextVar("ogive_warnings
 
 PROCESS_ID = uuid4().hex
 """Distinguishes this process from others; workers may be threads of it."""
+_FAILED_ON = "ogive_failed_on"
+"""The attribute of a task's exception that holds the address of its worker."""
 _WAITS_TOPIC = "ogive-waits"
 _worker: ContextVar[Any] = ContextVar("ogive_worker", default=None)
 _subscribed: WeakSet[Any] = WeakSet()
 
 
-def run_capturing_warnings(function: Callable[..., Any], *arguments: Any) -> tuple[Any, str, list[tuple[int, str]]]:
-    """Run a task on a worker; return its result, the process id, and its warnings, since workers' logs go unread."""
+def run_capturing_warnings(
+    function: Callable[..., Any], *arguments: Any
+) -> tuple[Any, str, str, list[tuple[int, str]]]:
+    """Run a task; return its result, its worker, the process id, and its warnings, since workers' logs go unread."""
+    from distributed import get_worker
+
+    worker = get_worker().address
     warnings: list[tuple[int, str]] = []
     token = _warnings.set(warnings)
     try:
         with share_waits():
-            return function(*arguments), PROCESS_ID, warnings
+            return function(*arguments), worker, PROCESS_ID, warnings
+    except Exception as error:
+        vars(error)[_FAILED_ON] = worker
+        raise
     finally:
         _warnings.reset(token)
 
@@ -101,6 +113,8 @@ class _Submission:
     workers: frozenset[str] = frozenset()
     """The workers that may run the task."""
     n_losses: int = 0
+    failures: dict[str, str] = field(default_factory=dict)
+    """The workers on which the task has failed, and the errors."""
     future: Any = field(default=None, repr=False)
 
 
@@ -118,6 +132,8 @@ class Dispatch:
         Files that a worker must see; one that does not gets no task.
     fitness : Fitness, optional
         The trial of the workers, and what earlier runs of the same job have found.
+    find_error : callable, optional
+        Returns the error that a result reports, or "". A task that reports or raises one is tried on other workers.
 
     Raises
     ------
@@ -134,11 +150,13 @@ class Dispatch:
         resources: dict[str, float],
         files: Sequence[str] = (),
         fitness: Fitness | None = None,
+        find_error: Callable[[Any], str] | None = None,
     ) -> None:
         self._function = function
         self._client = client
         self._resources = resources
         self._fitness = fitness or Fitness()
+        self._find_error = find_error
         # Keys are unique to the run: for a key that it knows, the scheduler would return the previous run's result.
         self._run_id = uuid4().hex
         self._timeout_s = options.current().patience
@@ -221,7 +239,8 @@ class Dispatch:
         # Keys with the same first part form one group. A scheduler never forgets a group, and a string is its own.
         key = (f"block-{self._run_id}", submission.name, next(self._numbers))
         submission.assigned = worker
-        submission.workers = frozenset([worker] if self._has_affinity else self._slots)
+        others = self._fitness.choose_others(self._slots, submission.failures) if submission.failures else ()
+        submission.workers = frozenset(others or ([worker] if self._has_affinity else self._slots))
         submission.future = self._client.submit(
             run_capturing_warnings,
             self._function,
@@ -252,11 +271,13 @@ class Dispatch:
         if future.status == "cancelled":
             raise self._scheduler_error("cancelled the tasks")
         warnings: list[tuple[int, str]] = []
+        worker = ""
         try:
             if future.status == "error":
                 result = future.exception()
+                worker = getattr(result, _FAILED_ON, "")
             else:
-                result, process, warnings = future.result(timeout=_FETCH_TIMEOUT_S)
+                result, worker, process, warnings = future.result(timeout=_FETCH_TIMEOUT_S)
                 warnings = [] if process == PROCESS_ID else warnings
         except TimeoutError:
             # The result died with its worker; the scheduler recomputes it.
@@ -265,6 +286,9 @@ class Dispatch:
         except Exception as error:
             result = error
         del self._submitted[future.key]
+        self._last_usable = time.monotonic()
+        if worker and self._retry_if_failed(submission, worker, result):
+            return []
         if submission.name in self._duplicated:
             self._duplicated.remove(submission.name)
             for key in [key for key, other in self._submitted.items() if other.name == submission.name]:
@@ -273,8 +297,25 @@ class Dispatch:
             if text not in self._logged:
                 self._logged.add(text)
                 log.log(level, "%s", text)
-        self._last_usable = time.monotonic()
         return [(submission.name, result)]
+
+    def _retry_if_failed(self, submission: _Submission, worker: str, result: Any) -> bool:
+        """Note how a task has ended on a worker, and submit a failed one to others; return whether that was done."""
+        if self._find_error is None:
+            return False
+        error = f"{type(result).__name__}: {result}" if isinstance(result, Exception) else self._find_error(result)
+        if not error:
+            self._fitness.record_success(worker, submission.failures, self._slots)
+            self._slots = {other: n for other, n in self._slots.items() if other not in self._fitness.unfit}
+            return False
+        self._fitness.record_failure(worker)
+        submission.failures[worker] = error
+        if len(submission.failures) >= MAX_ATTEMPTS or self._slots.keys() <= submission.failures.keys():
+            return False
+        log.info("block %s failed on %s, and is tried on another worker: %s", submission.name, worker, error)
+        # It still counts towards the same worker. One that fails at once would otherwise always have room for more.
+        self._submit(submission, submission.assigned)
+        return True
 
     def _resubmit_stranded(self) -> list[tuple[str, Any]]:
         """Resubmit tasks whose workers are all gone or paused; return an error for each that saw too many crashes."""

@@ -27,6 +27,7 @@ def execute(
     files: Callable[[], list[str]] = list,
     n_tasks: int | None = None,
     fitness: Fitness | None = None,
+    find_error: Callable[[Any], str] | None = None,
 ) -> Generator[tuple[str, Any]]:
     """Run a function on every task, in any order.
 
@@ -48,6 +49,9 @@ def execute(
         The number of tasks, where they come from a generator; an adaptive cluster grows by those that remain.
     fitness : Fitness, optional
         On a cluster, only workers that pass its trial get tasks.
+    find_error : callable, optional
+        Returns the error that a result reports, or "". On a cluster, a failed task is then tried on other workers, and
+        only its last result is yielded. A worker that keeps failing tasks which others finish gets no more.
 
     Yields
     ------
@@ -63,7 +67,7 @@ def execute(
     if client is None:
         yield from _run_in_threads(function, tasks, workers)
     else:
-        dispatch = Dispatch(function, client, resources or {}, files(), fitness)
+        dispatch = Dispatch(function, client, resources or {}, files(), fitness, find_error)
         yield from dispatch.run(tasks, n_tasks or length_hint(tasks))
 
 

@@ -2,8 +2,9 @@
 
 import logging
 import pickle
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
+from urllib.parse import urlsplit
 
 import cloudpickle
 
@@ -15,6 +16,8 @@ Check = Callable[[], Exception | None]
 """Returns the reason why this process cannot compute the blocks of a job, or None if it can."""
 MAX_WORKER_LOSSES = 3
 """A task or a trial that has lost its workers in this many crashes counts as their cause."""
+_SPARE_FAULTS = 2
+"""A passing fault can spoil one task on each thread. A worker that alone fails this many more in a row is unfit."""
 _FETCH_TIMEOUT_S = 10.0
 """Longest wait for the outcome of a finished trial [s]; its worker may have died since."""
 
@@ -46,6 +49,8 @@ class Fitness:
         self._has_any_passed = False
         self._n_crashes = 0
         self._reported: set[str] = set()
+        self._n_faults: dict[str, int] = {}
+        """The workers whose last task has failed, and how many of their failures in a row others have made good."""
 
     def select(self, client: Any, candidates: set[str], present: Collection[str], timeout: float) -> set[str]:
         """Return the candidates that may get tasks now, and start the trials of new ones. Never waits for a trial."""
@@ -72,6 +77,30 @@ class Fitness:
         if self._has_any_passed:
             self.refusal = None
         return (candidates & self._passed) - self.unfit.keys()
+
+    def record_failure(self, worker: str) -> None:
+        """Note that a task has failed on a worker. Whose fault that is shows only when another worker tries it."""
+        self._n_faults.setdefault(worker, 0)
+
+    def record_success(self, worker: str, failures: Mapping[str, str], slots: Mapping[str, int]) -> None:
+        """Note that a worker has finished a task, and blame those on which it had failed with these errors."""
+        self._n_faults.pop(worker, None)
+        for other in failures.keys() & self._n_faults.keys() & slots.keys():
+            self._n_faults[other] += 1
+            if (n_faults := self._n_faults[other]) >= slots[other] + _SPARE_FAULTS:
+                self.unfit[other] = f"it failed {n_faults} blocks that others then computed, with {failures[other]}"
+                self.report()
+
+    def choose_others(self, workers: Collection[str], failed: Collection[str]) -> list[str]:
+        """Return the best workers for a task that has failed: those that are not failing, and on other machines."""
+        hosts = {urlsplit(worker).hostname for worker in failed}
+        ranks = {
+            worker: (worker in self._n_faults, urlsplit(worker).hostname in hosts)
+            for worker in workers
+            if worker not in failed
+        }
+        best = min(ranks.values(), default=None)
+        return [worker for worker, rank in ranks.items() if rank == best]
 
     def report(self) -> None:
         """Name each unfit worker in one warning."""

@@ -140,11 +140,12 @@ class Runner:
         self._suspects = {keys[row["block"]]: row.get("suspects", []) for row in rows if row["block"] in earlier}
         # 2. The blocks, in the order in which they end.
         failures = []
+        execute_blocks = partial(self.execute, body, n_tasks=len(todo), find_error=_find_error)
         threads = self._threads if self._is_local else None
         with (
             self._reading(grid, todo),
             _bar(name.rsplit("/", 1)[-1], plan.count, plan.count - len(todo), self.progress, threads) as advance,
-            closing(self.execute(body, self._tasks(grid, todo, plan), n_tasks=len(todo))) as results,
+            closing(execute_blocks(self._tasks(grid, todo, plan))) as results,
         ):
             for key, result in results:
                 check_lock()
@@ -221,6 +222,12 @@ def make_failure_error(name: str, failures: list[dict[str, Any]], count: int, le
         value=f"block {failures[0]['block']}: {first}",
         fix=MEMORY if first.startswith("MemoryError") else "",
     )
+
+
+def _find_error(result: dict[str, Any] | tuple[dict[str, Any], bytes]) -> str:
+    """Return the error of a block's row, or "". The task of a repository returns its fork after the row."""
+    row = result[0] if isinstance(result, tuple) else result
+    return str(row.get("error", ""))
 
 
 def _record_death(ledger: Ledger, key: str, error: BaseException) -> dict[str, Any]:
