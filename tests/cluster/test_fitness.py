@@ -235,3 +235,26 @@ def test_a_failed_task_goes_to_a_sound_worker_on_another_machine() -> None:
     assert fitness.choose_others(workers, [failed]) == [sound]
     assert fitness.choose_others(workers, [failed, sound]) == [neighbour]
     assert fitness.choose_others([failed], [failed]) == []
+
+
+def is_seen_late(file: str, n_refusals: float) -> bool:
+    TRIED.append(0)
+    return len(TRIED) > n_refusals and Path(file).exists()
+
+
+def test_workers_are_asked_again_for_a_new_folder(tmp_path, monkeypatch, caplog) -> None:
+    monkeypatch.setattr(_dispatch, "exists", partial(is_seen_late, n_refusals=3))
+    with workers_of_kinds({}) as client:
+        assert write_names(make_blocks(NameWorker()), tmp_path / "a.zarr", client) == {0}
+        assert list_warned(caplog, client) == []
+    assert caplog.text.count(f"for workers to see {tmp_path / 'a.zarr'}") == 1
+
+
+@pytest.mark.parametrize("is_new", [True, False])
+def test_a_folder_that_stays_hidden_is_refused_and_an_old_one_at_once(tmp_path, monkeypatch, is_new) -> None:
+    monkeypatch.setattr(_dispatch, "exists", partial(is_seen_late, n_refusals=np.inf))
+    monkeypatch.setattr(_dispatch, "NEW_FILE_S", 2 * is_new)
+    with workers_of_kinds({}) as client, raises_with(ClusterError, rule="must see this folder"):
+        (file := tmp_path / "scene.tif").touch()
+        list(execute(abs, [("block", (0,))], client=client, files=lambda: [str(file)]))
+    assert (len(TRIED) > 1) == is_new

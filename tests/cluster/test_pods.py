@@ -16,6 +16,7 @@ import xarray as xr
 
 import ogive as og
 from ogive import flags, run
+from ogive.cluster import _dispatch
 from ogive.core._runtime import unreadable
 from ogive.errors import ClusterError, StoreError
 from ogive.run import summary
@@ -44,6 +45,11 @@ def shared(client) -> Iterator[Path]:
     for place in (folder, HOME):
         shutil.rmtree(place)
         place.mkdir()
+
+
+@pytest.fixture(autouse=True)
+def _no_wait_for_new_folders(monkeypatch) -> None:
+    monkeypatch.setattr(_dispatch, "NEW_FILE_S", 0)
 
 
 @pytest.fixture

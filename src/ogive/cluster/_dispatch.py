@@ -58,6 +58,8 @@ _QUERY_RETRY_S = 30.0
 """Delay before an unresponsive worker is queried again [s]."""
 _FETCH_TIMEOUT_S = 10.0
 """Longest wait for a result that a worker has reported [s]; its worker may have died since."""
+NEW_FILE_S = 60.0
+"""Longest time until a worker sees a new file in a shared folder [s]: by default, NFS caches a folder for that long."""
 SHARED_FOLDER_FIX = "put it into a folder that all workers share, or into a bucket"
 """The fix for a folder that workers do not see."""
 _warnings: ContextVar[list[tuple[int, str]] | None] = ContextVar("ogive_warnings", default=None)
@@ -168,6 +170,11 @@ class Dispatch:
         self._files = files
         self._missing_files: dict[str, list[str]] = {}
         """Files that a worker does not see."""
+        self._visible_at = {file: time.monotonic() + _estimate_lag(file) for file in files}
+        """The time from which each file must be visible to all workers that share its folder."""
+        self._lagging: set[str] = set()
+        """Workers that miss only new files, and are asked again at each poll."""
+        self._has_announced_lag = False
         self._reported: set[str] = set()
         """Workers whose missing files have been logged."""
         self._logged: set[str] = set()
@@ -346,15 +353,23 @@ class Dispatch:
     def _poll(self) -> None:
         """List the workers, check the new ones, and count the tasks that each can run at once."""
         # 1. Find the nodes and their problems.
+        asked_at = time.monotonic()
         if self._client.status != "running":
             raise self._scheduler_error(f"client {self._client.status}")
         with self._asking_scheduler():
             workers = workers_of(self._client, self._timeout_s)
             if new := {SCHEDULER, *workers} - self._checked - self._recently_unresponsive():
                 self._check_nodes(new)
+            if lagging := self._lagging.intersection(workers) - new:
+                self._check_files(lagging)
         self._checked = {SCHEDULER, *workers} - self._unresponsive.keys()
         self._mismatches = {node: texts for node, texts in self._mismatches.items() if node in self._checked}
         self._missing_files = {node: files for node, files in self._missing_files.items() if node in self._checked}
+        self._lagging = {
+            worker
+            for worker, files in self._missing_files.items()
+            if all(asked_at < self._visible_at[file] for file in files)
+        }
         # 2. Count the slots of the suitable workers.
         suitable = self._checked - self._mismatches.keys() - self._missing_files.keys()
         # A paused worker has too little memory left and starts no task; it may resume.
@@ -372,7 +387,12 @@ class Dispatch:
             if self._fitness.refusal is not None and self._checked.issuperset(workers):
                 raise self._fitness.refusal
         self._fitness.report()
-        for worker in self._missing_files.keys() - self._reported:
+        if self._lagging and not self._slots and not self._has_announced_lag:
+            text = "waiting up to %.0f s for workers to see %s. If they have other disks, %s"
+            wait_s = max(self._visible_at.values()) - asked_at
+            log.warning(text, wait_s, self._list_missing(), SHARED_FOLDER_FIX, extra={IS_WAITING: True})
+            self._has_announced_lag = True
+        for worker in self._missing_files.keys() - self._lagging - self._reported:
             log.warning(
                 "%s gets no block: it does not see %s. Fix: %s",
                 worker,
@@ -392,7 +412,7 @@ class Dispatch:
 
     def _is_awaiting(self) -> bool:
         """Test whether a worker that is present may yet become usable."""
-        return bool(self._fitness.trials)
+        return bool(self._fitness.trials or self._lagging)
 
     @contextmanager
     def _asking_scheduler(self) -> Iterator[None]:
@@ -432,10 +452,12 @@ class Dispatch:
                     self._missing_files.setdefault(worker, []).append(file)
             workers = workers - self._unresponsive.keys()
 
+    def _list_missing(self) -> str:
+        return _list_folders(file for files in self._missing_files.values() for file in files)
+
     def _missing_files_error(self) -> ClusterError:
-        missing = sorted({file for files in self._missing_files.values() for file in files})
         return ClusterError(
-            _list_folders(missing),
+            self._list_missing(),
             rule="workers must see this folder, as the client does",
             value=f"{len(self._missing_files)} of {len(self._checked) - 1} workers that do not",
             fix=SHARED_FOLDER_FIX,
@@ -476,6 +498,15 @@ def _shorten_message_log(client: Any) -> None:
     from ._message_log import ShortMessageLog  # imports distributed
 
     client.register_plugin(ShortMessageLog())
+
+
+def _estimate_lag(file: str) -> float:
+    """Return how much longer a shared file system may hide a file from other machines [s]; 0 or less for an old one."""
+    try:
+        age_s = max(time.time() - Path(file).stat().st_ctime, 0)
+    except OSError:
+        return 0
+    return min(NEW_FILE_S - age_s, options.current().patience)
 
 
 def _list_folders(files: Iterable[str]) -> str:
