@@ -130,6 +130,14 @@ class RunConfig(RunFile):
             return {}
         return {"name": value} if isinstance(value, str) else value
 
+    @field_validator("workers")
+    @classmethod
+    def _check_workers(cls, value: int | None) -> int | None:
+        """Refuse a negative number. 0 counts as empty: the saved settings of finished runs may hold it."""
+        if value is not None and value < 0:
+            raise ValueError(f"must be at least 1, not {value}; leave it empty to use all cores")
+        return value or None
+
     @field_validator("filters", mode="before")
     @classmethod
     def _parse_filters(cls, value: Any) -> Any:

@@ -247,6 +247,7 @@ def explain(ds: xr.Dataset, client: Any = None, *, workers: int | None = None, c
             fix="explain(track(cube, pairs)), before write",
         )
     assert_client(client)
+    _check_threads(workers)
     costs = {context: context.job.cost(context) for context in contexts}
     upstream = {context: _find_upstream(context, contexts) for context in contexts}
     total = replace(_combine(ds, costs, upstream), allowed_gigabytes=_memory_limit(client))
@@ -284,6 +285,7 @@ def assert_fits(ds: xr.Dataset, client: "Client | None", workers: int | None = N
         A worker has too little memory.
     """
     assert_client(client)
+    _check_threads(workers)
     if not find_jobs(ds):
         return None
     cost = explain(ds, client, workers=workers)
@@ -313,6 +315,11 @@ def duration(minutes: float) -> str:
     if minutes < 90:
         return f"{minutes:.0f} minutes"
     return f"{minutes / 60:.1f} hours"
+
+
+def _check_threads(workers: int | None) -> None:
+    if workers is not None and workers < 1:
+        raise ParameterError("workers", rule="must be at least 1", value=workers, fix="leave it out to use all cores")
 
 
 def _fit_threads(cost: Explanation) -> int:
