@@ -38,6 +38,6 @@ def test_a_job_has_the_limit_of_its_cgroup(set_cgroups, membership, limits, giga
 @pytest.mark.parametrize(("gigabytes", "threads"), [(1, 1), (2, 2), (4, 6), (400, 64)])
 def test_a_small_job_on_a_large_node_takes_few_threads(set_cgroups, monkeypatch, gigabytes, threads):
     set_cgroups("0::/job", {"job/memory.max": gigabytes * 10**9})
-    monkeypatch.setattr(steps, "CPU_COUNT", 64)
+    monkeypatch.setattr(steps, "count_cores", lambda: 64)
     assert steps.count_threads(run.RunConfig()) == threads
     assert steps.count_threads(run.RunConfig(workers=3)) == 3

@@ -202,7 +202,7 @@ def test_memory_that_is_not_allowed_is_said(lazy, monkeypatch) -> None:
 @pytest.mark.slow
 def test_default_threads_fit_the_memory_and_given_ones_stay(lazy, monkeypatch, caplog, tmp_path) -> None:
     velocity, _ = lazy()
-    monkeypatch.setattr(MODULE, "CPU_COUNT", 8)
+    monkeypatch.setattr(MODULE, "count_cores", lambda: 8)
     monkeypatch.setattr(MODULE, "TASK", 1.0)
     pools = mock.Mock(wraps=_execute.interruptible_pool)
     monkeypatch.setattr(_execute, "interruptible_pool", pools)

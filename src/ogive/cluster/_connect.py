@@ -16,9 +16,9 @@ from threading import Event, Thread
 from typing import Any, Protocol
 
 import dask
-from dask.system import CPU_COUNT
 
 from .._advice import advise
+from ..core._runtime.cores import count_cores
 from ..core._runtime.memory import read_memory_limit
 from ..core._runtime.progress import is_notebook, show_steps
 from ..core._runtime.retries import IS_WAITING
@@ -197,14 +197,15 @@ def _start_local(min_workers: int | None, max_workers: int | None, threads: int,
     link_through_hub()
     # Started by the client itself, so that closing the client stops the workers too; a free port for the dashboard.
     options = {"dashboard_address": "127.0.0.1:0", **options}
+    n_workers = min_workers or (max(count_cores() // threads, 1) if options.get("processes", True) else 1)
     if not options.get("processes", True):
         # Each worker would count the memory of the whole process as its own, and pause for ever.
         options.setdefault("memory_limit", None)
     elif read_memory_limit() < system.MEMORY_LIMIT:
         # Dask would share out more than the job has.
-        options.setdefault("memory_limit", read_memory_limit() // (max_workers or min_workers or CPU_COUNT))
+        options.setdefault("memory_limit", read_memory_limit() // (max_workers or n_workers))
     _skip_main_script_in_workers()
-    client: Any = Client(n_workers=min_workers, threads_per_worker=threads, **options)  # type: ignore[no-untyped-call]
+    client: Any = Client(n_workers=n_workers, threads_per_worker=threads, **options)  # type: ignore[no-untyped-call]
     if max_workers is not None:
         client.cluster.adapt(minimum=min_workers, maximum=max_workers)
     return client

@@ -9,8 +9,7 @@ from concurrent.futures import FIRST_COMPLETED, Future, wait
 from operator import length_hint
 from typing import Any
 
-from dask.system import CPU_COUNT
-
+from ..core._runtime.cores import count_cores
 from ..core._runtime.interrupts import interruptible_pool
 from ._affinity import Rows, Task
 from ._dispatch import Dispatch
@@ -83,7 +82,7 @@ def assert_fit(fitness: Fitness, client: Any, resources: dict[str, float] | None
 def _run_in_threads(
     function: Callable[..., Any], tasks: Iterable[Task], workers: int | None
 ) -> Iterator[tuple[str, Any]]:
-    threads = workers or CPU_COUNT
+    threads = workers or count_cores()
     pending: dict[Future[Any], str] = {}
     with interruptible_pool(threads) as pool:
         for name, arguments in tasks:

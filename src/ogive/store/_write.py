@@ -86,7 +86,7 @@ def write(
         Show a progress bar on the terminal.
     workers : int, optional
         Number of threads, if there is no client. Default: one for each core, or fewer if their blocks would fill the
-        memory.
+        memory. Dask's setting `num_workers`, or else `SLURM_CPUS_PER_TASK`, gives the number of cores.
     resources : dict of str to float, optional
         Dask resources of one block, such as `{"GPU": 1}`; only workers that declare them get blocks. Matching on a GPU
         needs none: each worker's card is tried before its first block.

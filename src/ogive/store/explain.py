@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, Any
 import xarray as xr
 from dask.highlevelgraph import HighLevelGraph
 from dask.local import get_sync
-from dask.system import CPU_COUNT
 
 from .._advice import advise
 from ..cluster import assert_room
 from ..cluster._connect import least_memory
 from ..cluster._liveness import assert_client
 from ..core._inputs.arguments import accepts_text
+from ..core._runtime.cores import count_cores
 from ..core._runtime.memory import read_memory_limit
 from ..core._runtime.words import format_count, format_size
 from ..core.blocks import BlockCost, JobContext, find_jobs
@@ -325,8 +325,9 @@ def _check_threads(workers: int | None) -> None:
 def _fit_threads(cost: Explanation) -> int:
     """Return the default number of threads: one for each core, or as many as the memory holds blocks; at least one."""
     room = THREADS_SHARE * (cost.allowed_gigabytes or math.inf) - BASE
-    if replace(cost, threads=(CPU_COUNT,)).busy_threads * cost.block_gigabytes <= room:
-        return CPU_COUNT
+    cores = count_cores()
+    if replace(cost, threads=(cores,)).busy_threads * cost.block_gigabytes <= room:
+        return cores
     return max(int(room / cost.block_gigabytes), 1)
 
 

@@ -4,9 +4,10 @@ The threads are those of `write`, or those that `use_cores` opens for a computat
 as one of a Dask worker, computes its block alone. So no more threads ever work than were asked for.
 """
 
+import os
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar, copy_context
 from itertools import pairwise
 from multiprocessing import parent_process
@@ -33,7 +34,23 @@ _EMPTY_SHARE = 0.05
 MIN_PAIRS = 3
 """Pairs in a part. Each part reads and prepares its scenes anew, which takes about as long as one pair."""
 _SERIAL_SCHEDULERS = ("sync", "synchronous", "single-threaded")
+_CORES = "ogive.cores"
+"""The key of Dask's settings under which `limit_dask` keeps the number of cores."""
 _opened_pool: ContextVar[Pool | None] = ContextVar("ogive_opened_pool", default=None)
+
+
+def count_cores() -> int:
+    """Return the cores that this process is to use: Dask's `num_workers`, or else those of its machine, pod or job."""
+    if chosen := dask.config.get(_CORES, None) or dask.config.get("num_workers", None):
+        return int(chosen)
+    # Dask counts the cores to which a process is bound, but some sites do not bind their jobs.
+    granted = os.environ.get("SLURM_CPUS_PER_TASK", "")
+    return min(int(granted) or CPU_COUNT, CPU_COUNT) if granted.isdecimal() else CPU_COUNT
+
+
+def limit_dask(threads: int) -> AbstractContextManager[Any]:
+    """Return a context that limits the threads of Dask and of `use_cores`. `write` still fits its own to its blocks."""
+    return dask.config.set({"num_workers": threads, _CORES: count_cores()})
 
 
 @contextmanager
@@ -41,7 +58,7 @@ def use_cores() -> Iterator[None]:
     """Let `map_cells` use as many threads as Dask would, if the main thread of a program calls this."""
     is_main = current_thread() is main_thread() and parent_process() is None
     is_serial = dask.config.get("scheduler", None) in _SERIAL_SCHEDULERS
-    threads = dask.config.get("num_workers", None) or CPU_COUNT
+    threads = dask.config.get("num_workers", None) or count_cores()
     if not is_main or is_serial or threads == 1:
         yield
         return

@@ -11,6 +11,7 @@ import dask.config
 import xarray as xr
 from dask.system import CPU_COUNT
 
+from ...core._runtime.cores import count_cores, limit_dask
 from ...core._runtime.memory import read_memory_limit
 from ...store.explain import BASE, THREADS_SHARE, Explanation, explain
 from ..config import RunConfig
@@ -39,7 +40,7 @@ def count_threads(config: RunConfig) -> int:
     if config.workers is not None:
         return config.workers
     room = THREADS_SHARE * read_memory_limit() - BASE * 1e9
-    return max(min(int(room // _MAX_THREAD_BYTES), CPU_COUNT), 1)
+    return max(min(int(room // _MAX_THREAD_BYTES), count_cores()), 1)
 
 
 def limit_threads(config: RunConfig) -> AbstractContextManager[Any]:
@@ -47,4 +48,4 @@ def limit_threads(config: RunConfig) -> AbstractContextManager[Any]:
     threads = min(count_threads(config), CPU_COUNT)
     if config.workers is None and threads >= (dask.config.get("num_workers", None) or CPU_COUNT):
         return nullcontext()
-    return dask.config.set(num_workers=threads)
+    return limit_dask(threads)
