@@ -1,16 +1,18 @@
 """`connect`, and the checks of a cluster's versions and memory."""
 
+import json
 import logging
 import time
 from collections import defaultdict
 from collections.abc import Collection, Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext, suppress
 from difflib import get_close_matches
 from functools import wraps
 from importlib.metadata import PackageNotFoundError, version
 from inspect import signature
 from multiprocessing import spawn
 from numbers import Integral
+from pathlib import Path
 from platform import python_version
 from threading import Event, Thread
 from typing import Any, Protocol
@@ -35,12 +37,13 @@ _IMPORTS_GB = 0.3
 """Minimum memory that a worker uses before its first block [GB]."""
 SCHEDULER = "scheduler"
 """The name that stands for the scheduler among the addresses of workers."""
+_FILE_POLL_S = 0.2
 _NOTICE_INTERVAL_S = 30.0
 """Time between two lines that say that a cluster is still starting [s]. A notebook also shows a running clock."""
 
 
 def connect(
-    where: str = "local",
+    where: Any = "local",
     *,
     workers: int | tuple[int, int] | None = None,
     threads: int = 1,
@@ -51,12 +54,13 @@ def connect(
 
     Parameters
     ----------
-    where : str
-        `"local"`, a scheduler address (`"tcp://..."`), or `"gateway"` (needs the extra `ogive[gateway]`).
+    where : str, path or cluster
+        `"local"`; `"gateway"` (needs the extra `ogive[gateway]`); a scheduler's address (`"tcp://..."`); a scheduler
+        file (`"scheduler.json"`), which may be yet to appear; or a Dask cluster, such as one of dask-jobqueue.
     workers : int or (int, int), optional
         Number of workers to start (local: one per core; Gateway: 2) and to wait for; or the minimum, at least 1, and
-        the maximum of an adaptive cluster. A scheduler or a running Gateway cluster keeps the workers that it has; then
-        it is the number to wait for.
+        the maximum of an adaptive cluster. A scheduler or a cluster that runs already keeps the workers that it has;
+        then it is the number to wait for.
     threads : int
         Threads per local worker. One by default: matching keeps a core busy.
     timeout : float
@@ -115,7 +119,7 @@ def _read_workers(workers: Any) -> tuple[int | None, int | None]:
 
 
 def _connect(
-    where: str, min_workers: int | None, max_workers: int | None, threads: int, timeout: float, options: dict[str, Any]
+    where: Any, min_workers: int | None, max_workers: int | None, threads: int, timeout: float, options: dict[str, Any]
 ) -> Any:
     if where == "local":
         client = _start_local(min_workers, max_workers, threads, options)
@@ -124,16 +128,18 @@ def _connect(
 
         with _announce_wait("the Gateway to start a scheduler", timeout):
             client = _gateway.connect(min_workers, max_workers, timeout, options)
-    elif "://" in where:
-        with _announce_wait(f"the scheduler {where}", timeout):
-            client = _connect_to_scheduler(where, timeout)
     else:
-        raise ParameterError("cluster", rule="must be 'local', 'gateway' or a scheduler address", value=repr(where))
+        address = _find_address(where, timeout)
+        with _announce_wait(f"the scheduler {address}", timeout):
+            client = _connect_to_scheduler(address, timeout, where if _is_cluster(where) else None)
     try:
         if where == "gateway":  # the scheduler has the workers' image, and they may take minutes to start
             check_versions(client)
         with _announce_wait(format_count(min_workers or 1, "worker"), timeout):
+            # A cluster that adapts from zero starts a worker only while a task waits for one.
+            demand = client.submit(python_version, pure=False) if _is_cluster(where) else None
             client.wait_for_workers(min_workers or 1, timeout=timeout)
+            del demand
         check_versions(client)
         # `write` would take rechunking between workers ("p2p") for another computation than rechunking by tasks.
         dask.config.set({"array.rechunk.method": "tasks"})
@@ -142,7 +148,7 @@ def _connect(
         raise ClusterError(
             "cluster",
             rule=f"must have {format_count(min_workers or 1, 'worker')} within {timeout:.0f} s",
-            fix="look at the scheduler's log",
+            fix=("call its scale or adapt first, or " if _is_cluster(where) else "") + "look at the scheduler's log",
         ) from None
     except BaseException:
         client.close()
@@ -224,16 +230,55 @@ def _check_local_options(options: dict[str, Any]) -> None:
             raise ParameterError(name, rule="is no option of a local cluster", fix=fix)
 
 
-def _connect_to_scheduler(address: str, timeout: float) -> Any:
+def _is_cluster(where: Any) -> bool:
+    return isinstance(getattr(where, "scheduler_address", None), str)
+
+
+def _find_address(where: Any, timeout: float) -> str:
+    """Return the address of a scheduler, given as such, by its cluster or by its file."""
+    if _is_cluster(where):
+        return str(where.scheduler_address)
+    if isinstance(where, str) and "://" in where:
+        return where
+    if isinstance(where, str | Path) and ((file := Path(where).expanduser()).suffix == ".json" or file.is_file()):
+        with _announce_wait(f"the scheduler file {file}", timeout):
+            return _read_scheduler_file(file, timeout)
+    raise ParameterError(
+        "cluster",
+        rule="must be 'local', 'gateway' or a scheduler's cluster, file or address",
+        value=repr(where),
+        fix="write it as in scheduler.json or tcp://host:8786; a client needs no connect",
+    )
+
+
+def _read_scheduler_file(file: Path, timeout: float) -> str:
+    """Wait for a scheduler to write its file, and return its address. Dask's client would wait for ever."""
+    deadline = time.monotonic() + timeout
+    while True:
+        with suppress(OSError, ValueError, LookupError, TypeError):
+            return str(json.loads(file.read_text(encoding="utf-8"))["address"])
+        if time.monotonic() > deadline:
+            raise ClusterError(
+                f"scheduler file {file}",
+                rule=f"must hold a scheduler's address within {timeout:.0f} s",
+                value="other content" if file.exists() else "no file",
+                fix="give the same path to `dask scheduler --scheduler-file`, in a folder that this machine sees",
+            )
+        time.sleep(_FILE_POLL_S)
+
+
+def _connect_to_scheduler(address: str, timeout: float, cluster: Any = None) -> Any:
     from distributed import Client
     from distributed.comm.registry import get_backend
 
     try:
+        if cluster is not None:  # it also has the certificates and the link of the dashboard
+            return Client(cluster, timeout=timeout)  # type: ignore[no-untyped-call]
         # Check the protocol first: a client that fails on it remains the default client, and the next computation waits
         # for it for ever.
         get_backend(address.split("://")[0])
         return Client(address, timeout=timeout)  # type: ignore[no-untyped-call]
-    except (OSError, ValueError) as error:  # ValueError: an unknown protocol
+    except (OSError, ValueError, RuntimeError) as error:  # also an unknown protocol, and a closed cluster
         raise ClusterError(
             f"scheduler {address}",
             rule=f"must answer within {timeout:.0f} s",
