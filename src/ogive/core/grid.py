@@ -22,9 +22,8 @@ from .._advice import Advice, advise
 from ..errors import GridError, MaskError
 from ._affine import compose_affine
 from ._crs import find_epsg, get_transformer
+from ._year import YEAR_DAYS as YEAR_DAYS
 
-YEAR_DAYS = 365.0
-"""Length of the year in "meter/year" [days]; one constant for the whole package, stored as `year_length_days`."""
 SCHEMA_VERSION = 4
 """Version of the layout of the stores; raised with every change that an older reader would misread."""
 _WARNINGS_LOCK = Lock()

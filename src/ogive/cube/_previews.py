@@ -8,6 +8,7 @@ from typing import TypeVar
 
 import xarray as xr
 
+from ..core._pixels import finite
 from ..core._runtime.interrupts import abandon_when
 from ..errors import ReadError
 from . import quality
@@ -24,7 +25,7 @@ def read_usable_fractions(image: xr.Variable, mask: xr.Variable, scenes: Sequenc
     """Yield the fraction of usable pixels in the scenes at these positions; see `map_previews` for errors."""
 
     def read_fraction(k: int) -> float:
-        is_good = quality.usable(mask[k].values) & quality.finite(image[k].values)
+        is_good = quality.usable(mask[k].values) & finite(image[k].values)
         return float(is_good.mean())
 
     return map_previews(read_fraction, scenes, is_remote=is_remote(image))

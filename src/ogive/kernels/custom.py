@@ -9,8 +9,7 @@ from numpy.typing import NDArray
 
 from .. import flags
 from ..core._inputs.arguments import read_fields
-from ..core._tokenize.graphs import code_of
-from ..cube.quality import finite
+from ..core._pixels import finite
 from ..errors import ParameterError
 from . import enhance
 from ._contract import Displacements, KernelBase
@@ -81,6 +80,8 @@ class Custom(KernelBase):
     @property
     def origin(self) -> dict[str, str]:
         """A checksum of the function's code, because its name does not change when it is edited."""
+        from ..core._tokenize.graphs import code_of  # imports Dask and the geographic packages
+
         return code_of(self.function) | {"texture": "high_pass+wallis"}
 
     def halo(self) -> int:

@@ -25,7 +25,7 @@ from scipy.ndimage import median_filter
 from .. import flags
 from .._advice import advise
 from ..core._inputs.arguments import read_fields
-from ..cube.quality import finite
+from ..core._pixels import finite
 from ..errors import ParameterError
 from ._contract import Displacements, KernelBase
 from ._correlation.geometry import check_window

@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from .. import flags
 from ..core._inputs.arguments import read_fields
 from ..core._jit.simd import allocate_padded
-from ..core.grid import YEAR_DAYS
+from ..core._year import YEAR_DAYS
 from ..errors import ParameterError
 from . import _memory, _ncc_cpu, enhance
 from ._contract import Displacements, KernelBase

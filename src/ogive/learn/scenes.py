@@ -12,6 +12,7 @@ import pandas as pd
 import xarray as xr
 from numpy.typing import NDArray
 
+from ..core._pixels import finite
 from ..core._runtime.words import format_count
 from ..cube import quality
 from ..diagnose import triangles_of
@@ -158,7 +159,7 @@ class Scenes:
             corner = [int(rng.integers(n - self.size + 1)) for n in self.shape]
             ys, xs = ((c - halo, c + self.size + halo) for c in corner)
             images, masks = zip(*(self._read(scene, ys, xs) for scene in dates))
-            valid = [quality.usable(mask) & quality.finite(image) for image, mask in zip(images, masks)]
+            valid = [quality.usable(mask) & finite(image) for image, mask in zip(images, masks)]
             shares.append(float(np.mean(np.logical_and.reduce(valid)[core])))
             candidates.append((images, valid))
         return tile(self.kernel, *candidates[int(np.argmax(shares))], back=back)

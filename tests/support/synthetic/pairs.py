@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
-import rasterio
 from numpy.typing import ArrayLike, NDArray
 from scipy.ndimage import gaussian_filter
 
@@ -79,6 +78,8 @@ def truth_pair(name: str, size: int | None = None, *, image: str | Path | None =
     if image is not None:
         if size is not None:
             raise ParameterError("size", rule="is given by the image of case P4", value=size, fix="leave it out")
+        import rasterio  # the other cases also serve machines without the geographic packages
+
         with rasterio.open(image) as file:
             band = file.read(1)
         height, width = band.shape

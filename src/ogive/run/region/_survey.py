@@ -19,6 +19,7 @@ from numpy.typing import NDArray
 
 from ... import filters, flags
 from ...core._inputs.urls import is_url
+from ...core._pixels import finite
 from ...cube import open_cube, quality
 from ...cube._io.loaders import with_overviews
 from ...cube._previews import map_previews
@@ -200,7 +201,7 @@ def _preview(unit: Unit, items: list[pystac.Item], config: RunConfig) -> tuple[d
     def read_share(k: int) -> float:
         is_usable = quality.usable(cube["mask"][k].values)
         if is_usable[on_ice].any():
-            is_usable &= quality.finite(cube["image"][k].values)
+            is_usable &= finite(cube["image"][k].values)
         share = float(is_usable[on_ice].mean())
         return math.ceil(1000 * share) / 1000  # upwards, so that a tiny share does not become 0
 
