@@ -12,7 +12,10 @@ from importlib import import_module
 import lazy_loader
 
 from .core._inputs import urls as _urls  # noqa: F401  # installs the log filters that hide secrets
+from .core._runtime.cupy_cache import choose_cupy_cache
 from .core._runtime.garbage import collect_less
+
+choose_cupy_cache()
 
 # `__init__.pyi` lists the exports. Each is imported at its first use.
 _load, __dir__, __all__ = lazy_loader.attach_stub(__name__, __file__)
