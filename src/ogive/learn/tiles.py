@@ -139,7 +139,7 @@ def export_tiles(
             "pairs": pairs,
             "provenance": [provenance.read(source.velocity) for source in sources],
         }
-        root = zarr.create_group(draft, attributes=attributes)
+        root = zarr.create_group(draft, attributes=attributes, zarr_format=3)
         shards = {name: Split(root, name, count, size, size // step) for name, count in counts.items()}
         for number, source in enumerate(sources):
             own = [(k, p) for k, p in enumerate(pairs) if p["source"] == number]
