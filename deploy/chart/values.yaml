@@ -122,7 +122,7 @@ jupyterhub:
         profile_options: *options
         kubespawner_override: {cpu_guarantee: 6, cpu_limit: 8, mem_guarantee: 16G, mem_limit: 32G}
       - display_name: One GPU
-        description: Only for NCC(backend="cupy"). Default runs gain little from a GPU; take more cores for them.
+        description: Only for NCC(backend="cupy"). Default runs use no GPU; take more cores for them.
         profile_options: *options
         kubespawner_override:
           image: REGISTRY/ogive:0.7.0-gpu

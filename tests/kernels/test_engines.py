@@ -48,7 +48,7 @@ def windows(kernel: NCC, cells: tuple[int, int], seed: int, holes: float = 0.0) 
 def every_engine(kernel: NCC, images: list[NDArray[Any]]) -> dict[str, NDArray[np.float32]]:
     """What blocks, transforms and, with step 1, whole rows find where nothing is masked."""
     first, second = (kernel.prepare(im, v).search for im, v in zip(images[:2], images[2:], strict=True))
-    kind = np.zeros(kernel._cells(first), np.uint8)
+    kind = np.zeros(kernel._cells(first.image), np.uint8)
     wanted, sizes = np.ones((len(kernel.chips), *kind.shape), bool), kernel._geometry.sizes
     # Around priors, every search is one of blocks.
     around_zero = Pass(kernel.search, wanted, np.zeros((2, *kind.shape), np.int64))
@@ -255,7 +255,7 @@ def test_larger_chips_are_searched_in_the_sweep_of_the_smallest_and_only_near_it
     kernel = NCC((16, 32, 64), 5, 8, "none", "quadric", backend="numba")
     images = with_patches_of_noise(kernel, (30, 40))
     pair = _search.Pair(*(kernel.prepare(image, images[2]).search for image in images[:2]))
-    every = np.ones((3, *kernel._cells(pair.first)), bool)
+    every = np.ones((3, *kernel._cells(pair.first.image)), bool)
     search = _search.PairSearch(pair, Pass(5, every), kernel._rules(1))
     search.find_peaks(0, np.zeros(every[0].shape, np.uint8), every[0], every[0])
     inner = np.s_[kernel.margin : -kernel.margin]

@@ -12,12 +12,11 @@ from scipy import ndimage
 from ogive import flags
 from ogive.errors import ParameterError
 from ogive.kernels import NCC, Multipass
-from ogive.kernels._gpu import ncc
+from ogive.kernels._gpu import probe
 from ogive.kernels._multipass import short_search
 from ogive.kernels._multipass.plan import Plan
 from ogive.kernels._strips.texture import Outline, add_texture
 from support import long
-from support.cuda import Cpu
 from support.synthetic.pairs import truth_pair
 
 SIZE = 400
@@ -315,24 +314,8 @@ def test_a_tile_with_its_halo_has_the_bits_of_the_whole(kernel) -> None:
             np.testing.assert_array_equal(values, whole[name][y : y + height, x : x + width], err_msg=name)
 
 
-@pytest.mark.long
-def test_the_code_for_a_gpu_finds_the_same() -> None:
-    device = Cpu(reuses_memory=True)
-
-    class OnDevice(Multipass):
-        def _device(self):
-            return device
-
-    pair = [image[130:270, :130].copy() for image in glacier(80, lambda across: 10 * (1 - across**2))[0]]
-    pair[0][:50, :40] = np.nan
-    expected, answers = (match(*pair, kernel, 32) for kernel in (KERNEL, OnDevice(backend="cupy")))
-    assert np.isfinite(expected["dx"]).mean() > 0.6
-    np.testing.assert_array_equal(answers["flag"], expected["flag"])
-    np.testing.assert_allclose(answers["dx"], expected["dx"], atol=0.01)
-
-
 def test_the_default_takes_no_gpu(monkeypatch) -> None:
-    monkeypatch.setattr(ncc, "available", lambda: True)
+    monkeypatch.setattr(probe, "available", lambda: True)
     assert KERNEL._engine() is short_search.match
 
 

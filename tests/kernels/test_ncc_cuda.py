@@ -1,98 +1,50 @@
-"""The CUDA source of NCC: it compiles for every device, and on the CPU it gives the answers of the reference.
+"""The CUDA source of NCC gives the answers of the CPU's code: run on the CPU, and with `-m gpu` on a card.
 
-Tests that take a `device` run on a card, too, with `pytest -m gpu`.
+`make gpu` runs this file on machines that lack the geographic packages, and so without `conftest.py`.
 """
 
-import ctypes
-import importlib
-import json
-import runpy
-import sys
+import functools
+import itertools
+import os
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
-from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import numpy as np
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
 from numpy.typing import NDArray
 
 from ogive import flags
-from ogive.errors import OgiveError
-from ogive.kernels import NCC
-from ogive.kernels._gpu import ncc
-from ogive.kernels._gpu.source import OPTIONS, source
-from support import LONG, ROOT
+from ogive.kernels import NCC, enhance
+from ogive.kernels._gpu import ncc, probe, search
+from ogive.kernels._gpu.scenes import Layout, Scenes, Window
+from support import long
 from support.backends import on
-from support.cuda import Cpu, compiled, kernels_in
-from support.matching import cached_pair, match
+from support.cuda import Cpu
+from support.synthetic.pairs import truth_pair
 
-NVRTC_PLATFORMS = ("linux", "win32")
-"""There is no wheel of the compiler for others."""
-ARCHITECTURES = (75, 80, 86, 89, 90, 100, 120)
-"""From Turing to Blackwell."""
-
-
-# --- it compiles ---
-
-
-@pytest.fixture(scope="module")
-def nvrtc() -> ctypes.CDLL:
-    """NVIDIA's run-time compiler, which needs no device."""
-    if sys.platform not in NVRTC_PLATFORMS:
-        pytest.skip(f"there is no nvidia-cuda-nvrtc-cu12 for {sys.platform}")
-    folder = Path(importlib.import_module("nvidia.cuda_nvrtc").__path__[0])
-    library = next(
-        p for p in [*folder.glob("lib/libnvrtc.so.*"), *folder.glob("bin/nvrtc64_*_0.dll")] if "alt" not in p.name
-    )
-    return ctypes.CDLL(str(library))
-
-
-def compile_with(nvrtc: ctypes.CDLL, source: str, *options: str) -> tuple[int, str]:
-    """Result and log of a compilation."""
-    program, size = ctypes.c_void_p(), ctypes.c_size_t()
-    assert nvrtc.nvrtcCreateProgram(ctypes.byref(program), source.encode(), b"ncc.cu", 0, None, None) == 0
-    given = (ctypes.c_char_p * len(options))(*(o.encode() for o in options))
-    result = nvrtc.nvrtcCompileProgram(program, len(options), given)
-    assert nvrtc.nvrtcGetProgramLogSize(program, ctypes.byref(size)) == 0
-    log = ctypes.create_string_buffer(size.value)
-    assert nvrtc.nvrtcGetProgramLog(program, log) == 0
-    nvrtc.nvrtcDestroyProgram(ctypes.byref(program))
-    return result, log.value.decode()
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("architecture", ARCHITECTURES)
-def test_the_source_compiles_for_every_device_and_spills_no_register(nvrtc, architecture) -> None:
-    target = f"--gpu-architecture=sm_{architecture}"
-    # CuPy 13 asks for C++11, CuPy 14 for C++17.
-    standard = "--std=c++11" if architecture == ARCHITECTURES[0] else "--std=c++17"
-    result, log = compile_with(nvrtc, source(), target, standard, *OPTIONS, "--ptxas-options=-v")
-    assert result == 0, log
-    assert "warning" not in log
-    assert log.count(" 0 bytes spill stores, 0 bytes spill loads") == len(kernels_in(source())) > 10, log
-
-
-@pytest.mark.slow
-def test_a_wrong_source_does_not_compile(nvrtc) -> None:
-    result, log = compile_with(nvrtc, source().replace("float4 sum", "float5 sum"))
-    assert result != 0
-    assert "float5" in log
-
-
-# --- it gives the right answer ---
+cached_pair = functools.cache(truth_pair)
 
 
 @pytest.fixture(params=["cpu", pytest.param("card", marks=pytest.mark.gpu)])
-def device(request: pytest.FixtureRequest) -> Any:
+def device(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Any:
     """Asked for by name, the tests fail without a card; else they are left out."""
     if request.param == "cpu":
         return Cpu()
     if "gpu" not in request.config.getoption("markexpr"):
         pytest.skip("needs a CUDA device: pytest -m gpu")
-    return ncc.card()
+    card = probe.card()
+    if os.environ.get("OGIVE_CHECKS_MEMORY"):
+        # The memory checker sees no access beside an array that lies within a pool.
+        cuda = card._cupy.cuda
+        unpooled = SimpleNamespace(malloc=lambda size: cuda.MemoryPointer(cuda.Memory(size), 0), total_bytes=int)
+        monkeypatch.setattr(card, "_pool", unpooled)
+    return card
+
+
+def match(kernel: NCC, one: Any, two: Any, valid1: Any, valid2: Any) -> dict[str, NDArray[Any]]:
+    return kernel.match(kernel.prepare(one, valid1), kernel.prepare(two, valid2))
 
 
 def white(shape: tuple[int, int], holes: float, seed: int = 0) -> list[NDArray[Any]]:
@@ -106,19 +58,18 @@ def white(shape: tuple[int, int], holes: float, seed: int = 0) -> list[NDArray[A
     return [np.where(valid[0], one, 0), valid[0], np.where(valid[1], two, 0), valid[1]]
 
 
+GEOMETRIES = [(16, 3, 8), (8, 5, 8), (12, 2, 8), (9, 3, 5), (15, 4, 5), (10, 3, 16)]
+HOLES = [0.0, 0.003, 0.03, 0.2, 0.6]
+FILTERS = ["none", "high_pass", "wallis", "orientation"]
+
+
 @pytest.mark.slow
-@settings(max_examples=25 if LONG else 10)
-@given(
-    geometry=st.sampled_from([(16, 3, 8), (8, 5, 8), (12, 2, 8), (9, 3, 5), (15, 4, 5), (10, 3, 16)]),
-    seed=st.integers(0, 10**6),
-    holes=st.sampled_from([0.0, 0.003, 0.03, 0.2, 0.6]),
-    enhance=st.sampled_from(["none", "high_pass", "wallis", "orientation"]),
-)
-def test_it_agrees_with_the_reference_whatever_the_holes(device, geometry, seed, holes, enhance) -> None:
-    chip, search, step = geometry
-    slow = NCC(chip, search, step, enhance, "quadric", min_correlation=0.0, max_peak_ratio=1.0, backend="reference")
+@pytest.mark.parametrize("seed", [*range(10), *long(*range(10, 30))])
+def test_it_agrees_with_the_reference_whatever_the_holes(device, seed) -> None:
+    geometry, holes, name = (choices[seed % len(choices)] for choices in (GEOMETRIES, HOLES, FILTERS))
+    slow = NCC(*geometry, name, "quadric", min_correlation=0.0, max_peak_ratio=1.0, backend="reference")
     kernel = on(device, slow)
-    size = 2 * kernel.halo() + 3 * step
+    size = 2 * kernel.halo() + 3 * kernel.step
     one, valid1, two, valid2 = white((size, size), holes, seed)
     got, expected = (k.match(k.prepare(one, valid1), k.prepare(two, valid2)) for k in (kernel, slow))
     np.testing.assert_array_equal(got["flag"], expected["flag"])
@@ -155,6 +106,7 @@ WAYS = {
     "affine": NCC(32, 8, refine="affine"),
     "curved": NCC(48, 8, 16),
     "odd": NCC(21, 8, 7),
+    "too large for shared memory": NCC(112, 8, 16),
     "several chips": NCC((8, 16, 32), 8),
     "coarse to fine": NCC(32, 12, coarse=4),
     "two filters": NCC(32, 8, search_enhance="band_pass"),
@@ -205,6 +157,49 @@ def test_unfiltered_bright_snow_is_matched_as_the_reference_does(device) -> None
             agree(*({n: np.delete(v, range(6, 12), 1) for n, v in found.items()} for found in (got, expected)))
 
 
+@pytest.mark.slow
+def test_the_high_pass_has_the_bits_of_the_cpu(device) -> None:
+    image, _, valid, _ = stream(NCC(), (2, 5), clouds=True)
+    image[:30, :40] = 1234.5
+    image[50, 60:62] = np.inf, np.nan
+    with device.turn():
+        scenes = Scenes(device, [Window(image, valid, needs_high_pass=True)], Layout(*image.shape, *[0] * 6))
+        filtered, counts = device.get(scenes.images)[0], device.get(scenes.counts)[0]
+    valid &= np.isfinite(image)
+    np.testing.assert_array_equal(filtered, np.where(valid, enhance.high_pass(image, valid)[0], np.nan))
+    np.testing.assert_array_equal(counts[1:, 1:], (~valid).cumsum(0).cumsum(1))
+
+
+AT_ONCE = {
+    "default": NCC(16, 7),
+    "priors": NCC(16, 4, prior=9),
+    "stacks": NCC((16, 24), 7, refine="quadric"),
+    "coarse to fine": NCC(16, 12, coarse=2, refine="quadric"),
+    "two filters": NCC(16, 7, search_enhance="band_pass"),
+    "unfiltered": NCC(16, 7, enhance="none"),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("way", ["default", "priors", "stacks", *long(*list(AT_ONCE)[3:])])
+def test_layers_at_once_have_the_bits_of_single_ones(device, way) -> None:
+    kernel = on(device, AT_ONCE[way])
+    first, second, *masks = stream(kernel, (2, 3), clouds=True)
+    windows = {7: (first, masks[0]), 2: (second, masks[1]), 4: (np.roll(first, 1, 0), np.ones_like(masks[0]))}
+    pairs = list(itertools.combinations(windows, 2))
+    layers = [pairs[:2], pairs[1:]] if way == "stacks" else [[pair] for pair in pairs]
+    shape = (2, 2 + 2 * kernel.margin, 3 + 2 * kernel.margin)
+    priors = [np.full(shape, k, np.float32) if way == "priors" else None for k in range(len(layers))]
+    together = kernel.match_on_gpu(windows, layers, priors)
+    assert np.isfinite(together["dx"]).any()
+    for k, layer in enumerate(layers):
+        scenes = [[kernel.prepare(*windows[scene]) for scene in pair] for pair in layer]
+        alone = kernel.match_stack(scenes) if way == "stacks" else kernel.match(*scenes[0], priors[k])
+        assert alone.keys() == together.keys()
+        for name, values in alone.items():
+            np.testing.assert_array_equal(together[name][k], values, err_msg=name, strict=True)
+
+
 SMALL = NCC((16, 24), 7, 8, backend="numba")
 
 
@@ -216,12 +211,12 @@ def bits(device: Any, kernel: NCC = SMALL) -> bytes:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "limits", [{"TILE_BYTES": 1}, {"TILE_BYTES": 2**20}, {"SHARED_FLOATS": 0, "APART": 5}], ids=str
+    "limit", [(ncc, "SEARCH_BYTES", 1), (search, "SQUARE", 4), (ncc, "SHARED_FLOATS", 0)], ids=lambda limit: limit[1]
 )
-def test_how_the_work_is_cut_up_changes_no_bit(device, monkeypatch, limits) -> None:
+def test_how_the_work_is_cut_up_changes_no_bit(device, monkeypatch, limit) -> None:
     expected = bits(device)
-    for name, value in limits.items():
-        monkeypatch.setattr(ncc, name, value)
+    monkeypatch.setattr(ncc, "APART", 2)
+    monkeypatch.setattr(*limit)
     assert bits(device) == expected
 
 
@@ -232,121 +227,7 @@ def test_eight_threads_give_one_answer(device) -> None:
         assert set(pool.map(bits, [device] * 8)) == {expected}
 
 
-# --- the shim finds what a device would not tell ---
-
-
 @pytest.mark.long
 @pytest.mark.parametrize("kernel", [SMALL, NCC(48, 7, 16, refine="affine")], ids=["translation", "affine"])
 def test_the_order_of_the_threads_changes_no_bit(kernel) -> None:
     assert bits(Cpu(backwards=True), kernel) == bits(Cpu(), kernel)
-
-
-def kernels_of(bodies: dict[str, str]) -> str:
-    """Kernels of one line, on an array and an int."""
-    head = "(float* x, int n) { const int k = threadIdx.x; "
-    return "extern __shared__ float memory[];\n" + "\n".join(
-        f'extern "C" __global__ void {name}{head}{body} }}' for name, body in bodies.items()
-    )
-
-
-LINES = kernels_of(
-    {
-        "fill": "x[k] = n;",
-        "mirror": "memory[k] = k; __syncthreads(); x[k] = memory[n - 1 - k];",
-        "swap": "x[k] = __shfl_xor_sync(15, k, 1);",
-        "unguarded": "memory[k] = k; x[k] = memory[0];",
-        "two_barriers": "if (k < 2) __syncthreads();\n else __syncthreads();",
-        "read_unwritten": "x[k] = memory[k];",
-        "part_ways": "if (k < 2) __syncthreads(); x[k] = n;",
-        "write_behind": "x[n + k] = 1;",
-        "write_before": "x[k - 1] = 1;",
-        "share_too_much": "memory[n + k] = 1;",
-    }
-)
-
-
-def run(name: str, *args: Any, threads: int = 4, shared: int = 0) -> None:
-    """Run one of `LINES`."""
-    Cpu(code=LINES).launch(name, (1, 1, 1), threads, args, shared)
-
-
-@pytest.mark.long
-def test_threads_meet_at_barriers() -> None:
-    x = Cpu().put(np.zeros(4, np.float32))
-    run("mirror", x, 4, shared=16)
-    assert x.tolist() == [3, 2, 1, 0]
-    run("read_unwritten", x, 4, shared=16)
-    assert np.isnan(x).all()
-    run("swap", x, 4)
-    assert x.tolist() == [1, 0, 3, 2]
-
-
-def test_a_missing_barrier_shows_when_threads_go_backwards() -> None:
-    x = Cpu().empty((4,), np.float32)
-    for backwards in (False, True):
-        Cpu(backwards, LINES).launch("unguarded", (1, 1, 1), 4, (x, 4), 16)
-        assert np.isnan(x).any() == backwards
-
-
-@pytest.mark.parametrize(
-    ("name", "message"),
-    [
-        ("part_ways", "reach the same barrier"),
-        ("two_barriers", "reach the same barrier"),
-        ("write_behind", "kernel write_behind: writes .*argument 0"),
-        ("write_before", "kernel write_before: writes .*argument 0"),
-        ("share_too_much", "shared memory is smaller"),
-    ],
-)
-def test_a_kernel_that_breaks_a_rule_is_found(name, message) -> None:
-    spoiled, x = (Cpu().empty((4,), np.float32) for _ in range(2))
-    with pytest.raises(OgiveError, match=message):
-        run(name, spoiled, 4, shared=16)
-    run("fill", x, 4)  # the next one is as if nothing had been
-    assert x.tolist() == [4] * 4
-
-
-@pytest.mark.slow
-def test_a_source_that_is_no_code_is_refused() -> None:
-    with pytest.raises(OgiveError, match=r"(?s)the compiler refuses the source .*error: [^\n]*\by\b"):
-        compiled(kernels_of({"wrong": "y[k] = n;"}))
-
-
-def test_arguments_and_launches_that_no_device_would_take_are_refused() -> None:
-    x = Cpu().empty((4,), np.float32)
-    with pytest.raises(OgiveError, match=r"kernel fill: must be f\*i .*d\*i"):
-        run("fill", Cpu().empty((4,), np.float64), 4)
-    with pytest.raises(OgiveError, match=r"must be f\*i \(found f\*\)"):
-        run("fill", x)
-    for wrong in ({"threads": 1025}, {"shared": 49156}):
-        with pytest.raises(OgiveError, match=r"launch of kernel fill: .*takes"):
-            run("fill", x, 4, **wrong)
-
-
-def test_without_a_compiler_the_error_says_what_to_install(monkeypatch) -> None:
-    monkeypatch.setenv("PATH", "")
-    monkeypatch.delenv("CXX", raising=False)
-    with pytest.raises(OgiveError, match=r"needs a C\+\+ compiler.* Fix: install g\+\+"):
-        compiled("never compiled")
-
-
-# --- its benchmark ---
-
-
-@pytest.mark.long
-def test_the_benchmark_runs_without_a_gpu_and_says_so(tmp_path, monkeypatch, capsys) -> None:
-    file = tmp_path / "gpu.json"
-    script = ROOT / "benchmarks/matching/gpu.py"
-    monkeypatch.setattr(sys, "argv", [str(script), "--dry-run", "--json", str(file)])
-    runpy.run_path(str(script), run_name="__main__")
-    printed = capsys.readouterr().out
-    assert "no GPU: " in printed
-    result = json.loads(file.read_text())
-    assert result["device"]["name"] == "none (CUDA source on the CPU)"
-    assert len(result["matches"]) == 2
-    for row in result["matches"]:
-        assert row["within 1e-3 px"] > 0.99
-        assert row["x CPU"] > 0
-        assert set(row["kernel seconds"]) >= {"block_sums", "peaks", "register_chips", "given_strain"}
-    assert result["threads"]["distinct answers"] == 1
-    assert result["store"]["within 1e-3 px"] > 0.99

@@ -13,8 +13,9 @@ import re
 import shutil
 import subprocess
 import tempfile
+from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from importlib import resources
 from pathlib import Path
 from typing import Any
@@ -56,18 +57,13 @@ class Cpu:
         Run the threads of a block in the opposite order.
     code : str, optional
         CUDA source; by default that of NCC.
-    memory : int
-        What it says that it has [bytes].
-    reuses_memory : bool
-        Hand out memory as CuPy's pool does: zeros at first, then whatever the last array of that size held.
-        Otherwise it is full of NaN, or of the greatest whole number.
+    processors : int
+        The multiprocessors that it says it has.
     """
 
     backwards: bool = False
     code: str = ""
-    memory: int = 16 << 30
-    reuses_memory: bool = False
-    _last: dict[int, NDArray[np.uint8]] = field(default_factory=dict, compare=False, repr=False)
+    processors: int = 1
 
     def turn(self) -> AbstractContextManager[None]:
         """Nobody need wait."""
@@ -79,15 +75,15 @@ class Cpu:
         there[...] = array
         return there
 
+    def stack(self, arrays: Sequence[NDArray[Any]], dtype: DTypeLike) -> NDArray[Any]:
+        """A copy of arrays of one shape, on the device."""
+        return self.put(np.array(arrays, dtype))
+
     def empty(self, shape: tuple[int, ...], dtype: DTypeLike) -> NDArray[Any]:
-        """An array on the device that nobody has written yet."""
+        """An array on the device that nobody has written yet: full of NaN, or of the greatest whole number."""
         size = int(np.prod(shape)) * np.dtype(dtype).itemsize
         around = np.full(size + 2 * GUARD, 255, np.uint8)
-        inside = around[GUARD : GUARD + size]
-        if self.reuses_memory:
-            inside[:] = self._last.get(size, 0)
-            self._last[size] = inside
-        return inside.view(dtype).reshape(shape)
+        return around[GUARD : GUARD + size].view(dtype).reshape(shape)
 
     def get(self, array: NDArray[Any]) -> NDArray[Any]:
         """A copy of an array of the device."""
@@ -126,13 +122,16 @@ class Cpu:
             rule = ("", "all threads of a block must reach the same barrier", "shared memory is smaller than its use")
             raise OgiveError(f"kernel {name}", rule=rule[outcome])
         for k, array in enumerate(args):
-            if array.ndim and (array.base[:GUARD].min() < 255 or array.base[-GUARD:].min() < 255):
+            around = array
+            while around.base is not None:
+                around = around.base
+            if array.ndim and (around[:GUARD].min() < 255 or around[-GUARD:].min() < 255):
                 raise OgiveError(f"kernel {name}", rule=f"writes beside its argument {k}")
 
 
 def kernels_in(source: str) -> list[str]:
     """Their names."""
-    return re.findall(r"(?:KERNEL|__global__ void) (\w+)\(", source)
+    return re.findall(r'^(?:KERNEL |\w+_KERNEL\(|extern "C" __global__ void )(\w+)', source, re.MULTILINE)
 
 
 @functools.cache

@@ -27,12 +27,15 @@
 #define __constant__ static const
 // One copy per OS thread serves all threads of a block, because only one block runs at a time.
 #define __shared__ thread_local
+#define __launch_bounds__(...)
 #define __syncthreads() shim::wait_at(__LINE__)
+#define __syncwarp() shim::wait_at(-shim::LANES - __LINE__)
 
 struct float2 { float x, y; };
 struct alignas(16) float4 { float x, y, z, w; };
 static inline float2 make_float2(float x, float y) { return {x, y}; }
 static inline float4 make_float4(float x, float y, float z, float w) { return {x, y, z, w}; }
+template <class T> static inline T __ldg(const T* value) { return *value; }
 static inline int min(int a, int b) { return a < b ? a : b; }
 static inline int max(int a, int b) { return a > b ? a : b; }
 
@@ -45,6 +48,7 @@ static inline float __int_as_float(int bits)
 
 namespace shim {
 
+constexpr int LANES = 32;
 constexpr size_t STACK = 1 << 16;
 constexpr size_t SHARED = (48 << 10) / sizeof(float);  // what every device has
 
@@ -59,7 +63,7 @@ struct Fibre {
     jmp_buf place;
     bool begun = false;
     State state;
-    int line;  // of the barrier that it waits at; for a shuffle, less than 0
+    int line;  // of the barrier that it waits at; less than 0 if that is only for its warp, as a shuffle is
     std::unique_ptr<char[]> stack{new char[STACK]};
 };
 
@@ -122,22 +126,44 @@ __attribute__((noinline)) inline float __shfl_xor_sync(unsigned, float value, in
 
 namespace shim {
 
-// Every thread runs to its next barrier, in order or backwards; then every thread again, until all have returned.
+// Whether these threads have all returned, or all wait at the same place.
+inline bool together(size_t first, size_t end)
+{
+    const Fibre& one = fibres[first];
+    return std::all_of(fibres.begin() + first, fibres.begin() + end, [&](const Fibre& fibre) {
+        return fibre.state == one.state && (fibre.state == DONE || fibre.line == one.line);
+    });
+}
+
+// Every lane runs to its next barrier, in order or backwards; then every lane again, until they wait for other warps.
+inline bool run_warp(size_t first, size_t end, bool backwards)
+{
+    do {
+        for (size_t k = first; k < end; ++k) {
+            threadIdx.x = (unsigned)(backwards ? first + end - 1 - k : k);
+            resume(fibres[threadIdx.x]);
+        }
+        ++round;
+        if (!together(first, end)) return false;
+    } while (running->state == WAITING && running->line < 0);
+    return true;
+}
+
+// Likewise every warp, until all have returned.
 inline Outcome run_block(size_t n, bool backwards)
 {
-    for (size_t done = 0; done < n; ++round) {
-        done = 0;
-        for (size_t k = 0; k < n; ++k) {
-            threadIdx.x = (unsigned)(backwards ? n - 1 - k : k);
-            resume(fibres[threadIdx.x]);
-            done += running->state == DONE;
+    const size_t warps = (n + LANES - 1) / LANES;
+    do {
+        bool fine = true;
+        for (size_t k = 0; k < warps && fine; ++k) {
+            const size_t first = (backwards ? warps - 1 - k : k) * LANES;
+            fine = run_warp(first, std::min(first + LANES, n), backwards);
         }
-        const auto elsewhere = [](const Fibre& fibre) { return fibre.line != running->line; };
-        if (done < n && (done > 0 || std::any_of(fibres.begin(), fibres.begin() + n, elsewhere))) {
+        if (!fine || !together(0, n)) {
             fibres.clear();  // some are in the middle of a kernel
             return DIVERGED;
         }
-    }
+    } while (running->state == WAITING);
     return FINE;
 }
 
@@ -174,6 +200,7 @@ Outcome launch(void (*kernel)(Args...), const unsigned* grid, unsigned threads, 
 
 template <class T> constexpr char CODE = '?';
 template <> constexpr char CODE<int> = 'i';
+template <> constexpr char CODE<short> = 'h';
 template <> constexpr char CODE<unsigned char> = 'B';
 template <> constexpr char CODE<float> = 'f';
 template <> constexpr char CODE<float2> = 'f';

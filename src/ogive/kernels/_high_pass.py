@@ -24,6 +24,8 @@ TOTAL, WEIGHT, FINE_TOTAL, FINE_WEIGHT, COLUMNS = range(5)
 """The scratch rows of the filter."""
 _LESS_MEAN, _MEAN_ROOT, _PER_CONTRAST = range(3)
 """The results that the filter can give."""
+ROUNDING = 2e-6
+"""A pixel that differs from its mean by at most this share of it has no texture."""
 
 
 def less_mean(image: Image, valid: NDArray[np.bool_], taps: Image, fine: Image) -> tuple[Image, NDArray[np.bool_]]:
@@ -103,7 +105,7 @@ def _filter_rows(
             centre, mean = load(ring, at), load(rows, TOTAL * line + x) / load(rows, WEIGHT * line + x)
             if fine.size > 1:
                 centre = load(rows, FINE_TOTAL * line + x) / load(rows, FINE_WEIGHT * line + x)
-            kept = (absolute(centre - mean) > 2e-6 * absolute(mean)) & (load(ring, depth * line + at) > 0)
+            kept = (absolute(centre - mean) > ROUNDING * absolute(mean)) & (load(ring, depth * line + at) > 0)
             result = where(kept, centre - mean, 0)
             to = (new - reach) * width + x
             if kind != _LESS_MEAN:

@@ -30,6 +30,8 @@ REFINED = 1050
 """Bytes a cell: 900 for the sums of its chip and what its neighbours say of it, and the gaps between so many arrays."""
 GUIDED = 48
 """Bytes a cell: its prior as given, in pixels, and rounded."""
+BESIDE_GPU = 180
+"""Bytes a cell and layer on the host: its prior and passes, and its answers as they come down, joined, and cropped."""
 _MOVED = 1.4
 """The memory that the caches of a search take, per their size: each pair allocates them again, and smaller arrays have
 meanwhile taken a part of their old place."""
@@ -133,6 +135,11 @@ def _transforms(geometry: Geometry) -> float:
     window = geometry.chips[-1] + 2 * geometry.search
     n = fft.next_fast_len(window, real=True)
     return _ncc_fft._BATCH * (20 * window * window + 20 * n * n + 12 * (2 * geometry.search + 1) ** 2)
+
+
+def estimate_beside_gpu(pixels: int, windows: float, cells: int) -> float:
+    """Estimate the host's memory while a GPU matches so many windows, and so many cells of all layers [bytes]."""
+    return (_AS_READ * windows + PREPARE) * pixels + BESIDE_GPU * cells
 
 
 def estimate_filter(window: Shape) -> Footprint:

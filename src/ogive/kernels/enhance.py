@@ -85,7 +85,7 @@ def high_pass(image: Image, valid: Mask) -> tuple[Image, Mask]:
     >>> bool(np.abs(filtered[10:-10, 10:-10]).max() < 1e-4)
     True
     """
-    return _run(less_mean, image, valid, _gaussian(SIGMA), _NO_SMOOTHING)
+    return _run(less_mean, image, valid, HIGH_PASS, _NO_SMOOTHING)
 
 
 def band_pass(image: Image, valid: Mask) -> tuple[Image, Mask]:
@@ -102,7 +102,7 @@ def band_pass(image: Image, valid: Mask) -> tuple[Image, Mask]:
     >>> bool(np.abs(filtered[10:-10, 10:-10]).max() < 1e-4)
     True
     """
-    return _run(less_mean, image, valid, _gaussian(SIGMA), _gaussian(NARROW_SIGMA))
+    return _run(less_mean, image, valid, HIGH_PASS, _gaussian(NARROW_SIGMA))
 
 
 def box_high_pass(image: Image, valid: Mask) -> tuple[Image, Mask]:
@@ -248,6 +248,10 @@ def _gaussian(sigma: float) -> Image:
     taps = np.round(2.0**23 * half / (2 * half.sum() - half[0]))
     taps[0] = 2.0**23 - 2 * taps[1:].sum()
     return np.asarray(taps * 2.0**-23, np.float32)
+
+
+HIGH_PASS = _gaussian(SIGMA)
+"""The taps of the high-pass."""
 
 
 def _box(width: int) -> Image:

@@ -18,8 +18,6 @@ from . import _memory, _ncc_cpu, enhance
 from ._contract import Displacements, KernelBase
 from ._correlation.geometry import Geometry, bounding_box, check_window
 from ._correlation.tables import zero_invalid
-from ._gpu import ncc
-from ._gpu.device import Device
 from ._multipass import guide, passes, short_search
 from ._multipass.job import NO_TRIM, Job, ScenePyramid, Trim, widen_area
 from ._multipass.lattice import Engine, Image, Lattice
@@ -63,8 +61,8 @@ class Multipass(KernelBase):
     enhance : str
         Pre-filter, a name in `ogive.kernels.enhance.FILTERS`.
     backend : {"auto", "numba", "cupy", "reference"}
-        Device and code for the search of integer offsets. The other steps run on the CPU, so a GPU gains little, and
-        "auto" is "numba". "cupy" has never run on a GPU.
+        Code for the search of integer offsets. "auto" and "cupy" are "numba": the search is too small a part of the
+        work for a GPU to pay off.
     shortcuts : bool
         Let chips share their sums, count masked pixels as 0, and search only near the wanted cells. Without these
         shortcuts, matching is slower and no more accurate.
@@ -316,15 +314,9 @@ class Multipass(KernelBase):
         return Lattice(corner, plan.cell, cells), output, shape, box
 
     def _engine(self) -> Engine:
-        if self.backend == "cupy":
-            return partial(ncc.match, fine=None, device=self._device())
         if self._plan.shortcuts and self.backend != "reference":
             return short_search.match
         return partial(_ncc_cpu.match, fine=None, slow=self.backend == "reference")
-
-    def _device(self) -> Device | None:
-        """Return the device on which GPU code runs; None: the current device of CuPy."""
-        return None
 
 
 def _apply_filter(name: str, image: NDArray[np.float32], valid: NDArray[np.bool_]) -> Image:

@@ -5,9 +5,8 @@ each cell the smallest chip that passes the quality tests, refines on the images
 a match. `_ncc_cpu` does that on the CPU, `_gpu.ncc` on a GPU.
 """
 
-import logging
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
@@ -21,16 +20,17 @@ from ..core._jit.simd import ensure_padded
 from ..errors import ParameterError
 from . import _memory, _ncc_cpu, enhance
 from ._contract import Displacements, KernelBase
-from ._correlation.geometry import Geometry, Pass, SearchScene, check_centred, check_limits, check_window
-from ._correlation.quality import GRADIENT, Rules, median_of_nine
+from ._correlation.geometry import Geometry, SearchScene, check_centred, check_limits, check_window
+from ._correlation.passes import Passes, plan_after_coarse, plan_around_prior, plan_plain, split_by_precision
+from ._correlation.quality import GRADIENT, Rules
 from ._correlation.tables import downsample, zero_invalid
-from ._gpu import ncc
+from ._gpu import ncc, probe
 from ._gpu.device import Device
+from ._gpu.scenes import Window
 from ._refinement import refine as _refine
 from ._refinement.affine import SMALLEST
 from ._refinement.scene import prepare
 
-log = logging.getLogger("ogive")
 REFINE = ("quadric", "translation", "fixed", "affine")
 MIN_COMMON = 0.35
 """Minimum fraction of a chip's pixels that must be valid in both images. Stripes of Landsat 7 that take 30 % of each
@@ -85,8 +85,7 @@ class NCC(KernelBase):
     max_peak_ratio : float
         Second peak / first peak above which a match is AMBIGUOUS [1].
     backend : {"auto", "numba", "cupy", "reference"}
-        "auto" takes a GPU that passes a self-test, if it suits chip and step. "numba" and "reference" agree up to
-        rounding. "cupy" has never run on a GPU: its source is tested on the CPU only.
+        "auto" takes a GPU that passes a self-test, if it suits chip and step. All agree up to rounding.
 
     Raises
     ------
@@ -209,7 +208,7 @@ class NCC(KernelBase):
         filtered = self._apply_filter(self.enhance, clean, valid)
         fine = prepare(*filtered) if self.refine != "quadric" else None
         searched = filtered if fine is None else (fine.image, filtered[1])
-        if self.search_enhance is not None and self.search_enhance != self.enhance:
+        if self.search_enhance is not None and self._has_two_filters:
             searched = self._apply_filter(self.search_enhance, clean, valid)
         coarse = None
         if self._coarse_factor > 1:
@@ -240,24 +239,10 @@ class NCC(KernelBase):
         ParameterError
             The prior has another shape, or goes beyond `NCC.prior`.
         """
-        shape = self._cells(first.search)
-        missing = np.zeros(shape, np.bool_)
-        if prior is not None:
-            missing = ~np.isfinite(prior[0] + prior[1])
-            centre = np.rint(np.where(missing, 0, prior)).astype(np.int64)
-            if prior.shape[1:] != shape or np.abs(centre).max() > self.prior:
-                raise ParameterError(
-                    "prior",
-                    rule=f"must have shape {(2, *shape)} and stay within {self.prior} px, for which the halo was read",
-                    value=f"shape {prior.shape}, {np.abs(centre).max()} px",
-                    fix=advise("{NCC(prior=largest displacement)}"),
-                )
-            passes = [Pass(self.search, np.ones_like(missing), centre)]
-        elif self._coarse_factor > 1:
-            passes, missing = self._coarse_to_fine(first, second)
-        else:
-            passes = [Pass(self.search, ~missing)]
-        return self._match_passes([(first, second)], passes, missing)
+        coarse = None
+        if prior is None and self._coarse_factor > 1:
+            coarse = self._coarse_kernel.match(first.coarse, second.coarse)
+        return self._match_passes([(first, second)], self._plan_passes(self._cells(first.search.image), prior, coarse))
 
     def match_stack(self, pairs: Sequence[tuple[Prepared, Prepared]]) -> Displacements:
         """Return the displacements common to several pairs of similar baselines, from their mean correlation surface.
@@ -276,8 +261,58 @@ class NCC(KernelBase):
         dict of (ny, nx) arrays
             As `match`.
         """
-        all_cells = np.ones(self._cells(pairs[0][0].search), np.bool_)
-        return self._match_passes(pairs, [Pass(self.search, all_cells)], ~all_cells)
+        return self._match_passes(pairs, plan_plain(self._cells(pairs[0][0].search.image), self.search))
+
+    @property
+    def uses_gpu(self) -> bool:
+        """Whether this process matches on a GPU."""
+        return self.backend == "cupy" or (self.backend == "auto" and ncc.suits(self._geometry) and probe.available())
+
+    def match_on_gpu(
+        self,
+        windows: Mapping[int, tuple[Planes, NDArray[np.bool_]]],
+        layers: Sequence[Sequence[tuple[int, int]]],
+        priors: Sequence[Planes | None],
+    ) -> Displacements:
+        """Do the work of `prepare` and of `match` or `match_stack` for many layers at once, with the same result.
+
+        Parameters
+        ----------
+        windows : mapping
+            The image and the mask of each scene, as `prepare` takes them.
+        layers : sequence
+            The pairs of each layer, by the keys of their scenes. All layers have the same number.
+        priors : sequence
+            The prior of each layer, or None.
+
+        Returns
+        -------
+        dict of (layers, ny, nx) arrays
+            As `match`.
+        """
+        stack = len(layers[0])
+        shape = self._cells(next(iter(windows.values()))[0])
+        # 1. The passes of each layer.
+        coarse: list[Displacements | None] = [None] * len(layers)
+        if self._coarse_factor > 1 and stack == 1:
+            reduced = {key: downsample(*zero_invalid(*window), self._coarse_factor) for key, window in windows.items()}
+            found = self._coarse_kernel.match_on_gpu(reduced, layers, [None] * len(layers))
+            coarse = [{name: found[name][k] for name in ("dy", "dx")} for k in range(len(layers))]
+        plans = [self._plan_passes(shape, *guides) for guides in zip(priors, coarse, strict=True)]
+        # 2. The windows of the search and of the refinement.
+        searched = self._filter_for_gpu(self.search_enhance or self.enhance, windows)
+        fine = None
+        if self.refine != "quadric" and stack == 1:
+            fine = self._filter_for_gpu(self.enhance, windows) if self._has_two_filters else searched
+        # 3. The match.
+        batch = []
+        for pairs, plan in zip(layers, plans, strict=True):
+            unfiltered = [searched[key] for pair in pairs for key in pair if self._unfiltered]
+            scenes = [SearchScene(window.image, window.valid, self._geometry) for window in unfiltered]
+            batch.append(ncc.Layer(pairs, split_by_precision(plan, self.chips, scenes)))
+        rules = self._rules(stack)
+        outputs = ncc.match(ncc.Batch(batch, searched, fine, self._geometry, rules), self._device())
+        return self._crop_outputs(outputs, np.stack([plan.missing for plan in plans]), rules.margin)
 
     def memory(self, cells: tuple[int, int], pairs: int = 1, bands: int = 1) -> _memory.Footprint:
         """Return an upper bound of the memory of one block of (ny, nx) cells, with `pairs` stacked pairs."""
@@ -288,7 +323,7 @@ class NCC(KernelBase):
         footprint += _memory.estimate_search(
             self._geometry, window, (ny, nx), pairs, self.search, guided, self._unfiltered
         )
-        if self.search_enhance is not None and self.search_enhance != self.enhance:
+        if self._has_two_filters:
             footprint += _memory.estimate_filter(window)
         if self.refine != "quadric":
             footprint += _memory.estimate_refinement(window, (ny, nx), guided)
@@ -297,6 +332,14 @@ class NCC(KernelBase):
             coarse_cells = tuple((n // self._coarse_factor - 2 * coarse.halo()) // coarse.step for n in window)
             footprint += coarse.memory((coarse_cells[0], coarse_cells[1]))
         return footprint
+
+    def memory_beside_gpu(self, cells: tuple[int, int], scenes: int, layers: int) -> float:
+        """Return an upper bound of the host's memory for `match_on_gpu`, with its windows and outputs [bytes]."""
+        pixels = math.prod(n * self.step + 2 * self.halo() for n in cells)
+        filtered = {self.enhance, self.search_enhance or self.enhance} - {"high_pass"}
+        reduced = 1 / self._coarse_factor**2 if self._coarse_factor > 1 else 0
+        all_cells = layers * math.prod(n + 2 * self.margin for n in cells)
+        return _memory.estimate_beside_gpu(pixels, scenes * (1 + len(filtered) + reduced), all_cells)
 
     # --- geometry ---
 
@@ -308,6 +351,10 @@ class NCC(KernelBase):
     @property
     def _filter_halo(self) -> int:
         return max(enhance.get(name).halo for name in (self.enhance, self.search_enhance or self.enhance))
+
+    @property
+    def _has_two_filters(self) -> bool:
+        return self.search_enhance not in (None, self.enhance)
 
     @property
     def _unfiltered(self) -> bool:
@@ -325,10 +372,10 @@ class NCC(KernelBase):
         """Return the distance of neighbours [cells]: a quarter of the chip, so that together they span two chips."""
         return max(1, round(chip / (4 * self.step)))
 
-    def _cells(self, scene: SearchScene) -> tuple[int, int]:
+    def _cells(self, window: Planes) -> tuple[int, int]:
         """Return the number of rows and columns of cells, including the margin."""
         beyond = self.halo() - self.margin * self.step
-        height, width = ((n - 2 * beyond) // self.step for n in scene.image.shape)
+        height, width = ((n - 2 * beyond) // self.step for n in window.shape)
         return height, width
 
     @property
@@ -358,36 +405,50 @@ class NCC(KernelBase):
         filtered, usable = (image, valid) if name == "none" else enhance.get(name).apply(image, valid)
         return ensure_padded(filtered, np.float32), np.ascontiguousarray(usable)
 
+    def _filter_for_gpu(self, name: str, windows: Mapping[int, tuple[Planes, NDArray[np.bool_]]]) -> dict[int, Window]:
+        """Return the windows that go to a GPU: raw if the filter is the high-pass, which the card applies itself."""
+        if name == "high_pass":
+            return {key: Window(*window, needs_high_pass=True) for key, window in windows.items()}
+        return {key: Window(*self._apply_filter(name, *zero_invalid(*window))) for key, window in windows.items()}
+
     # --- search ---
 
-    def _backend(self) -> str:
-        if self.backend != "auto":
-            return self.backend
-        return "cupy" if ncc.suits(self._geometry) and ncc.available() else "numba"
+    def _device(self) -> Device:
+        """Return the device on which GPU code runs."""
+        return probe.card()
 
-    def _device(self) -> Device | None:
-        """Return the device on which GPU code runs; None: the current device of CuPy."""
-        return None
+    def _plan_passes(self, shape: tuple[int, int], prior: Planes | None, coarse: Displacements | None) -> Passes:
+        if prior is not None:
+            return plan_around_prior(shape, self.search, prior, self.prior)
+        if coarse is not None:
+            return plan_after_coarse(shape, self.search, coarse, self._coarse_factor)
+        return plan_plain(shape, self.search)
 
-    def _match_passes(
-        self, pairs: Sequence[tuple[Prepared, Prepared]], passes: list[Pass], missing: NDArray[np.bool_]
-    ) -> Displacements:
-        """Search, test and refine a pair or a stack; every cell belongs to one of the passes."""
+    def _match_passes(self, pairs: Sequence[tuple[Prepared, Prepared]], plan: Passes) -> Displacements:
+        """Search, test and refine a pair or a stack."""
         scenes = [(first.search, second.search) for first, second in pairs]
-        faint = np.zeros((len(self.chips), *missing.shape), np.bool_)
-        for m, chip in enumerate(self.chips if self._unfiltered else ()):
-            faint[m] = np.any([scene.faint(chip, missing.shape) for pair in scenes for scene in pair], axis=0)
-        passes = [p._replace(wanted=p.wanted & (faint == on), precise=on) for p in passes for on in (False, True)]
-        passes = [p for p in passes if p.wanted.any()]
-        rules, backend = self._rules(len(pairs)), self._backend()
+        every_scene = [scene for pair in scenes for scene in pair]
+        passes = split_by_precision(plan, self.chips, every_scene if self._unfiltered else [])
+        rules = self._rules(len(pairs))
         fine = (pairs[0][0].fine, pairs[0][1].fine) if self.refine != "quadric" and len(pairs) == 1 else None
-        if backend == "cupy":
-            outputs = ncc.match(scenes, passes, rules, fine, self._device())
+        if self.uses_gpu:
+            searched = {key: Window(scene.image, scene.valid) for key, scene in enumerate(every_scene)}
+            refined = None if fine is None else searched
+            if fine is not None and self._has_two_filters:
+                refined = {key: Window(scene.image, scene.valid) for key, scene in enumerate(fine)}
+            layer = ncc.Layer([(2 * k, 2 * k + 1) for k in range(len(pairs))], passes)
+            found = ncc.match(ncc.Batch([layer], searched, refined, self._geometry, rules), self._device())
+            outputs = {name: values[0] for name, values in found.items()}
         else:
-            outputs = _ncc_cpu.match(scenes, passes, rules, fine, slow=backend == "reference")
+            outputs = _ncc_cpu.match(scenes, passes, rules, fine, slow=self.backend == "reference")
+        cropped = self._crop_outputs(outputs, plan.missing, rules.margin)
+        return {name: np.ascontiguousarray(values) for name, values in cropped.items()}
+
+    def _crop_outputs(self, outputs: Displacements, missing: NDArray[np.bool_], margin: int) -> Displacements:
+        """Flag the cells without a prior, and return views of this kernel's outputs without the margin."""
         outputs["flag"] = outputs["flag"] | missing * np.uint16(flags.PRIOR_MISSING)
-        inside, unwanted = slice(rules.margin, -rules.margin or None), set(GRADIENT) - set(self.extras)
-        return {name: np.ascontiguousarray(v[inside, inside]) for name, v in outputs.items() if name not in unwanted}
+        inside, unwanted = slice(margin, -margin or None), set(GRADIENT) - set(self.extras)
+        return {name: values[..., inside, inside] for name, values in outputs.items() if name not in unwanted}
 
     def _rules(self, pairs: int) -> Rules:
         return Rules(
@@ -401,20 +462,3 @@ class NCC(KernelBase):
             refine=self.refine,
             margin=self.margin,
         )
-
-    def _coarse_to_fine(self, first: Prepared, second: Prepared) -> tuple[list[Pass], NDArray[np.bool_]]:
-        """Search the coarse images; return the passes on the fine ones, and the cells without a coarse match."""
-        # 1. The coarse displacements, smoothed, at the fine cells.
-        factor, shape = self._coarse_factor, self._cells(first.search)
-        coarse = self._coarse_kernel.match(first.coarse, second.coarse)
-        ny, nx = coarse["dy"].shape
-        dy, dx = (median_of_nine(coarse[name] * factor) for name in ("dy", "dx"))
-        # Coarse cells extend further than the fine ones.
-        crop = np.s_[(ny - shape[0]) // 2 :, (nx - shape[1]) // 2 :]
-        prior = np.stack([dy[crop][: shape[0], : shape[1]], dx[crop][: shape[0], : shape[1]]])
-        missing = ~np.isfinite(prior[0] + prior[1])
-        # 2. A small search window around them; the full window where there are none.
-        limit = min(factor // 2 + 2, self.search)
-        # A window must not extend beyond `search`.
-        centre = np.rint(np.where(missing, 0, prior)).astype(np.int64).clip(limit - self.search, self.search - limit)
-        return [Pass(limit, ~missing, centre), Pass(self.search, missing, np.zeros_like(centre))], missing

@@ -14,7 +14,8 @@ from numpy.typing import NDArray
 
 from .. import flags
 from ._contract import Displacements
-from ._correlation.geometry import Pass, SearchScene
+from ._correlation.geometry import SearchScene
+from ._correlation.passes import Passes
 from ._correlation.quality import GRADIENT, Rules
 from ._memory import Footprint
 from .ncc import NCC, Prepared
@@ -75,10 +76,8 @@ class Speckle(NCC):
         """Return an upper bound of the memory of one block of so many cells; of `pairs` stacked pairs."""
         return super().memory(cells, pairs, bands) + Footprint(match=40 * _AT_ONCE + 100 * cells[0] * cells[1])
 
-    def _match_passes(
-        self, pairs: Sequence[tuple[Prepared, Prepared]], passes: list[Pass], missing: NDArray[np.bool_]
-    ) -> Displacements:
-        vectors = _confirm(super()._match_passes(pairs, passes, missing), self._apart, self._rules(len(pairs)))
+    def _match_passes(self, pairs: Sequence[tuple[Prepared, Prepared]], plan: Passes) -> Displacements:
+        vectors = _confirm(super()._match_passes(pairs, plan), self._apart, self._rules(len(pairs)))
         scenes = [(first.search, second.search) for first, second in pairs]
         wanted = np.isfinite(vectors["dy"]) & np.isnan(vectors["dy_error"])
         reach = self._geometry.search - 1

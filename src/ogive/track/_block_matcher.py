@@ -2,7 +2,7 @@
 
 A layer is one pair, or one stack of pairs. With `where=`, a block first shrinks to the bounding box of its wanted
 cells. Its layers are then grouped by the pixel size on which they are matched (`_own_pixels.py`), and each group is
-matched layer by layer.
+matched layer by layer; on a GPU all at once (`_on_card.py`).
 """
 
 import math
@@ -40,6 +40,7 @@ from ._matching import (
     outputs,
     restrict,
 )
+from ._on_card import match_at_once, matches_at_once
 from ._own_pixels import OwnPixels
 from ._tile_reader import TileReader, measure_margin
 from ._wanted import WantedCells
@@ -226,13 +227,16 @@ class BlockMatcher:
                 layer = {name: values[k] for name, values in result.items()}
                 guide = self._find_guide(int(layers[k]), tile)
                 self._fill_layer(layer, groups[k], prepared, guide, tile.wanted, measured)
-                layer["flag"][near_edge & flags.has(layer["flag"], flags.NO_DATA)] |= flags.OUTSIDE
                 # 3. Free the scenes that no later layer needs.
                 for scene in scenes:
                     if last_use[scene] == k:
                         del prepared[scene]
 
-        share_pairs(match_some_layers, range(len(groups)))
+        if matches_at_once(self.kernel):
+            match_at_once(self.kernel, reader, groups, [self._find_guide(int(k), tile) for k in layers], result)
+        else:
+            share_pairs(match_some_layers, range(len(groups)))
+        result["flag"][near_edge & flags.has(result["flag"], flags.NO_DATA)] |= flags.OUTSIDE
         check.check_dates()
         return result
 

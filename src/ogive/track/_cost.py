@@ -16,6 +16,7 @@ from ..kernels import Kernel
 from ..kernels._memory import Footprint
 from ._block_matcher import BlockMatcher
 from ._matching import find_last_uses, outputs
+from ._on_card import matches_at_once
 from ._search_range.limits import search_range
 from ._tile_reader import measure_margin
 
@@ -80,7 +81,7 @@ def estimate_cost(
 
 
 def _count_scenes(groups: Sequence[NDArray[np.int64]]) -> int:
-    return np.unique(np.concatenate(groups)).size
+    return len(find_last_uses(groups))
 
 
 def _describe_extreme_pairs(velocity: xr.Dataset, kernel: Kernel) -> dict[str, tuple[float, float]]:
@@ -124,8 +125,11 @@ def memory(blocks: Blocks, groups: Sequence[NDArray[np.int64]], kernel: Kernel, 
     peak = 0.0
     for batch in range(len(blocks.chunks[0])):
         batch_groups = groups[blocks.rows(batch)]
-        while_matching = _find_matching_peak(batch_groups, footprints, layer_bytes, window_bytes)
         while_writing = _COPIES_WHILE_WRITING * len(batch_groups) * layer_bytes
+        if matches_at_once(kernel):
+            while_matching = kernel.memory_beside_gpu(cells, _count_scenes(batch_groups), len(batch_groups))
+        else:
+            while_matching = _find_matching_peak(batch_groups, footprints, layer_bytes, window_bytes)
         peak = max(peak, while_matching, while_writing)
     return math.ceil(peak)
 

@@ -15,7 +15,6 @@ from odc.geo.geobox import GeoBox
 from ..core._tokenize.bytecode import is_library
 from ..core._tokenize.graphs import code_of
 from ..kernels import KERNELS, Custom, Kernel
-from ._gpu import on_gpu
 from ._ice import IceMask
 from ._matching import Prior
 from ._wanted import WantedCells
@@ -23,8 +22,6 @@ from ._wanted import WantedCells
 version = cache(metadata.version)
 """Version of a package. Parsing its metadata takes milliseconds, so it is read once."""
 _PACKAGES = ("ogive", "numpy", "numba", "xarray", "zarr")
-_GPU_COMPILERS = ("nvidia-cuda-nvrtc", "nvidia-cuda-nvrtc-cu12")
-"""Packages that may hold the GPU's compiler, whose version affects the last bits."""
 
 
 def format_provenance(
@@ -35,7 +32,7 @@ def format_provenance(
     scene_ids = cube["scene_id"].values[used_scenes]
     is_resampled = cube["resampled"].values[used_scenes]
     provenance = {
-        "versions": _list_versions(kernel),
+        "versions": {name: version(name) for name in _PACKAGES},
         "kernel": describe_kernel(kernel),
         **settings,
         "pairs": layers.attrs.get("rules", {}),
@@ -88,12 +85,3 @@ def _describe_function(kernel: Custom) -> dict[str, Any]:
     name = getattr(function, "__qualname__", type(function).__qualname__)
     module = getattr(function, "__module__", type(function).__module__)
     return {"function": f"{module}.{name}", "step": kernel.step, "chip": kernel.chip, "margin": kernel.margin}
-
-
-def _list_versions(kernel: Kernel) -> dict[str, str]:
-    """Return the versions of the packages that affect the matches of a kernel, by their names."""
-    packages = list(_PACKAGES)
-    if on_gpu(kernel):
-        for compiler in _GPU_COMPILERS:
-            packages += [installed.name for installed in metadata.distributions(name=compiler)]
-    return {name: version(name) for name in packages}

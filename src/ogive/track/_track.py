@@ -1,5 +1,6 @@
 """The function `track`, which matches pairs of images from a cube and returns a lazy velocity cube."""
 
+import logging
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any
@@ -30,6 +31,8 @@ from ._provenance import describe_settings
 from ._scenes import list_earlier_pairs, locate_pairs
 from ._stacks import stack_of, stack_rows, tabulate_layers
 from ._wanted import WantedCells
+
+log = logging.getLogger("ogive")
 
 
 @standard_input(north_up=True)
@@ -133,12 +136,12 @@ def track(
 
     The bound on the memory of a block omits what a `Custom` function allocates, and what computes a cube's chunks.
 
-    The GPU code has never run on a GPU. It is designed as follows:
+    On a GPU, `NCC` matches all pairs of a block at once:
 
-    * A block holds up to 512 pairs, so that each scene is uploaded once. Such blocks are shards. To resume a store that
-      has smaller blocks, pass the `batch` that it was written with.
-    * Four threads use the card at once, with up to 512 MB each; scenes take up to half of its memory. If that fills up,
-      ogive retries with smaller tiles.
+    * With `backend="cupy"` a block holds up to 512 pairs, so that they share the upload of a scene. Such blocks are
+      shards. To resume a store that has smaller blocks, pass the `batch` that it was written with.
+    * Two blocks of a process are on the card at a time. Each takes about 50 bytes for a pixel of a scene, 300 for a
+      vector, and up to 1 GB for the search. If the card is full, a block is matched in halves.
     * Without a usable card, `cupy` fails before writing and `auto` uses the CPU. After a fatal CUDA error, Dask's nanny
       restarts the worker; without a nanny, restart it yourself.
 
@@ -265,7 +268,7 @@ def check_grid(geobox: GeoBox) -> None:
 
 
 def _check_kernel(kernel: Kernel, *, has_prior: bool, has_stack: bool, has_ice: bool) -> None:
-    """Refuse a prior or a stack that the kernel cannot use, and a prior together with a stack."""
+    """Refuse a prior or a stack that the kernel cannot use, and a prior together with a stack. Warn of an idle GPU."""
     # With ice, `Multipass` matches stacks although it is not `Guided`; `read_ice` refuses every other kernel.
     needs_guided = has_prior or (has_stack and not has_ice)
     if needs_guided and not isinstance(kernel, Guided):
@@ -274,6 +277,8 @@ def _check_kernel(kernel: Kernel, *, has_prior: bool, has_stack: bool, has_ice: 
         )
     if has_prior and has_stack:
         raise ParameterError("prior and stack", rule="exclude each other", fix="leave one out")
+    if isinstance(kernel, Multipass) and kernel.backend == "cupy":
+        log.warning("the kernel multipass runs on the CPU, since a GPU would not make it faster; only ncc uses a GPU")
 
 
 def _check_choices(unreadable: str, lengths: str, geobox: GeoBox) -> None:

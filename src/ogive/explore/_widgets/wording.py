@@ -15,7 +15,7 @@ max_speed | fastest ice | The search reaches as far as ice of this speed moves b
 max_shift | widest search | Largest displacement that is searched for, in each direction.
 enhance | pre-filter | Applied to both images, to bring out crevasses and suppress shading.
 search_enhance | pre-filter of the search | For the coarse search only; orientation helps under thin cloud.
-backend | computed by | The library that does the matching. The GPU code is untested; default runs gain little from it.
+backend | computed by | The library that does the matching. The GPU code is untested; default runs do not use it.
 refine | sub-pixel method | Translation is accurate, quadric is quick, affine also gives strain.
 coarse | coarse search | Search first on images reduced by this factor; 1: no reduction.
 min_correlation | min. correlation | Weaker matches are rejected.

@@ -5,25 +5,28 @@ from importlib import resources
 from typing import Any
 
 from ... import flags
-from .. import _neighbours
+from .. import _high_pass, _neighbours, enhance
 from .._correlation import direct, peaks, quality
 from .._refinement import affine, gradient, icgn, refine, scene, sigma
 
-FILES = ("common", "scene", "search", "chip", "neighbours", "refine")
+FILES = ("common", "scene", "sums", "search", "chip", "neighbours", "refine")
 OPTIONS = ("--fmad=false",)
 """The compiler's options. By default it fuses different products in each version, which changes the last bits."""
 WARP = 32
+WARPS = 8
+"""The most warps in a thread block that searches or refines."""
 JUDGED = ("dy", "dx", "corr", "snr", "peak_ratio", "flag")
 """Planes of what is known of each chip size."""
 ANSWERS = (*JUDGED, "chip", "valid_fraction", "dy_error", "dx_error", *quality.GRADIENT)
 """Planes of what comes down from the card."""
-CELL_FLOATS = 50
+CELL_FLOATS = 52
 """The size of a `Cell`."""
 _SHARED = {
     flags: "NO_DATA FLAT RIM LOW_CORRELATION AMBIGUOUS NOT_REFINED NEIGHBOURS",
     peaks: "NOTHING SOMETHING",
     quality: "CLEAN MASKED EMPTY MIN_VALID MIN_SEARCHED",
-    scene: "TAPS PREFILTER",
+    _high_pass: "ROUNDING",
+    scene: "STENCIL TAPS PREFILTER",
     icgn: "ITERATIONS TOLERANCE FORESEEN SHORTEST LONGEST MOVE STRETCH MIN_PIXELS MIN_SHARE",
     affine: "SMALLEST",
     gradient: "MIN_NEIGHBOURS MIN_SPREAD SWEEPS",
@@ -38,7 +41,9 @@ def source() -> str:
     constants = {name: getattr(module, name) for module, names in _SHARED.items() for name in names.split()}
     constants |= {name.upper(): plane for plane, name in enumerate(ANSWERS)}
     constants["POWER_1"], constants["POWER_2"] = zip(*direct.POWERS, strict=True)
-    constants |= {"WARP": WARP, "JUDGED": len(JUDGED), "ANSWERS": len(ANSWERS), "CELL_FLOATS": CELL_FLOATS}
+    constants |= {"HIGH_PASS": tuple(enhance.HIGH_PASS.tolist()), "HIGH_PASS_TAPS": enhance.HIGH_PASS.size}
+    constants |= {"WARP": WARP, "WARPS": WARPS, "PRODUCTS": len(direct.POWERS)}
+    constants |= {"JUDGED": len(JUDGED), "ANSWERS": len(ANSWERS), "CELL_FLOATS": CELL_FLOATS}
     constants |= {"LAGS": len(sigma.LAGS), "FEW": _neighbours.MIN_NEIGHBOURS, "AFFINE_ITERATIONS": affine.ITERATIONS}
     folder = resources.files(__package__) / "cuda"
     files = [f'#line 1 "{name}.cu"\n' + (folder / f"{name}.cu").read_text(encoding="utf-8") for name in FILES]

@@ -23,7 +23,7 @@ Field = NDArray[np.float32]
 Widths = NDArray[np.int64]
 """The width of each cell's chip, (ny, nx) [px]."""
 Engine = Callable[[Sequence[tuple[SearchScene, SearchScene]], Sequence[Pass], Rules], Displacements]
-"""The search of whole pixels: `short_search`, or an engine of NCC on the CPU or on a GPU."""
+"""The search of whole pixels: `short_search`, or an engine of NCC."""
 QUALITY = ("corr", "snr", "peak_ratio", "valid_fraction")
 
 

@@ -3,9 +3,11 @@
 // All lanes take the same branches, as they hold the same sums. Only image 2 as sampled, and later the residual, is
 // kept in `plane`; the template is read again from the cache. Vectors are float2 with x and y by their names.
 
-#define EACH_PIXEL(chip)                                                                                             \
-    _Pragma("unroll 1") for (int i = threadIdx.x; i < (chip).width; i += WARP)                                       \
-        _Pragma("unroll 1") for (int j = 0; j < (chip).width; ++j)
+// A chip without a mask takes several rows at a time, so that their loads are under way together.
+constexpr int ROWS = 4;
+#define EACH_COLUMN(chip) _Pragma("unroll 1") for (int i = lane(); i < (chip).width; i += WARP)
+#define EACH_ROW(chip) _Pragma("unroll (MASKED_CHIP ? 1 : ROWS)") for (int j = 0; j < (chip).width; ++j)
+#define EACH_PIXEL(chip) EACH_COLUMN(chip) EACH_ROW(chip)
 
 struct Template { float pixels, tt, yy, yx, xx, ty, tx, mean_y, mean_x, mean_t; };
 struct Products { float s, ss, st, sy, sx; };
@@ -33,7 +35,11 @@ FUNCTION float blend(float4 w, float a, float b, float c, float d, float less)
     return fmaf(w.w, d, fmaf(w.z, c, fmaf(w.y, b, fmaf(w.x, a, -less))));
 }
 
-FUNCTION float along(const float* c, float4 w, float level) { return blend(w, c[0], c[1], c[2], c[3], level); }
+FUNCTION float along(const float* c, float4 w, float level)
+{
+    return blend(w, __ldg(c), __ldg(c + 1), __ldg(c + 2), __ldg(c + 3), level);
+}
+
 FUNCTION int down(float value) { return (int)floorf(value); }
 
 // A displacement and its gradient.
@@ -54,59 +60,88 @@ struct Warp {
     }
 };
 
-struct Chip {
-    const float4* first;
-    const float* second;
-    const int *unusable_1, *unusable_2;
-    int height, line, y, x, width;
-    float* plane;  // (width + 2) x (width + 4): with zeros beside and below, for pixels apart
-    bool masked;
-    Warp weighed;  // where the mask of image 2 is read
-    Template about;
+// What refinement reads of all scenes.
+struct Scenes {
+    const float* images;
+    const float2* gradients;
+    const float* coefficients;
+    const int* counts;
+    const unsigned char* usable;
+};
 
-    FUNCTION float& kept(int j, int i) const { return plane[j * (width + 4) + i + 2]; }
+// Where a chip lies.
+struct Place {
+    Layout g;
+    Scenes all;
+    int first, second;  // its scenes
+    int y, x, width;
+    float* plane;  // rows of `width` with two zeros before and after each, for pixels apart
+
+    FUNCTION float& kept(int j, int i) const { return plane[j * (width + 2) + i + 2]; }
     FUNCTION float offset(int k) const { return k - 0.5f * (width - 1); }
+
+    // The planes of its scenes, from its first pixel on.
+    FUNCTION size_t start(int scene) const { return g.start(scene) + y * g.line + x; }
+    FUNCTION const float* image() const { return all.images + start(first); }
+    FUNCTION const float2* gradients() const { return all.gradients + start(first); }
+    FUNCTION const float* coefficients() const { return all.coefficients + start(second); }
+    FUNCTION const unsigned char* usable(int scene) const { return all.usable + start(scene); }
 
     FUNCTION void clear() const
     {
-        __syncthreads();
-        for (int k = threadIdx.x; k < (width + 2) * (width + 4); k += WARP) plane[k] = 0.0f;
-        __syncthreads();
+        __syncwarp();
+        for (int j = lane(); j <= width; j += WARP) kept(j, -2) = kept(j, -1) = 0.0f;
+        __syncwarp();
     }
 
     // Whether it lies in image 2 with its spline taps, and a pixel to spare for rounding.
     FUNCTION bool fits(const Warp& w) const
     {
         const float ry = w.stretch_y(width), rx = w.stretch_x(width);
-        return y + down(w.dy - ry) >= 2 && x + down(w.dx - rx) >= 2 && y + down(w.dy + ry) + width + 3 <= height &&
-               x + down(w.dx + rx) + width + 3 <= line;
+        return y + down(w.dy - ry) >= 2 && x + down(w.dx - rx) >= 2 && y + down(w.dy + ry) + width + 3 <= g.height &&
+               x + down(w.dx + rx) + width + 3 <= g.line;
     }
 
     FUNCTION bool sees_mask(const Warp& w) const
     {
         const float ry = w.stretch_y(width) + MOVE, rx = w.stretch_x(width) + MOVE;
-        const int y0 = max(0, y + down(w.dy - ry)), y1 = min(height, y + down(w.dy + ry) + width);
-        const int x0 = max(0, x + down(w.dx - rx)), x1 = min(line, x + down(w.dx + rx) + width);
-        return masked_in(unusable_1, line, y, y + width, x, x + width) || masked_in(unusable_2, line, y0, y1, x0, x1);
+        const int top = y - STENCIL, bottom = y + width + STENCIL, left = x - STENCIL, right = x + width + STENCIL;
+        return g.masked_in(all.counts, first, top, bottom, left, right) ||
+               g.masked_in(
+                   all.counts, second, top + down(w.dy - ry), bottom + down(w.dy + ry), left + down(w.dx - rx),
+                   right + down(w.dx + rx));
     }
+};
+
+FUNCTION int lag_y(int k) { return (k + 3) / 5; }
+FUNCTION int lag_x(int k) { return (k + 3) % 5 - 2; }
+
+// A chip that sees no mask has loops of its own, without a branch.
+template <bool MASKED_CHIP> struct Chip : Place {
+    Warp weighed;  // where the mask of image 2 is read
+    Template about;
+
+    FUNCTION explicit Chip(const Place& place) : Place(place), weighed(), about() { clear(); }
 
     // The template less its means; all 0 where one of the images is masked.
     FUNCTION Pixel pixel(int j, int i) const
     {
-        const float4 p = first[(y + j) * line + x + i];
-        if (masked) {
+        const float value = __ldg(image() + (j * g.line + i));
+        const float2 gradient = __ldg(gradients() + (j * g.line + i));
+        if (MASKED_CHIP) {
             const float2 d = weighed.at(offset(j), offset(i));
-            const int v = y + j + down(d.y), u = x + i + down(d.x);
-            if (!p.w || masked_in(unusable_2, line, v, v + 1, u, u + 1)) return Pixel{};
+            const bool in_first = __ldg(usable(first) + (j * g.line + i));
+            const bool in_second = __ldg(usable(second) + ((j + down(d.y)) * g.line + i + down(d.x)));
+            if (!in_first || !in_second) return Pixel{};
         }
-        return Pixel{p.x - about.mean_t, p.y - about.mean_y, p.z - about.mean_x, 1.0f};
+        return Pixel{value - about.mean_t, gradient.y - about.mean_y, gradient.x - about.mean_x, 1.0f};
     }
 
     FUNCTION void cut(const Warp& w)
     {
         Template s = {};
         // A level of the order of the mean comes off first, so that nothing is lost on bright snow.
-        weighed = w, about = s, about.mean_t = first[(y + width / 2) * line + x + width / 2].x;
+        weighed = w, about = s, about.mean_t = or_zero(image()[width / 2 * (g.line + 1)]);
         EACH_PIXEL(*this) {
             const Pixel p = pixel(j, i);
             s.pixels += p.weight, s.mean_t += p.t, s.mean_y += p.gy, s.mean_x += p.gx;
@@ -125,25 +160,30 @@ struct Chip {
     // Image 2 into the plane. Where the chip is not sheared, the last rows of a column stay in registers.
     template <bool SHEARED> FUNCTION Products sample(const Warp& w) const
     {
-        const int oy = down(w.dy), ox = down(w.dx);
-        const float level = second[(y + oy + width / 2) * line + x + ox + width / 2];
+        const int oy = down(w.dy), ox = down(w.dx), line = g.line;
+        const float* corner = coefficients() + (oy - 1) * line + ox - 1;
+        const float level = corner[(width / 2 + 1) * (line + 1)];
         const Warp part = {w.dy - oy, w.dx - ox, {w.e[0], w.e[1], w.e[2], w.e[3]}};
         float4 ty = taps(part.dy), tx = taps(part.dx);
-        float a = 0.0f, b = 0.0f, c = 0.0f;
         Products s = {};
-        EACH_PIXEL(*this) {
-            const float* at = second + (y + oy + j - 1) * line + x + ox + i - 1;
-            if (SHEARED) {
-                const float2 d = part.at(offset(j), offset(i));
-                ty = taps(d.y - floorf(d.y)), tx = taps(d.x - floorf(d.x)), at += down(d.y) * line + down(d.x);
+        EACH_COLUMN(*this) {
+            const float* column = corner + i;
+            float a = along(column, tx, level), b = along(column + line, tx, level);
+            float c = along(column + 2 * line, tx, level);
+#pragma unroll (MASKED_CHIP || SHEARED ? 1 : ROWS)
+            for (int j = 0; j < width; ++j) {
+                const float* at = column + j * line;
+                if (SHEARED) {
+                    const float2 d = part.at(offset(j), offset(i));
+                    ty = taps(d.y - floorf(d.y)), tx = taps(d.x - floorf(d.x)), at += down(d.y) * line + down(d.x);
+                    a = along(at, tx, level), b = along(at + line, tx, level), c = along(at + 2 * line, tx, level);
+                }
+                const Pixel p = pixel(j, i);
+                const float last = along(at + 3 * line, tx, level), value = p.weight * blend(ty, a, b, c, last, 0.0f);
+                a = b, b = c, c = last, kept(j, i) = value;
+                s.s += value, s.ss = fmaf(value, value, s.ss), s.st = fmaf(value, p.t, s.st);
+                s.sy = fmaf(value, p.gy, s.sy), s.sx = fmaf(value, p.gx, s.sx);
             }
-            if (SHEARED || j == 0)
-                a = along(at, tx, level), b = along(at + line, tx, level), c = along(at + 2 * line, tx, level);
-            const Pixel p = pixel(j, i);
-            const float last = along(at + 3 * line, tx, level), g = p.weight * blend(ty, a, b, c, last, 0.0f);
-            a = b, b = c, c = last, kept(j, i) = g;
-            s.s += g, s.ss = fmaf(g, g, s.ss), s.st = fmaf(g, p.t, s.st);
-            s.sy = fmaf(g, p.gy, s.sy), s.sx = fmaf(g, p.gx, s.sx);
         }
         return Products{total(s.s), total(s.ss), total(s.st), total(s.sy), total(s.sx)};
     }
@@ -205,63 +245,79 @@ struct Chip {
         }
     }
 
-    // Sums over the residual, written by lane 0: squares, fourth powers, then products of pixels apart.
+    // Sums over the residual, written by lane 0: squares, fourth powers, then products of pixels apart. A lane reads
+    // five pixels of each row, and multiplies them with its own of that row and of the two above.
     FUNCTION void sum_residual(float* seen) const
     {
         float sums[2 + LAGS] = {};
-        __syncthreads();
-        EACH_PIXEL(*this) {
-            const float own = kept(j, i), square = own * own;
-            sums[0] += square, sums[1] = fmaf(square, square, sums[1]);
+        __syncwarp();
+        EACH_COLUMN(*this) {
+            float own[3] = {};
+            EACH_ROW(*this) {
+                own[2] = own[1], own[1] = own[0], own[0] = kept(j, i);
+                const float square = own[0] * own[0];
+                sums[0] += square, sums[1] = fmaf(square, square, sums[1]);
 #pragma unroll
-            for (int k = 0; k < LAGS; ++k) sums[2 + k] = fmaf(own, kept(j + lag_y(k), i + lag_x(k)), sums[2 + k]);
+                for (int k = 0; k < LAGS; ++k) sums[2 + k] = fmaf(own[lag_y(k)], kept(j, i + lag_x(k)), sums[2 + k]);
+            }
         }
 #pragma unroll
         for (int k = 0; k < 2 + LAGS; ++k) {
             const float sum = total(sums[k]);
-            if (threadIdx.x == 0) seen[k] = sum;
+            if (lane() == 0) seen[k] = sum;
         }
-        __syncthreads();
+        __syncwarp();
+    }
+
+    // The gradients and the weight of a pixel in or beside the chip. The plane holds the weights of a masked chip. Of
+    // a whole one the means come off the sums, not off each pixel, as in `whole_lags` of sigma.py.
+    FUNCTION Pixel weigh(int j, int i) const
+    {
+        const float2 gradient = __ldg(gradients() + (j * g.line + i));
+        const float weight = MASKED_CHIP ? kept(j, i) : i >= 0 && i < width;
+        const float mean_y = MASKED_CHIP ? about.mean_y : 0.0f, mean_x = MASKED_CHIP ? about.mean_x : 0.0f;
+        return Pixel{0.0f, weight * (gradient.y - mean_y), weight * (gradient.x - mean_x), weight};
     }
 
     // Lane k gets the sums over pixels lag k apart: their number, gradients yy, yx in both orders, xx.
     FUNCTION float4 lagged() const
     {
-        EACH_PIXEL(*this) kept(j, i) = pixel(j, i).weight;
-        __syncthreads();
-        // Of a whole chip the means come off the sums, not off each pixel, as in _sigma.whole_lags.
-        const float my = masked ? 0.0f : about.mean_y, mx = masked ? 0.0f : about.mean_x;
+        if (MASKED_CHIP) {
+            EACH_PIXEL(*this) kept(j, i) = pixel(j, i).weight;
+            __syncwarp();
+        }
         float4 sums[LAGS] = {}, mine = {};
-        EACH_PIXEL(*this) {
-            Pixel p = pixel(j, i);
-            p.gy += my, p.gx += mx;
+        EACH_COLUMN(*this) {
+            Pixel own[3] = {};
+#pragma unroll 1
+            for (int j = 0; j < width; ++j) {
+                own[2] = own[1], own[1] = own[0], own[0] = weigh(j, i);
 #pragma unroll
-            for (int k = 0; k < LAGS; ++k) {
-                const float4 other = first[(y + j + lag_y(k)) * line + x + i + lag_x(k)];
-                const float w = kept(j + lag_y(k), i + lag_x(k));
-                const float gy = w * (other.y - (about.mean_y - my)), gx = w * (other.z - (about.mean_x - mx));
-                sums[k] = make_float4(
-                    fmaf(p.weight, w, sums[k].x), fmaf(p.gy, gy, sums[k].y), fmaf(p.gy, gx, fmaf(p.gx, gy, sums[k].z)),
-                    fmaf(p.gx, gx, sums[k].w));
+                for (int k = 0; k < LAGS; ++k) {
+                    const Pixel p = own[lag_y(k)], other = weigh(j, i + lag_x(k));
+                    sums[k] = make_float4(
+                        fmaf(p.weight, other.weight, sums[k].x), fmaf(p.gy, other.gy, sums[k].y),
+                        fmaf(p.gy, other.gx, fmaf(p.gx, other.gy, sums[k].z)), fmaf(p.gx, other.gx, sums[k].w));
+                }
             }
         }
 #pragma unroll
         for (int k = 0; k < LAGS; ++k) {
-            const float4 sum = {total(sums[k].x), total(sums[k].y), total(sums[k].z), total(sums[k].w)};
-            if (k == (int)threadIdx.x) mine = sum;
+            const float pixels = MASKED_CHIP ? total(sums[k].x) : (width - lag_y(k)) * (width - abs(lag_x(k)));
+            const float4 sum = {pixels, total(sums[k].y), total(sums[k].z), total(sums[k].w)};
+            if (k == lane()) mine = sum;
         }
+        const float my = MASKED_CHIP ? 0.0f : about.mean_y, mx = MASKED_CHIP ? 0.0f : about.mean_x;
         return make_float4(mine.x, mine.y - mine.x * my * my, mine.z - 2 * mine.x * my * mx, mine.w - mine.x * mx * mx);
     }
-
-    static FUNCTION int lag_y(int k) { return (k + 3) / 5; }
-    static FUNCTION int lag_x(int k) { return (k + 3) % 5 - 2; }
 };
 
 // Variances of a displacement [px²]. `left` is a small gradient that is still in the residual, `shift` what it adds.
-FUNCTION float2 variances(const Chip& chip, const float* seen, const float* left, float2 shift)
+template <bool MASKED_CHIP>
+FUNCTION float2 variances(const Chip<MASKED_CHIP>& chip, const float* seen, const float* left, float2 shift)
 {
     const Template& a = chip.about;
-    const int k = threadIdx.x, ky = Chip::lag_y(k), kx = Chip::lag_x(k);
+    const int k = lane(), ky = lag_y(k), kx = lag_x(k);
     const float4 lag = chip.lagged();
     // 1. The sums of the residual without that gradient.
     const float way = (chip.width * chip.width - 1) / 12.0f;
@@ -296,7 +352,7 @@ FUNCTION float2 variances(const Chip& chip, const float* seen, const float* left
 
 // Displacement and gradient of a chip that is cut, into `w` and `corr`; leaves the residual. Returns by what the four
 // numbers more multiply the variances; 0 if there is no solution. The parameters are the gradient, dy and dx.
-FUNCTION float2 fit_affine(const Chip& chip, Warp& w, float& corr)
+template <bool MASKED_CHIP> FUNCTION float2 fit_affine(const Chip<MASKED_CHIP>& chip, Warp& w, float& corr)
 {
     const float2 none = make_float2(0.0f, 0.0f);
     float h[6][6] = {}, mean[6] = {}, basis[6];
@@ -330,7 +386,7 @@ FUNCTION float2 fit_affine(const Chip& chip, Warp& w, float& corr)
     const Warp start = w;
 #pragma unroll 1
     for (int round = 0; round < AFFINE_ITERATIONS && chip.fits(w); ++round) {
-        const Products sums = chip.sample<true>(w);
+        const Products sums = chip.template sample<true>(w);
         float r[6] = {}, by[6] = {};
         corr = chip.step(sums).corr, chip.residual(sums, none);
         EACH_PIXEL(chip) {

@@ -1,8 +1,8 @@
 // What neighbours say of a cell: which chip to take (_correlation/quality.py), and how it is deformed
-// (_refinement/gradient.py); a thread each.
+// (_refinement/gradient.py); a thread each. The answers are out[plane][layer][cell].
 
 // What refinement keeps of a cell from kernel to kernel; CELL_FLOATS numbers.
-struct Cell {
+struct alignas(16) Cell {
     float accepted;          // 1: it may say how its neighbours are sheared
     float registered;        // 1: dy, dx and lever are there; 2: and its answer, too
     float dy, dx;            // of the chip by itself
@@ -15,9 +15,8 @@ struct Cell {
 static_assert(sizeof(Cell) == 4 * CELL_FLOATS, "the host makes room for cells");
 
 // Whether too few of the 5 x 5 vectors around lie within the tolerance, as _neighbours.agreement has it.
-FUNCTION bool lonely(const float* judged, int ny, int nx, int cell, int stride, float tolerance)
+FUNCTION bool lonely(const float* dy, const float* dx, int ny, int nx, int cell, int stride, float tolerance)
 {
-    const float *dy = judged + DY * ny * nx, *dx = judged + DX * ny * nx;
     int there = 0, agreeing = 0;
     for (int k = 0; k < 25; ++k) {
         const int i = cell / nx + (k / 5 - 2) * stride, j = cell % nx + (k % 5 - 2) * stride, other = i * nx + j;
@@ -28,38 +27,47 @@ FUNCTION bool lonely(const float* judged, int ny, int nx, int cell, int stride, 
     return there > FEW && 25 * agreeing < 8 * there;
 }
 
-// The smallest chip whose vector passes and agrees with its neighbours; the largest where none does. `chips` has the
-// width of each size, and the distance of its neighbours.
+// The smallest chip whose vector passes and agrees with its neighbours; the largest where none does.
 KERNEL choose(
-    const float* judged, const float* fraction, const int* chips, int sizes, int ny, int nx, float tolerance,
-    float* out)
+    LAYOUT_ARGUMENTS, const int* chips, const int* counts, const int* pairs, int stack, const float* judged,
+    float tolerance, float* out)
 {
     const int cell = own_item(), cells = ny * nx;
     if (cell >= cells) return;
-    int m = 0, flag;
-    for (;; ++m, judged += JUDGED * cells) {
+    const size_t layer = blockIdx.y, pitch = (size_t)gridDim.y * cells;
+    const Size* size = (const Size*)chips;
+    int flag;
+    judged += layer * sizes * JUDGED * cells;
+    for (int m = 0;; ++m, ++size, judged += JUDGED * cells) {
         flag = (int)judged[FLAG * cells + cell];
-        if (sizes > 1 && !(flag & ~NOT_REFINED) && lonely(judged, ny, nx, cell, chips[2 * m + 1], tolerance))
+        const float *dy = judged + DY * cells, *dx = judged + DX * cells;
+        if (sizes > 1 && !(flag & ~NOT_REFINED) && lonely(dy, dx, ny, nx, cell, size->stride, tolerance))
             flag |= NEIGHBOURS;
         if (!(flag & ~NOT_REFINED) || m == sizes - 1) break;
     }
-    out += cell;
-    for (int k = 0; k < ANSWERS; ++k) out[k * cells] = k < JUDGED ? judged[k * cells + cell] : UNKNOWN;
-    if (flag & NEIGHBOURS) out[DY * cells] = out[DX * cells] = UNKNOWN;
-    out[FLAG * cells] = flag;
-    out[CHIP * cells] = flag & (NO_DATA | FLAT) ? 0 : chips[2 * m];
-    out[VALID_FRACTION * cells] = fraction[m * cells + cell];
+    float share = 0.0f;
+    for (int k = 0; k < stack; ++k)
+        share = fmaxf(share, LAYOUT.valid_share(counts, pairs[2 * (layer * stack + k)], cell, size->width));
+    out += layer * cells + cell;
+    for (int k = 0; k < ANSWERS; ++k) out[k * pitch] = k < JUDGED ? judged[k * cells + cell] : UNKNOWN;
+    if (flag & NEIGHBOURS) out[DY * pitch] = out[DX * pitch] = UNKNOWN;
+    out[FLAG * pitch] = flag;
+    out[CHIP * pitch] = flag & (NO_DATA | FLAT) ? 0 : size->width;
+    out[VALID_FRACTION * pitch] = share;
 }
 
 // Before refinement: no vector is refined yet, and a gross error must not tell its neighbours how they are sheared.
-KERNEL accept_cells(int sizes, int ny, int nx, float* out, float* kept)
+KERNEL accept_cells(LAYOUT_ARGUMENTS, float* out, float* kept)
 {
-    const int cell = own_item(), cells = ny * nx;
-    if (cell >= cells) return;
-    const int flag = (int)out[FLAG * cells + cell] & ~NOT_REFINED;
-    out[FLAG * cells + cell] = flag ? flag : NOT_REFINED;
-    ((Cell*)kept)[cell].accepted = !flag && (sizes > 1 || !lonely(out, ny, nx, cell, 1, 1.0f));
-    ((Cell*)kept)[cell].registered = 0.0f;
+    const int at = own_item(), cells = ny * nx;
+    if (at >= cells) return;
+    const size_t layer = blockIdx.y, pitch = (size_t)gridDim.y * cells;
+    Cell& cell = ((Cell*)kept)[layer * cells + at];
+    out += layer * cells;
+    const int flag = (int)out[FLAG * pitch + at] & ~NOT_REFINED;
+    out[FLAG * pitch + at] = flag ? flag : NOT_REFINED;
+    cell.accepted = !flag && (sizes > 1 || !lonely(out + DY * pitch, out + DX * pitch, ny, nx, at, 1, 1.0f));
+    cell.registered = 0.0f;
 }
 
 FUNCTION int space_of(int width, int step) { return max(1, (width + 2 * step) / (4 * step)); }
@@ -83,13 +91,14 @@ FUNCTION void add_moments(float* sums, float value, float k, float m)
 }
 
 // The surface through the neighbours of each registered cell within the margin; NaN where they do not say it.
-KERNEL strain(const float* out, int ny, int nx, int margin, int step, float* kept)
+KERNEL strain(LAYOUT_ARGUMENTS, const float* out, int margin, float* kept)
 {
     const int at = own_item(), i = at / nx, j = at % nx;
     if (min(i, j) < margin || i >= ny - margin || j >= nx - margin) return;
-    Cell* cell = (Cell*)kept + at;
+    const size_t place = (size_t)blockIdx.y * ny * nx + at, pitch = (size_t)gridDim.y * ny * nx;
+    Cell* cell = (Cell*)kept + place;
     if (!cell->registered) return;
-    const int space = space_of((int)out[CHIP * ny * nx + at], step);
+    const int space = space_of((int)out[CHIP * pitch + place], step);
     const float distance = space * step;
     float e[4] = {}, bend[6] = {};
     // 1. Fit, take the neighbours' own strain off, and fit again.

@@ -1,40 +1,22 @@
-// The refinement of _refinement/refine.py. A thread block is one warp, and goes through cells within the margin,
-// one at a time.
-//
-// Chips whose plane fits no shared memory have it in `apart`, `room` floats for each thread block; else `room` is 0.
-
-#define REFINE_ARGUMENTS                                                                                             \
-    const float4 *first, const float *second, const int *unusable_1, const int *unusable_2, int height, int line,    \
-        int origin, int step, int widest, int ny, int nx, float *apart, int room, int mode, float *out, float *kept, \
-        int margin
-
-#define EACH_CHIP(work)                                                                                              \
-    for (int at = blockIdx.x; at < ny * nx; at += gridDim.x) {                                                       \
-        const int i = at / nx, j = at % nx, width = (int)out[CHIP * ny * nx + at];                                   \
-        if (min(i, j) < margin || i >= ny - margin || j >= nx - margin) continue;                                    \
-        const int corner = origin + (widest - width) / 2;                                                            \
-        Chip chip = {first, second, unusable_1, unusable_2, height, line, corner + i * step, corner + j * step,      \
-                     width, room ? apart + (size_t)blockIdx.x * room : memory};                                      \
-        work(chip, ((Cell*)kept)[at], Answer{out + at, ny * nx, step, mode});                                        \
-    }
+// The refinement of _refinement/refine.py: a warp for each cell of each layer. The warps of a thread block take
+// neighbouring cells, whose pixels they then share in the cache.
 
 // Where the answers of a cell go, and what is asked for.
 struct Answer {
     float* out;
-    int cells, step, mode;
+    size_t pitch;
+    int step, mode;
 
-    FUNCTION float get(int plane) const { return out[plane * cells]; }
+    FUNCTION float get(int plane) const { return out[plane * pitch]; }
     FUNCTION void set(int plane, float value) const
     {
-        if (threadIdx.x == 0) out[plane * cells] = value;
+        if (lane() == 0) out[plane * pitch] = value;
     }
 };
 
-FUNCTION void register_chip(Chip& chip, Cell& cell, const Answer& answer)
+template <bool MASKED_CHIP>
+FUNCTION void register_from(Chip<MASKED_CHIP> chip, const Warp& start, Cell& cell, const Answer& answer)
 {
-    const Warp start = {answer.get(DY), answer.get(DX), {}};
-    if (start.dy != start.dy) return;
-    chip.masked = chip.sees_mask(start), chip.clear();
     // 1. Gauss-Newton. Steps shrink by one factor from each to the next: each goes as far as all that would follow.
     Warp w = start;
     Products sums;
@@ -43,11 +25,11 @@ FUNCTION void register_chip(Chip& chip, Cell& cell, const Answer& answer)
 #pragma unroll 1
     for (int k = 0; k < ITERATIONS; ++k) {
         if (!chip.fits(w)) return;
-        if (k == 0 || (chip.masked && (down(w.dy) != down(chip.weighed.dy) || down(w.dx) != down(chip.weighed.dx))))
+        if (k == 0 || (MASKED_CHIP && (down(w.dy) != down(chip.weighed.dy) || down(w.dx) != down(chip.weighed.dx))))
             chip.cut(w);
         if (chip.about.pixels < fmaxf(MIN_PIXELS, MIN_SHARE * chip.width * chip.width)) return;
         const float2 before = step.by;
-        sums = chip.sample<false>(w), step = chip.step(sums);
+        sums = chip.template sample<false>(w), step = chip.step(sums);
         if (k > 0) {
             const float along = step.by.y * before.y + step.by.x * before.x;
             const float shrunk = along / (before.y * before.y + before.x * before.x);
@@ -71,13 +53,21 @@ FUNCTION void register_chip(Chip& chip, Cell& cell, const Answer& answer)
     for (int k = 0; k < 4; ++k) {
         const float y = total(along_y[k]), x = total(along_x[k]);
         const float2 lever = chip.solve_shift(y, x);
-        if (threadIdx.x == 0) cell.lever[k][0] = lever.y, cell.lever[k][1] = lever.x;
+        if (lane() == 0) cell.lever[k][0] = lever.y, cell.lever[k][1] = lever.x;
     }
     answer.set(DY, w.dy), answer.set(DX, w.dx), answer.set(CORR, fminf(step.corr, 1.0f)), answer.set(FLAG, 0.0f);
-    if (threadIdx.x == 0)
+    if (lane() == 0)
         cell.registered = 1, cell.dy = w.dy, cell.dx = w.dx, cell.about = chip.about, cell.seen[0] = UNKNOWN;
     // 3. The residual; other chips are looked at again in any case.
-    if (!chip.masked && chip.width < CURVED) chip.residual(sums, step.by), chip.sum_residual(cell.seen);
+    if (!MASKED_CHIP && chip.width < CURVED) chip.residual(sums, step.by), chip.sum_residual(cell.seen);
+}
+
+FUNCTION void register_chip(const Place& place, Cell& cell, const Answer& answer)
+{
+    const Warp start = {answer.get(DY), answer.get(DX), {}};
+    if (start.dy != start.dy) return;
+    if (place.sees_mask(start)) register_from(Chip<true>(place), start, cell, answer);
+    else register_from(Chip<false>(place), start, cell, answer);
 }
 
 // What the field around a chip adds to the variance of dy (c = 0) or dx, and the error with it; see _refine._left.
@@ -95,17 +85,18 @@ FUNCTION float error_of(const Cell& cell, int c, float variance, bool curved, in
 }
 
 // Register a chip sheared, in so many rounds, and leave the residual; `shift` is what its strain has added.
-FUNCTION void with_given_strain(Chip& chip, Warp& w, float2 shift, int rounds, const Answer& answer)
+template <bool MASKED_CHIP>
+FUNCTION void with_given_strain(Chip<MASKED_CHIP>& chip, Warp& w, float2 shift, int rounds, const Answer& answer)
 {
     const float straight[6] = {};
     const Warp alone = w;
     chip.cut(w);
-    if (chip.masked) shift = chip.shift_of(w.e, straight);
+    if (MASKED_CHIP) shift = chip.shift_of(w.e, straight);
     w.dy -= shift.y, w.dx -= shift.x;
     const Warp start = w;
 #pragma unroll 1
     for (int k = 0; k < rounds && chip.fits(w); ++k) {
-        const Products sums = chip.sample<true>(w);
+        const Products sums = chip.template sample<true>(w);
         const Step step = chip.step(sums);
         w.go_back(step.by.y, step.by.x);
         if (!w.holds(step.corr, start)) break;
@@ -115,23 +106,19 @@ FUNCTION void with_given_strain(Chip& chip, Warp& w, float2 shift, int rounds, c
         }
     }
     w = start;
-    chip.residual(chip.sample<false>(alone), make_float2(0.0f, 0.0f)), chip.deform(w.e, straight, shift);
+    chip.residual(chip.template sample<false>(alone), make_float2(0.0f, 0.0f)), chip.deform(w.e, straight, shift);
 }
 
 // Take strain and curvature out of a chip, and give its error: with a strain of its OWN, or with its neighbours'.
-template <bool OWN> FUNCTION void correct_chip(Chip& chip, Cell& cell, const Answer& answer)
+// `known` says whether `w` has theirs.
+template <bool OWN, bool MASKED_CHIP>
+FUNCTION void correct_from(Chip<MASKED_CHIP> chip, Warp w, bool known, Cell& cell, const Answer& answer)
 {
-    if (cell.registered != 1) return;
-    // 1. What the neighbours say. Alone, a chip must find its strain itself.
     const Warp alone = {cell.dy, cell.dx, {}};
-    Warp w = {cell.dy, cell.dx, {cell.e[0], cell.e[1], cell.e[2], cell.e[3]}}, left = alone;
-    const bool known = w.mild(chip.width), curved = known && chip.width >= CURVED && cell.bend[0] == cell.bend[0];
-    if (OWN && ((known && answer.mode != AFFINE) || chip.width < SMALLEST)) return;
-    if (!known) w = alone;
+    Warp left = alone;
+    const bool curved = known && chip.width >= CURVED && cell.bend[0] == cell.bend[0];
     const bool seen = cell.seen[0] == cell.seen[0];
-    chip.masked = chip.sees_mask(w), chip.clear();
-    if (!chip.fits(w)) return;
-    // 2. The chip again, unless it is hardly sheared.
+    // 1. The chip again, unless it is hardly sheared.
     float2 growth = make_float2(1.0f, 1.0f), followed = make_float2(0.0f, 0.0f);
     bool again = true;
     if (OWN) {
@@ -145,7 +132,7 @@ template <bool OWN> FUNCTION void correct_chip(Chip& chip, Cell& cell, const Ans
         for (int k = 0; k < 4; ++k) shift.y += w.e[k] * cell.lever[k][0], shift.x += w.e[k] * cell.lever[k][1];
         const bool sheared = fmaxf(w.stretch_y(chip.width), w.stretch_x(chip.width)) > SHEAR;
         const int rounds = known && answer.mode == FIXED ? 2 : sheared;
-        again = chip.masked || rounds > 0 || !seen;
+        again = MASKED_CHIP || rounds > 0 || !seen;
         if (again) with_given_strain(chip, w, shift, rounds, answer);
         else chip.about = cell.about, left = w, followed = shift, w.dy -= shift.y, w.dx -= shift.x;
     }
@@ -156,14 +143,49 @@ template <bool OWN> FUNCTION void correct_chip(Chip& chip, Cell& cell, const Ans
     answer.set(DY, w.dy), answer.set(DX, w.dx);
 #pragma unroll
     for (int k = 0; k < 4; ++k) answer.set(DXDX + k, OWN || known ? w.e[k] : UNKNOWN);
-    // 3. Its error.
+    // 2. Its error.
     if (again) chip.sum_residual(cell.seen);
     const float2 variance = variances(chip, cell.seen, left.e, followed);
     answer.set(DY_ERROR, error_of(cell, 0, variance.y * growth.y, curved, chip.width, answer.step));
     answer.set(DX_ERROR, error_of(cell, 1, variance.x * growth.x, curved, chip.width, answer.step));
-    if (threadIdx.x == 0) cell.registered = 2;
+    if (lane() == 0) cell.registered = 2;
 }
 
-KERNEL register_chips(REFINE_ARGUMENTS) { EACH_CHIP(register_chip) }
-KERNEL own_strain(REFINE_ARGUMENTS) { EACH_CHIP(correct_chip<true>) }
-KERNEL given_strain(REFINE_ARGUMENTS) { EACH_CHIP(correct_chip<false>) }
+template <bool OWN> FUNCTION void correct_chip(const Place& place, Cell& cell, const Answer& answer)
+{
+    if (cell.registered != 1) return;
+    // If its neighbours say nothing, a chip must find its strain itself.
+    Warp w = {cell.dy, cell.dx, {cell.e[0], cell.e[1], cell.e[2], cell.e[3]}};
+    const bool known = w.mild(place.width);
+    if (OWN && ((known && answer.mode != AFFINE) || place.width < SMALLEST)) return;
+    if (!known) w = Warp{cell.dy, cell.dx, {}};
+    if (!place.fits(w)) return;
+    if (place.sees_mask(w)) correct_from<OWN>(Chip<true>(place), w, known, cell, answer);
+    else correct_from<OWN>(Chip<false>(place), w, known, cell, answer);
+}
+
+// A kernel that does `work` for the cells within the margin. A warp has `room` floats for its plane: in shared memory,
+// or in `apart` if the chips are too large for that.
+#define REFINE_KERNEL(name, work, blocks)                                                                            \
+    KERNEL_OF_WARPS(blocks) name(                                                                                    \
+        LAYOUT_ARGUMENTS, const float* images, const float2* gradients, const float* coefficients,                   \
+        const int* counts, const unsigned char* usable, const int* pairs, int layers, int mode, int room,            \
+        int is_apart, float* apart, float* out, float* kept, int margin)                                             \
+    {                                                                                                                \
+        const Layout g = LAYOUT;                                                                                     \
+        const Scenes all = {images, gradients, coefficients, counts, usable};                                        \
+        const int first = blockIdx.x * warps() + own_warp(), rows = ny - 2 * margin, columns = nx - 2 * margin;      \
+        float* plane = is_apart ? apart + (size_t)first * room : memory + own_warp() * room;                         \
+        for (int item = first; item < layers * rows * columns; item += gridDim.x * warps()) {                        \
+            const int layer = item / (rows * columns), i = margin + item / columns % rows;                           \
+            const int j = margin + item % columns, at = (layer * ny + i) * nx + j;                                   \
+            const Answer answer = {out + at, (size_t)layers * g.cells(), step, mode};                                \
+            const int width = (int)answer.get(CHIP), y = g.first_pixel(i, width), x = g.first_pixel(j, width);       \
+            const Place place = {g, all, pairs[2 * layer], pairs[2 * layer + 1], y, x, width, plane};                \
+            work(place, ((Cell*)kept)[at], answer);                                                                  \
+        }                                                                                                            \
+    }
+
+REFINE_KERNEL(register_chips, register_chip, 2)
+REFINE_KERNEL(own_strain, correct_chip<true>, 1)
+REFINE_KERNEL(given_strain, correct_chip<false>, 2)
