@@ -86,6 +86,7 @@ class NCC(KernelBase):
         Second peak / first peak above which a match is AMBIGUOUS [1].
     backend : {"auto", "numba", "cupy", "reference"}
         "auto" takes a GPU that passes a self-test, if it suits chip and step. All agree up to rounding.
+        "cupy" has never run on a GPU: its source is tested on the CPU only.
 
     Raises
     ------

@@ -136,7 +136,7 @@ def track(
 
     The bound on the memory of a block omits what a `Custom` function allocates, and what computes a cube's chunks.
 
-    On a GPU, `NCC` matches all pairs of a block at once:
+    The GPU code of `NCC` has never run on a GPU. It matches all pairs of a block at once:
 
     * With `backend="cupy"` a block holds up to 512 pairs, so that they share the upload of a scene. Such blocks are
       shards. To resume a store that has smaller blocks, pass the `batch` that it was written with.

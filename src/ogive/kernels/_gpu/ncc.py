@@ -1,7 +1,8 @@
 """The steps of a match on a GPU, as `_ncc_cpu` has them, for many pairs at once.
 
 The scenes go up, each kernel is launched once for all pairs, and the answers come down; nothing stays on the card. As
-every sum belongs to its own chip, any tiling and any batch give the same bits. They agree with `_ncc_cpu` to rounding.
+every sum belongs to its own chip, any tiling and any batch give the same bits. This code has never run on a GPU.
+Compiled for the CPU, its source agrees with `_ncc_cpu` to rounding.
 """
 
 import math
@@ -34,7 +35,8 @@ SHARED_FLOATS = 12288
 APART = 128
 """The number of thread blocks that refine chips which are too large for shared memory."""
 MOST_BLOCKS = 16
-"""The most shared blocks along a chip. Unlike a CPU, a card adds up the blocks of each chip again."""
+"""The most shared blocks along a chip. Unlike a CPU, a card adds up the blocks of each chip again. The limit is not
+measured."""
 
 
 class Layer(NamedTuple):
