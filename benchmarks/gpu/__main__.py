@@ -49,7 +49,7 @@ def run_step(step: str, rehearses: bool) -> dict[str, Any]:
     if step == "memory" and (rehearses or not shutil.which("compute-sanitizer")):
         return {"outcome": "left out", "seconds": 0, "figures": {}, "log": ["needs a card, and compute-sanitizer"]}
     path = os.pathsep.join(filter(None, [str(ROOT / "src"), os.environ.get("PYTHONPATH")]))
-    environment = os.environ | {"PYTHONPATH": path, "PYTHONUNBUFFERED": "1"}
+    environment = os.environ | {"PYTHONPATH": path, "PYTHONUNBUFFERED": "1", "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     environment |= {REHEARSAL: "1"} if rehearses else {"OGIVE_LONG": "1"}
     environment |= {"OGIVE_CHECKS_MEMORY": "1"} if step == "memory" else {}
     limit_s = REHEARSAL_LIMIT_S if rehearses else LIMITS_S[step]
