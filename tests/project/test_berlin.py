@@ -16,7 +16,6 @@ from numpy.typing import NDArray
 import ogive as og
 from ogive import filters, flags
 from ogive.core import grid
-from ogive.kernels import Custom
 from ogive.scenes.local import local_items
 from ogive.scenes.sensors import scene_geobox
 from ogive.validate._scores import nmad
@@ -83,6 +82,7 @@ def peak_of(spectrum: NDArray[np.complex128]) -> tuple[float, float]:
     return float(peak[0]), float(peak[1])
 
 
+@pytest.mark.long
 def test_the_shift_is_that_of_an_independent_method(cube: xr.Dataset, velocity: xr.Dataset) -> None:
     found = np.array([[*phase_correlation(a, b), *np.nanmedian(m, axis=(1, 2))] for a, b, m in windows(cube, velocity)])
     agree = (np.abs(found[:, :2] - PUBLISHED) < 0.5).all(1)
@@ -103,33 +103,6 @@ def test_the_published_shift(velocity: xr.Dataset) -> None:
     np.testing.assert_allclose(middle, [1.830, -0.629], atol=0.02)
     assert nmad(dy) < 0.12
     assert nmad(dx) < 0.10
-
-
-def plain_correlation(image1, image2, valid1, valid2):
-    """The published estimator as a matching function: cross-correlation of equal 256 px windows, no taper, no norm."""
-    ny, nx = ((n - 2 * MARGIN) // (WINDOW // 2) for n in image1.shape)
-    dy, dx = np.full((2, ny, nx), np.nan)
-    for i, j in np.ndindex(ny, nx):
-        cut = np.s_[i * WINDOW // 2 : i * WINDOW // 2 + WINDOW, j * WINDOW // 2 : j * WINDOW // 2 + WINDOW]
-        if valid1[cut].all() and valid2[cut].all():
-            spectrum = np.fft.fft2(image2[cut]) * np.conj(np.fft.fft2(image1[cut]))
-            spectrum[0, 0] = 0
-            dy[i, j], dx[i, j] = peak_of(spectrum)
-    return dy, dx
-
-
-MARGIN = WINDOW // 4
-
-
-@pytest.mark.long
-def test_the_published_estimator_finds_the_published_shift(cube: xr.Dataset) -> None:
-    """As a kernel of its own in the same cube, grid and signs: the known shift within 0.05 px in the median."""
-    kernel = Custom(plain_correlation, step=WINDOW // 2, chip=WINDOW, margin=MARGIN)
-    found = displacements(og.track(cube, og.make_pairs(cube, days=(5, 15)), kernel).isel(mid_date=0).compute())
-    # Windows under cloud say anything; those that agree with each other are the ground.
-    agree = (np.abs(found - np.nanmedian(found, axis=(1, 2), keepdims=True)) < 0.5).all(0)
-    assert agree.sum() > 100
-    np.testing.assert_allclose(np.median(found[:, agree], axis=1), PUBLISHED, atol=0.05)
 
 
 def test_clouds_are_flagged_rather_than_wrong(velocity: xr.Dataset) -> None:

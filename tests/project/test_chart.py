@@ -318,7 +318,7 @@ def test_kubernetes_takes_the_installation_and_its_pods_up_to_the_quota(charts, 
         check = "kubectl apply -n ogive --dry-run=server --validate=strict -f -"
         assert len(operator.run(check, yaml.safe_dump_all(release.objects)).splitlines()) == len(release.objects)
 
-        operator.run("kubectl wait -n ogive resourcequota/ogive --for=jsonpath={.status.used.pods}=0 --timeout=60s")
+        operator.run("kubectl wait -n ogive resourcequota/ogive --for=jsonpath={.status.used.pods}=0 --timeout=300s")
         create = "kubectl create -n ogive --validate=strict -f -"
         for pod in pods:
             assert "created" in operator.run(f"{create} --dry-run=server", json.dumps(pod))

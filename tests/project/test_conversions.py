@@ -191,7 +191,7 @@ def test_the_channels_of_a_volcano_are_summed_and_its_orbits_are_named(sources, 
     np.testing.assert_allclose(offset, [-2500, 2500])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("name", "site"), [("longavi", LONGAVI), ("san_pedro", SAN_PEDRO), ("tatara", TATARA)])
 def test_landsat_pixels_come_back_from_their_enlargement(sources, name, site):
     left, top, right, bottom = site.window

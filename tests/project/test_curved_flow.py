@@ -10,7 +10,7 @@ from ogive.testing.scenes import make_world
 from support.sample import shared_sample
 from support.series import invert_by_cell
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 
 @pytest.fixture(scope="module")
@@ -18,7 +18,6 @@ def spring(tmp_path_factory):
     return make_world(tmp_path_factory.mktemp("spring") / "world", curved_flow.SPRING)
 
 
-@pytest.mark.long
 def test_the_sample_holds_with_narrow_intervals() -> None:
     sample = shared_sample()
     world = SimpleNamespace(outlines=sample.outlines, catalog=sample.catalog, rock=sample.folder / "world/rock.geojson")

@@ -56,7 +56,7 @@ def test_there_are_eleven_recipes_of_at_most_five_lines():
         assert len(ast.parse(text).body) <= len(text.splitlines()) <= 5
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_recipes_print_what_the_page_shows(user):
     for title, _, shown in SECTIONS:
         assert re.sub(NUMBER, "", user.printed[title]).split() == re.sub(NUMBER, "", shown).split(), title
@@ -64,7 +64,7 @@ def test_the_recipes_print_what_the_page_shows(user):
         np.testing.assert_allclose(*numbers, rtol=0.03, atol=0.3, err_msg=title)  # another processor rounds otherwise
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_profile_and_the_months_hold_the_true_speed(user):
     table = pd.read_csv(user.folder / "profile.csv")
     assert table["v"].notna().mean() > 0.9
@@ -75,7 +75,7 @@ def test_the_profile_and_the_months_hold_the_true_speed(user):
     assert np.nanmedian(table["v"] / truth) == pytest.approx(1, abs=0.1)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_slowdown_is_found_and_the_other_product_agrees(user):
     y, x = user.august["y"].values[:, None], user.august["x"].values
     ice = og.masks.ice(user.glacier, user.august).values
@@ -86,7 +86,7 @@ def test_the_slowdown_is_found_and_the_other_product_agrees(user):
     assert user.scores.loc["all", "speed_ratio"] == pytest.approx(1, abs=0.05)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_polygon_holds_its_true_mean_within_the_error(user):
     west, south, east, north = user.tongue["tongue"]
     y, x = np.linspace(south, north, 50)[:, None], np.linspace(west, east, 50)
@@ -96,7 +96,7 @@ def test_the_polygon_holds_its_true_mean_within_the_error(user):
     assert table["v_error"].median() < 0.1 * np.mean(truth)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_files_open_in_other_programs(user):
     with rasterio.open(user.folder / "all-dates.tif") as file:
         assert file.count == user.means.sizes["time"]

@@ -55,7 +55,7 @@ def test_every_route_gives_one_map_and_one_series(result, pairs):
     np.testing.assert_array_equal(og.invert(pairs, every="MS")["vx"], xr.open_zarr(result.series)["vx"])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_pipeline_draws_the_map_of_the_one_call(result, tmp_path, monkeypatch):
     from matplotlib import pyplot as plt
 

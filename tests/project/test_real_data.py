@@ -165,7 +165,7 @@ def test_a_set_that_is_interrupted_on_its_way_into_the_folder_leaves_no_part(tmp
     assert [path.name for path in (tmp_path / "data").iterdir()] == ["a"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.real("charts", "imagery/rhone_as_published", "imagery/swiss_s2_rhone")
 @pytest.mark.parametrize("name", ["charts", "imagery/swiss_s2_rhone"])
 def test_real_sets_are_made_from_their_published_files(data, tmp_path, monkeypatch, name):

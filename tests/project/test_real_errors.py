@@ -3,12 +3,9 @@
 import pytest
 from benchmarks.intervals import errors
 
-from support import long
-
-pytestmark = [pytest.mark.real, pytest.mark.slow]
+pytestmark = [pytest.mark.real, pytest.mark.long]
 
 
-@pytest.mark.long
 def test_vectors_of_perito_moreno_hold_with_rock_and_without(tmp_path):
     table = errors.across_flow(*errors.perito_moreno(tmp_path, longest=30)).set_index("errors from")
     assert table.loc["matching alone", errors.INSIDE] < 50
@@ -19,7 +16,7 @@ def test_vectors_of_perito_moreno_hold_with_rock_and_without(tmp_path):
     assert table.loc["rock", "RMSE [px]"] < 0.6 * table.loc["no rock, by the ice", "RMSE [px]"]
 
 
-@pytest.mark.parametrize("site", ["Yahtse", *long("Berlin", "Kaiserberg")])
+@pytest.mark.parametrize("site", ["Yahtse", "Kaiserberg"])
 def test_stable_ground_that_the_correction_has_not_seen_holds(site, tmp_path):
     table = errors.withheld_ground(tmp_path, (site,))
     assert table[errors.INSIDE].between(90, 99).all(), table

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 from benchmarks.matching import real_pairs, real_pairs_scenes
 
-pytestmark = [pytest.mark.real, pytest.mark.slow]
+pytestmark = [pytest.mark.real, pytest.mark.long]
 
 
 @pytest.fixture(scope="module")
@@ -46,7 +46,6 @@ def test_a_triangle_of_clear_pairs_closes(bench: SimpleNamespace) -> None:
     assert bench.scorer.closure(bench.track)["Perito Moreno, clear: closure [px]"] <= 0.06
 
 
-@pytest.mark.long
 def test_the_table_of_speed_has_both_tools_at_every_setting(bench: SimpleNamespace, tmp_path: Path) -> None:
     asked = []
 

@@ -42,7 +42,7 @@ def fit_amplitude(point):
     return np.hypot(*np.linalg.lstsq(rows, v * (t2 - t1))[0][:2])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_point_needs_no_preparation(data, tmp_path, capsys):
     names = run_page(data / CUBE, tmp_path, n_blocks=1)
     assert f"```text\n{capsys.readouterr().out}```" in (ROOT / "docs/trends.md").read_text(encoding="utf-8")
