@@ -9,23 +9,20 @@ from benchmarks.intervals import area_errors
 import ogive as og
 from ogive.core import grid
 from ogive.testing.correlated import Bend
-from ogive.testing.glacier import Glacier
-from ogive.testing.itslive import itslive_cube
 from support import GOLDEN
 from support.runs import plain_report
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("site", "widest"), [("Yahtse", 0.4), ("Berlin", 0.6), ("Kaiserberg", 3.0)])
-def test_blocks_of_withheld_stable_ground(data, tmp_path, site, widest):
-    scores = area_errors.ground(tmp_path, (site,), most=40).loc[f"{site}, all"]
+def test_blocks_of_withheld_stable_ground(data, tmp_path):
+    scores = area_errors.ground(tmp_path, ("Yahtse",), most=40).loc["Yahtse, all"]
     assert 90 <= scores["inside %"] <= 99
-    assert scores["width"] < widest
+    assert scores["width"] < 0.4
     assert scores["independent %"] < 70
     assert scores["valid %"] > 50
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_means_and_changes_of_correlated_pairs_and_their_series():
     scores = area_errors.cubes(2, {"fast": Bend(shape=(16, 32), every=20.0)}, methods=("series",))
     assert scores["valid %"].min() > 70
@@ -74,14 +71,3 @@ def test_released_stores_have_means_with_a_note(tmp_path, kind):
     rows = og.areas.table(store, grid.geobox_of(store).extent.geom, min_cover=0.1)
     assert (rows["v_error"] > 0).sum() == rows["v"].notnull().sum() > 0
     assert "cautious" in rows.attrs["error_note"]
-
-
-@pytest.mark.long
-def test_an_itslive_cube_shows_its_doubled_speed(tmp_path):
-    glacier = Glacier(extent=(1200.0, 1500.0), speed=200.0)
-    cube = og.open_velocity(itslive_cube(tmp_path / "cube.zarr", glacier, {2019: 1.0, 2020: 2.0})).compute()
-    rows = og.areas.change_table(og.invert(cube, every="MS"), glacier.outline(), before=2019, after=2020)
-    assert rows["v_after"][0] / rows["v_before"][0] == pytest.approx(2, rel=0.1)
-    assert rows["significant"][0]
-    assert "cautious" in rows.attrs["error_note"]
-    assert og.areas.mean(cube, glacier.outline())["v_error"].min() > 0

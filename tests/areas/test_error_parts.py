@@ -35,7 +35,7 @@ from ogive.products.regional._means import estimate_means
 from ogive.products.regional._vectors import _collect_maps
 from ogive.structure._outlines.typical import reduce_to_map
 from ogive.validate._sample import read_cells, stack_errors
-from support import areas
+from support import areas, long
 
 SIDE, SIGMA = 8, 20.0
 CELLS = {"y": slice(SIDE), "x": slice(SIDE)}
@@ -130,7 +130,7 @@ CONSUMERS = {
     "motion": (measure_motion, ALL_KINDS),
 }
 """The error that each consumer gives, and the kinds of dataset that it takes."""
-ROWS = [*PARTS, *INVENTED]
+ROWS = [*PARTS, *long(*INVENTED)]
 
 
 @cache

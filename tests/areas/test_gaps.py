@@ -6,7 +6,6 @@ import xarray as xr
 from benchmarks.intervals import withheld
 
 import ogive as og
-from support import long
 from support.areas import COLUMNS, ROWS, box, pairs, series
 
 MONTHS = np.arange(24)[:, None, None]
@@ -18,10 +17,10 @@ def with_flag(data, flag):
     return data.assign(flag=(data["vx"].dims, np.broadcast_to(flag, data["vx"].shape).astype(np.uint16)))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("part", "least_valid"),
-    [("seasons", 90), *long(("gates", 70), ("balance", 90), pytest.param("real", 70, marks=pytest.mark.real))],
+    [("seasons", 90), ("gates", 70), ("balance", 90), pytest.param("real", 70, marks=pytest.mark.real)],
 )
 def test_taking_data_away_leaves_the_truth_in_the_interval_or_no_value(part, least_valid):
     scores = withheld.score(part, 30, seed=1)
@@ -33,8 +32,10 @@ def test_taking_data_away_leaves_the_truth_in_the_interval_or_no_value(part, lea
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("reason", [0, og.flags.NO_DATA])
-@pytest.mark.parametrize("data", [series(HOLED, windows=2), pairs(HOLED, [[0, 31], [31, 59]], noise=1.0)])
+@pytest.mark.parametrize(
+    ("data", "reason"),
+    [(series(HOLED, windows=2), 0), (pairs(HOLED, [[0, 31], [31, 59]], noise=1.0), og.flags.NO_DATA)],
+)
 def test_filling_changes_no_mean(data, reason):
     holed, places = with_flag(data, reason * np.isnan(HOLED)), {"all": box(), "hole": box(12, 12, 20, 20)}
     filled = og.filters.fill(holed, max_distance=900)

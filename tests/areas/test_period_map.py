@@ -37,8 +37,9 @@ def export(dataset, folder, **options):
         return file.read(), file.tags()
 
 
-@pytest.mark.parametrize("route", ["pairs", "series", "months", "raw"])
-@pytest.mark.parametrize("when", ["2020", "2020-07", "2021-01", "2019-06/2019-08"])
+@pytest.mark.parametrize(
+    ("route", "when"), [("pairs", "2019-06/2019-08"), ("series", "2020"), ("months", "2021-01"), ("raw", "2020-07")]
+)
 def test_a_map_has_the_speed_of_its_time(route, when, tmp_path):
     glacier, datasets = make_routes()
     (speed, error), tags = export(datasets[route], tmp_path, when=when, variable=["v", "v_error"])

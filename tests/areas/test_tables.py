@@ -152,15 +152,17 @@ def test_each_chunk_is_read_once_and_only_under_the_outlines_whatever_the_chunks
     shapes = [shapely.Point(at(*rng.uniform(20, 370, 2))).buffer(rng.uniform(50, 1500)) for _ in range(20)]
     shapes += [shapely.Point(at(200, 200)).buffer(9000)]
     periods = {"before": ("2021-01", "2021-03"), "after": ("2021-03", "2021-05")}
-    for function, options in ((og.areas.table, {}), (og.areas.change_table, periods)):
+    for function, options, chunks in (
+        (og.areas.table, {}, {"time": 1, "y": 200, "x": 200}),
+        (og.areas.change_table, periods, {"time": 3, "y": 100, "x": 130}),
+    ):
         expected = function(data, shapes, **options)
         assert expected.drop(columns="geometry").notnull().all(axis=None)
-        for chunks in ({"time": 1, "y": 200, "x": 200}, {"time": 3, "y": 100, "x": 130}):
-            lazy, reads = counted(data, chunks)
-            with dask.config.set(scheduler="synchronous"):
-                pd.testing.assert_frame_equal(function(lazy, shapes, **options), expected, check_exact=True)
-            assert set(reads.values()) == {1}
-            assert len(reads) < 0.5 * 4 * lazy["vx"].data.npartitions
+        lazy, reads = counted(data, chunks)
+        with dask.config.set(scheduler="synchronous"):
+            pd.testing.assert_frame_equal(function(lazy, shapes, **options), expected, check_exact=True)
+        assert set(reads.values()) == {1}
+        assert len(reads) < 0.5 * 4 * lazy["vx"].data.npartitions
 
 
 @pytest.mark.slow

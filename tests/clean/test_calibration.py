@@ -55,7 +55,7 @@ def test_false_matches_do_not_size_the_errors():
     assert float((stable_ground(velocity, rock)["vx_error_px"] / clean).median()) == pytest.approx(1, abs=0.1)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_warped_images_hold_on_the_ice_between_the_rock():
     z = []
     for seed in range(10):

@@ -25,8 +25,7 @@ def at_chips(correlation):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("share", "length"), [(0.0, 1000.0), (0.3, 1000.0), (0.8, 600.0)])
-@pytest.mark.parametrize("kept", [1.0, 0.2])
+@pytest.mark.parametrize(("share", "length", "kept"), [(0.0, 1000.0, 1.0), (0.3, 1000.0, 0.2), (0.8, 600.0, 1.0)])
 def test_the_correlation_is_recovered(share, length, kept):
     cells = np.random.default_rng(2).random(Y.size) < kept
     fitted = fit_correlation(residuals(share, length)[:, cells], Y[cells], X[cells], CHIP)

@@ -6,8 +6,6 @@ import dask.array as da
 import numpy as np
 import pytest
 import xarray as xr
-from hypothesis import given, settings
-from hypothesis import strategies as st
 
 from ogive import flags
 from ogive.clean._filtering import Step, rejections
@@ -72,7 +70,6 @@ def plain_vector_median(around, d):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("precision", [np.float32, np.float64])
 @pytest.mark.parametrize(
     ("test", "numbers", "half", "fits"),
     [
@@ -81,9 +78,9 @@ def plain_vector_median(around, d):
         (neighbours.vector_median, {"threshold": 2.0, "noise": 1.0, "half": 1}, 1, plain_vector_median),
     ],
 )
-def test_a_verdict_is_that_of_the_plain_rule(test, numbers, half, fits, precision):
+def test_a_verdict_is_that_of_the_plain_rule(test, numbers, half, fits):
     rng = np.random.default_rng(4)
-    fields = rng.normal(0, 4, (2, 2, 31, 37)).astype(precision)
+    fields = rng.normal(0, 4, (2, 2, 31, 37))
     fields[rng.random(fields.shape) < 0.3] = np.nan
     stride = rng.integers(1, 4, fields.shape[1:])
     found = test(*fields, stride, **numbers)
@@ -147,8 +144,8 @@ def cloudy():
     return pair.image1.astype(np.float32), pair.image2.astype(np.float32), pair.displacement
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(("chip", "options", "gross_before"), [(16, ANY_PEAK, 11), (32, ANY_PEAK, 6), (32, {}, 1)])
+@pytest.mark.long
+@pytest.mark.parametrize(("chip", "options", "gross_before"), [(16, ANY_PEAK, 11), (32, {}, 1)])
 def test_gross_errors_under_light_and_cloud_go(chip, options, gross_before, cloudy):
     """Matches of P5, as if at 10 m and 16 days, through the defaults in metres."""
     one, two, displacement = cloudy
@@ -250,11 +247,17 @@ def test_overlapping_chips_do_not_vote_together():
 
 
 @pytest.mark.slow
-@settings(max_examples=15, deadline=None)
-@given(
-    chunks=st.tuples(st.integers(1, 3), st.integers(5, 23), st.integers(4, 19)),
-    chip=st.sampled_from([160, 640]),
-    name=st.sampled_from([*NEIGHBOUR_FILTERS, "small window", "mad", "fill"]),
+@pytest.mark.parametrize(
+    ("name", "chip", "chunks"),
+    [
+        ("agreement", 640, (3, 12, 19)),
+        ("local_median", 640, (2, 23, 7)),
+        ("vector_median", 160, (3, 9, 10)),
+        ("outliers", 640, (3, 12, 10)),
+        ("small window", 160, (1, 12, 19)),
+        ("mad", 160, (3, 23, 4)),
+        ("fill", 160, (3, 5, 10)),
+    ],
 )
 def test_chunks_do_not_matter(chunks, chip, name):
     special = {

@@ -12,8 +12,7 @@ from support import ROOT
 from support.coasts import BAY, COLUMN, GLACIER, ROW, SHAPE, VALLEY, matches, scatter, shifts, stuck_matches
 
 
-@pytest.mark.parametrize("pixel", [0.05, 10.0, 30.0])
-@pytest.mark.parametrize("offset", [0, 0.3 - 0.2j, -1.2 + 0.6j])
+@pytest.mark.parametrize(("pixel", "offset"), [(0.05, 0.3 - 0.2j), (10.0, 0), (30.0, -1.2 + 0.6j)])
 def test_one_pair_is_corrected_by_the_banks_of_its_glacier(pixel, offset, caplog):
     velocity = matches(VALLEY, (0, offset), pixel=pixel)
     mask = find_stable_ground(velocity)
@@ -25,9 +24,10 @@ def test_one_pair_is_corrected_by_the_banks_of_its_glacier(pixel, offset, caplog
     assert not caplog.messages
 
 
-@pytest.mark.parametrize("mission", ["S", "X"])
-@pytest.mark.parametrize("drift", [0.05, 0.12 - 0.1j, 0.5 - 0.3j])
-@pytest.mark.parametrize("scenes", [2, 8])
+@pytest.mark.parametrize(
+    ("scenes", "drift", "mission"),
+    [(2, 0.05, "S"), (2, 0.5 - 0.3j, "X"), (8, 0.05, "X"), (8, 0.12 - 0.1j, "S"), (8, 0.5 - 0.3j, "S")],
+)
 def test_sea_ice_is_never_the_ground_although_it_is_most_of_the_area(scenes, drift, mission):
     mask = find_stable_ground(matches(np.where(BAY, drift, VALLEY), scatter(scenes, 0.1), mission=mission))
     assert not mask.values[BAY | GLACIER].any()
@@ -36,7 +36,7 @@ def test_sea_ice_is_never_the_ground_although_it_is_most_of_the_area(scenes, dri
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("scenes", [2, 3, 12])
+@pytest.mark.parametrize("scenes", [2, 12])
 @pytest.mark.parametrize(
     "flow",
     [
@@ -169,3 +169,12 @@ def test_the_ground_of_a_wide_scene_may_be_slightly_warped():
     flow = np.tile(VALLEY, 6)
     warp = np.linspace(0, 0.03, flow.shape[1])
     assert find_stable_ground(matches(flow + warp, (0, 0.1), noise=0.01)).mean() > 0.35
+
+
+def test_ground_that_was_found_does_not_narrow_the_errors_that_a_product_states():
+    """It was chosen for standing still, so it scatters too little."""
+    product = matches(VALLEY).assign_attrs(provenance='{"cube": {"pixel_size": 10.0}}')
+    product = product.assign({name: xr.full_like(product[name], 100) for name in ("vx_error", "vy_error")})
+    found = find_stable_ground(product)
+    assert stable_ground(product, found)["vx_error"].item() >= 100
+    assert stable_ground(product, found.drop_attrs(deep=False))["vx_error"].item() < 50

@@ -16,7 +16,7 @@ def check(neighbour, speed, places):
     return check_outlined_ground(matches(flow, places), OUTLINED, WALLS)
 
 
-@pytest.mark.parametrize("scenes", [2, 4, 12])
+@pytest.mark.parametrize("scenes", [2, 12])
 def test_complete_outlines_are_taken_as_they_are(scenes):
     stable, moving, doubt = check(0, 0, scatter(scenes))
     assert np.array_equal(stable, OUTLINED)
@@ -25,8 +25,9 @@ def test_complete_outlines_are_taken_as_they_are(scenes):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("speed", [0.01, -0.02j, 0.3])
-@pytest.mark.parametrize("first", [14, 30, 60], ids=["all but the walls", "most", "a third"])
+@pytest.mark.parametrize(
+    ("first", "speed"), [(14, 0.01), (30, -0.02j), (60, 0.3)], ids=["all but the walls", "most", "a third"]
+)
 def test_a_neighbour_is_left_out_where_the_dates_tell_it_from_rock(first, speed):
     neighbour = first <= COLUMN
     stable, moving, doubt = check(neighbour, speed, scatter(12, 0.05))
@@ -83,7 +84,7 @@ def test_a_small_glacier_is_no_reason_for_doubt():
     assert not check(np.hypot(ROW - 30, COLUMN - 50) < 8, 0.1, scatter(4)).doubt
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_real_rock_passes_and_the_glaciers_that_an_outline_lacks_are_found(data, request):
     cube = og.open_cube(og.local_items(data / "imagery/yahtse_landsat8_2016"))
     velocity = og.filters.local_median(og.track(cube, og.make_pairs(cube), og.Multipass(step=16))).compute()

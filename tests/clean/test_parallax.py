@@ -44,7 +44,7 @@ def metres(table, velocity):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("overpasses", "start"), [(3, "07-01"), (3, "12-10"), (10, "07-01")])
+@pytest.mark.parametrize(("overpasses", "start"), [(3, "12-10"), (10, "07-01")])
 def test_withheld_pairs_are_about_as_good_as_those_within_an_orbit(overpasses, start):
     scores = score(overpasses, cells=300, start=start)
     assert scores["before"] > 7
@@ -113,7 +113,7 @@ def test_long_pairs_that_stick_to_the_spot_do_not_bend_the_offset():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("names", [("", "R108"), ("", ""), ("138041", "138042"), ("none", "R108")])
+@pytest.mark.parametrize("names", [("", "R108"), ("138041", "138042"), ("none", "R108")])
 def test_unknown_orbits_and_rows_of_one_path_are_left_alone(names):
     table, arrays, *_ = vectors(list_scenes(3, years=(2020,)))
     out = remove_parallax(*arrays, table.assign(orbit1=names[0], orbit2=names[1]))

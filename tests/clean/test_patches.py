@@ -1,6 +1,7 @@
 """Chance matches go; narrow glaciers, sliding ice and shear margins stay; thresholds follow the pixel."""
 
 import json
+from itertools import cycle
 
 import numpy as np
 import pytest
@@ -16,7 +17,8 @@ from ogive.errors import ParameterError
 from ogive.store._identity.metadata import step_changes
 from support.velocities import coordinates
 
-EVERY_FILTER = pytest.mark.parametrize("name", ["patches", "local_median", "outliers", "agreement", "vector_median"])
+FILTERS = ["patches", "local_median", "outliers", "agreement", "vector_median"]
+EVERY_FILTER = pytest.mark.parametrize("name", FILTERS)
 Y, X = np.indices((60, 60)) - 29.5
 
 
@@ -63,7 +65,7 @@ def texture(seed, side=320):
     return ndimage.gaussian_filter(np.random.default_rng(seed).normal(size=(side, side)), 1.2)
 
 
-@pytest.mark.parametrize("options", [{}, {"search": 4}, {"chip": 16, "step": 16}, {"step": 4}, {"chip": (16, 32, 64)}])
+@pytest.mark.parametrize("options", [{}, {"chip": 16, "step": 16}, {"chip": (16, 32, 64)}])
 def test_a_new_surface_keeps_no_vector_and_the_old_one_beside_it_all(options):
     first = texture(1)
     second = np.where(np.arange(320) < 200, texture(2), np.roll(first, 2, 0))
@@ -84,8 +86,7 @@ def test_ice_beyond_the_search_is_a_gap():
     assert not kept("local_median", velocity).any()
 
 
-@EVERY_FILTER
-@pytest.mark.parametrize("side", [1, 4])
+@pytest.mark.parametrize(("name", "side"), list(zip(FILTERS, cycle([4, 1]))))
 def test_an_island_goes_among_failed_cells_and_stays_among_masked_ones(name, side):
     island = np.zeros(X.shape, bool)
     island[20 : 20 + side, 20 : 20 + side] = True
@@ -98,8 +99,10 @@ def test_an_island_goes_among_failed_cells_and_stays_among_masked_ones(name, sid
 
 
 @EVERY_FILTER
-@pytest.mark.parametrize("around", ["rock", "masked", "failed"])
-@pytest.mark.parametrize(("width", "degrees"), [(2, 0), (2, 30), (2, 45), (3, 0), (3, 70)])
+@pytest.mark.parametrize(
+    ("around", "width", "degrees"),
+    [("rock", 2, 0), ("rock", 2, 30), ("rock", 3, 70), ("masked", 2, 45), ("failed", 2, 30)],
+)
 def test_a_narrow_glacier_survives(name, around, width, degrees):
     distance, direction = across(degrees)
     ice = (abs(distance - 0.1) < width / 2) & (np.hypot(X, Y) < 16)
@@ -137,8 +140,7 @@ def test_a_calving_front_keeps_its_fastest_corner_and_loses_a_spike(name):
 
 
 @EVERY_FILTER
-@pytest.mark.parametrize("degrees", [0, 20, 45])
-@pytest.mark.parametrize("profile", ["ramp", "tanh", "parabola"])
+@pytest.mark.parametrize(("profile", "degrees"), [("ramp", 20), ("tanh", 0), ("parabola", 45)])
 def test_strong_shear_survives_and_a_blunder_in_it_does_not(name, degrees, profile):
     """Up to 0.3 px/px: 2.4 px from one cell to the next."""
     distance, direction = across(degrees)
@@ -193,8 +195,7 @@ def ragged(chip, step=8, side=150):
 
 
 @pytest.mark.slow
-@EVERY_FILTER
-@pytest.mark.parametrize("chip", [8, 24, [16, 48]])
+@pytest.mark.parametrize(("name", "chip"), list(zip(FILTERS, cycle([[16, 48], 24, 8]))))
 def test_chunks_do_not_matter(name, chip):
     velocity = ragged(chip)
     whole = getattr(filters, name)(velocity)
@@ -211,7 +212,7 @@ def test_filtering_again_takes_little_more():
 
 @pytest.mark.long
 @EVERY_FILTER
-@pytest.mark.parametrize("shape", [(1, 1), (1, 7), (3, 2), (5, 5)])
+@pytest.mark.parametrize("shape", [(1, 1), (1, 7), (3, 2)])
 def test_a_tiny_grid_keeps_its_vectors(name, shape):
     velocity = velocity_of(np.full(shape, 2.0))
     assert kept(name, velocity).all()

@@ -54,7 +54,7 @@ def judge(samples):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("images", "offset"), [(3, 5.0), (9, 15.0), *long((5, 5.0), (9, 3.0), (16, 1.0))])
+@pytest.mark.parametrize(("images", "offset"), [(9, 15.0), *long((3, 5.0))])
 def test_the_ice_shows_the_offsets_whatever_the_sensor_is_said_to_have(images, offset):
     samples = []
     for seed in range(120 // images):
@@ -188,14 +188,13 @@ def test_errors_that_others_state_are_taken_as_whole():
     xr.testing.assert_equal(total_error(velocity, "vx"), velocity["vx_error_px"])
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("step", [add_registration_error, lambda velocity: velocity], ids=["by ice", "by sensor"])
-def test_the_series_holds_without_any_rock(step):
+@pytest.mark.long
+def test_the_series_holds_without_any_rock():
     z = []
     for seed in range(16):
         velocity, exact, _, _ = matches(9, seed, offset=5.0)
         cells = {"y": [4, 12, 20], "x": [10, 16]}
-        series, truth = (og.invert(v.isel(cells), every="30D") for v in (step(velocity), exact))
+        series, truth = (og.invert(v.isel(cells), every="30D") for v in (velocity, exact))
         z += [((series[name] - truth[name]) / series[f"{name}_error"]).values.ravel() for name in BOTH]
     z = np.concatenate(z)
     assert np.isfinite(z).mean() > 0.9

@@ -130,7 +130,7 @@ def test_a_series_keeps_the_bias_that_all_its_pairs_share(method) -> None:
     assert series["vy_error"].max() < 2
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_bias_below_the_noise_of_each_pair_shows_in_their_series_and_noise_does_not() -> None:
     velocity = add_smoothing_error(pairs(330, 100.0, 35.0)).isel(y=[20], x=slice(6, -6))
     assert (velocity["vx_smoothing_error"] == 0).mean() > 0.5

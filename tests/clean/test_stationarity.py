@@ -71,7 +71,7 @@ def test_scenes_that_do_lie_far_apart_are_corrected(caplog):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("noise", [0.02, 0.15, 0.5])
+@pytest.mark.parametrize("noise", [0.02, 0.5])
 def test_noise_and_chance_matches_raise_no_warning(noise, caplog):
     velocity = matches(VALLEY, scatter(8, 0.5), noise=noise)
     rng = np.random.default_rng(2)

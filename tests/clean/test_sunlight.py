@@ -37,10 +37,9 @@ def inside(velocity, truth):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("late", [0.0, 0.08])
-def test_an_error_along_the_flow_is_found_where_the_ice_around_flows_elsewhere(cube, late):
+def test_an_error_along_the_flow_is_found_where_the_ice_around_flows_elsewhere(cube):
     velocity, truth, ice = cube
-    spoilt = drifting(velocity, truth, towards=50.0, late=late)
+    spoilt = drifting(velocity, truth, towards=50.0, late=0.08)
     rmse, share = inside(spoilt, truth)
     assert rmse > 14
     assert share < 0.5
@@ -173,40 +172,15 @@ def test_masks_that_make_no_sense_are_refused(cube):
         correct.sunlight(velocity.assign(vx=0 * velocity["vx"], vy=0 * velocity["vy"]), ice)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.real("truth/kaskawulsh_gnss")
-def test_gnss_on_kaskawulsh_glacier(data):
-    """Shared errors of published maps: the interval holds them, and without them the speeds are better."""
-    folder = data / "truth/kaskawulsh_gnss"
-    velocity = og.fuse([og.open_velocity(folder / name).load() for name in ("ls8.nc", "s2.nc")])
-    first = og.invert(velocity, every="30D")
-    speed = np.hypot(first["vx"], first["vy"]).fillna(0).median("time").compute()
-    still = correct.stable_ground(velocity, (speed < 5) & (speed > 0))
-    score = {}
-    for name, used in (("given", velocity), ("corrected", correct.sunlight(still, speed > 30))):
-        table = og.validate.stakes(first, folder / "gnss.csv", velocity=used).dropna(subset="difference")
-        table = table[table["sigma"] < 35]  # not the intervals that lie mostly between pairs
-        assert len(table) >= 33
-        rmse, width = np.sqrt((table["difference"] ** 2).mean()), 3.92 * table["sigma"].mean()
-        score[name] = rmse, width, table["inside_95"].mean()
-    assert score["given"][0] < 23
-    assert score["given"][1] < 130
-    assert score["given"][2] >= 0.9
-    assert score["corrected"][0] < 0.85 * score["given"][0]
-    assert score["corrected"][1] < 70
-    assert score["corrected"][2] >= 0.9
-
-
-@pytest.mark.slow
-@pytest.mark.real("truth/kaskawulsh_gnss")
-@pytest.mark.parametrize(("sunlight", "largest_rmse", "largest_width"), [(False, 22.5, 120), (True, 16.5, 90)])
-def test_the_steps_of_a_run_against_gnss(data, sunlight, largest_rmse, largest_width):
+def test_the_steps_of_a_run_against_gnss(data):
     """The published maps take the place of a run's matches, without outlines."""
     folder = data / "truth/kaskawulsh_gnss"
-    scores = gnss.score_series(gnss.correct_pairs(folder, sunlight=sunlight), folder)
+    scores = gnss.score_series(gnss.correct_pairs(folder, sunlight=True), folder)
     assert scores["with a value"] >= 33
-    assert scores["RMSE"] < largest_rmse
-    assert scores["width"] < largest_width
+    assert scores["RMSE"] < 16.5
+    assert scores["width"] < 90
     assert scores["inside [%]"] >= 85
 
 

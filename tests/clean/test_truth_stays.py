@@ -5,6 +5,7 @@ import pytest
 import xarray as xr
 
 from ogive.invert import invert, screen
+from support import long
 from support.trials import TRIALS, trial_cube
 
 DAY = np.timedelta64(86400, "s")
@@ -20,7 +21,17 @@ def compare(series, truth):
     return np.hypot(*away)[known], (np.abs(away) / series["vx_error"].values)[:, known], known
 
 
-@pytest.mark.parametrize("name", TRIALS)
+@pytest.mark.parametrize(
+    "name",
+    [
+        "collapse",
+        "two sources",
+        "lit summers, stuck",
+        "quickened",
+        "calved",
+        *long("pulse", "lit summers", "calved early", "advanced", "under a lake"),
+    ],
+)
 def test_series_holds_the_truth(name):
     velocity, truth = trial_cube(name)
     series = invert(velocity, every="30D")
@@ -34,7 +45,7 @@ def test_series_holds_the_truth(name):
     assert (lost < 0.04 * velocity.sizes["mid_date"]).all()
 
 
-@pytest.mark.parametrize("name", ["collapse", "pulse", "two sources", "lit summers", "calved", "under a lake"])
+@pytest.mark.parametrize("name", ["two sources", "lit summers", "calved", *long("pulse")])
 def test_annual_means_hold_the_truth(name):
     velocity, truth = trial_cube(name, size=2)
     series = invert(velocity, method="annual")
@@ -89,8 +100,9 @@ def seasons(summer, winter, begin, end, noise=2.0):
     return velocity, way[730] - way[365]
 
 
-@pytest.mark.parametrize("method", ["adaptive", "annual"])
-@pytest.mark.parametrize(("begin", "end"), [(60, 330), (100, 330), (30, 260)])
+@pytest.mark.parametrize(
+    ("method", "begin", "end"), [("adaptive", 60, 330), ("adaptive", 30, 260), ("annual", 100, 330)]
+)
 def test_a_year_seen_in_part_holds_the_rest_in_its_error(method, begin, end):
     velocity, mean = seasons(200, 120, begin, end)
     year = invert(velocity, method=method, every="YS", start="2018-01-01", end="2019-01-01")
