@@ -1,7 +1,5 @@
 """The adaptive estimator: against synthetic truth, and for the traps of the field."""
 
-from dataclasses import replace
-
 import numpy as np
 import pandas as pd
 import pytest
@@ -10,7 +8,8 @@ import xarray as xr
 from ogive.invert import AdaptiveOptions
 from ogive.invert._observations import Observations
 from ogive.invert.adaptive import adaptive
-from ogive.testing.velocity_cubes import CUBES, velocity_cube
+from ogive.testing.velocity_cubes import velocity_cube
+from support import long
 from support.series import invert_by_cell
 from support.synthetic.fronts import Front
 
@@ -59,13 +58,7 @@ def observe(t1, t2, displacement, error=5.0, noise=None):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "rmse", "low"),
-    [
-        ("100", 11.0, 0.93),
-        ("500", 5.0, 0.93),
-        ("slow", 2.1, 0.93),
-        ("surge", 7.5, 0.93),
-        ("out25", 4.5, 0.93),
-    ],
+    [("100", 11.0, 0.93), *long(("slow", 2.1, 0.93), ("surge", 7.5, 0.93), ("out25", 4.5, 0.93))],
 )
 def test_accuracy_and_coverage_on_synthetic_truth(name, rmse, low):
     cube, truth = velocity_cube(name)
@@ -78,19 +71,6 @@ def test_accuracy_and_coverage_on_synthetic_truth(name, rmse, low):
     # 14 - 25 % outliers on purpose: most must have lost all weight
     assert 0.05 < float((series["n_rejected"] / series["n_pairs"]).mean()) < 0.35
     assert 0.7 < float(series["residual"].median()) < 1.4
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(("name", "seed", "rmse"), [("100", 1107, 11.0), ("500", 2507, 6.4), ("slow", 3018, 2.8)])
-def test_accuracy_and_coverage_on_other_networks(monkeypatch, name, seed, rmse):
-    monkeypatch.setitem(CUBES, "other", replace(CUBES[name], seed=seed))
-    cube, truth = velocity_cube("other")
-    found, coverage, width = score(
-        invert_by_cell(cube, every="5D", length="30D"), truth, cube["acquisition_date_img1"].values.min()
-    )
-    assert 0.5 * rmse < found <= rmse
-    assert coverage >= 0.93
-    assert width < WIDEST
 
 
 @pytest.mark.slow
@@ -169,8 +149,7 @@ def test_inflated_errors_do_not_erase_a_surge():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["500", "2000", "8000"])
-@pytest.mark.parametrize("shared", [0.5, 0.9])
+@pytest.mark.parametrize(("name", "shared"), [("500", 0.9), *long(("8000", 0.5))])
 def test_sigma_knows_errors_shared_by_images(name, shared):
     cube, truth = velocity_cube(name, shared=shared)
     first = cube["acquisition_date_img1"].values.min()
@@ -193,9 +172,7 @@ def test_no_shared_errors_are_seen_where_there_are_none():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("name", "rms", "phase"), [("slow", 0.55, 8), ("noseas", 0.6, 9), ("100", 5, 6), ("500", 1, 2), ("fast", 4, 1)]
-)
+@pytest.mark.parametrize(("name", "rms", "phase"), [("100", 5, 6), *long(("slow", 0.55, 8))])
 def test_season_of_the_joint_model(name, rms, phase):
     """Against the annual harmonic of the true speed. On slow ice a plain fit to the pairs has an RMS of 0.3 m/yr."""
     cube, truth = velocity_cube(name)

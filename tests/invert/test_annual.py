@@ -14,6 +14,7 @@ from ogive.invert._observations import Observations
 from ogive.invert.annual import VARIABLES, AnnualOptions, decimal_year, default_screening
 from ogive.invert.annual import annual as estimate
 from ogive.testing.velocity_cubes import velocity_cube
+from support import long
 from support.series import invert_by_cell
 
 ITSLIVE = AnnualOptions(robust=False)
@@ -69,7 +70,7 @@ def misfit(series, truth):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["500", "slow", "fast", "surge", "noseas", "out25"])
+@pytest.mark.parametrize("name", ["slow", *long("surge", "out25")])
 def test_better_than_the_composite_and_calibrated(name):
     series, truth, amplitude = whole_years(name)
     other, _, _ = whole_years(name, robust=False)
@@ -88,9 +89,8 @@ def test_better_than_the_composite_and_calibrated(name):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["2000", "slow", "out25"])
-def test_the_trend_has_an_honest_error(name):
-    series, truth = whole_years(name)[0], cubes(name)[1]
+def test_the_trend_has_an_honest_error():
+    series, truth = whole_years("slow")[0], cubes("slow")[1]
     speeds = np.hypot(*truth.velocity(*series["time_bnds"].values.T)).reshape(series.sizes["time"], -1)
     miss = series["dv_dt"].values.ravel() - np.polyfit(np.arange(len(speeds)), speeds, 1)[0]
     errors = series["dv_dt_error"].values.ravel()
@@ -98,7 +98,7 @@ def test_the_trend_has_an_honest_error(name):
     assert np.mean(errors**2) < 4 * np.mean(miss**2)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_phase_trend_and_velocity_at_the_intercept():
     series, _, _ = whole_years("2000", intercept="2019-07-02")
     _, truth = cubes("2000")

@@ -81,7 +81,7 @@ def test_corrected_pairs_give_their_map_again_and_the_series_of_mean():
 def test_tiles_a_store_and_a_mask_change_no_series(tmp_path):
     pairs, mean, corrected = make()
     expected = og.invert(corrected)["v"]
-    lazy = og.apply_mean_map(pairs.chunk(mid_date=9, y=3, x=5), mean)
+    lazy = og.apply_mean_map(pairs.chunk(mid_date=40, x=7), mean)
     assert lazy["vx"].chunks
     np.testing.assert_array_equal(og.invert(lazy)["v"], expected)
     stored = og.open_velocity(og.write(lazy, tmp_path / "pairs.zarr", progress=False))

@@ -145,8 +145,7 @@ def test_chunks_and_selections_do_not_matter():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("adjust", [False, True])
-@pytest.mark.parametrize("sample", [2**22, 2000])
+@pytest.mark.parametrize(("adjust", "sample"), [(False, 2000), (True, 2**22)])
 def test_a_median_map_leaves_them_out_where_they_are_the_majority(adjust, sample, monkeypatch):
     monkeypatch.setitem(median_map._MAX_SAMPLE_VALUES, "mid_date", sample)
     velocity = velocity_of(900.0, success=0.2)

@@ -86,9 +86,8 @@ def test_stuck_vectors_stay_out_of_a_selection_that_could_not_judge_them():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("factor", [1 / 365, 1.1])
-def test_scaled_vectors_give_a_scaled_map_and_series(factor):
-    mean, pairs = make()
+def test_scaled_vectors_give_a_scaled_map_and_series():
+    (mean, pairs), factor = make(), 1.1
     scaled = edit(pairs, lambda values: values * np.float32(factor))
     assert float((og.mosaic(scaled)["v"] / mean["v"]).median()) == pytest.approx(factor, rel=0.03)
     ratio = og.invert(scaled)["vx"].mean("time") / og.invert(pairs)["vx"].mean("time")

@@ -1,6 +1,7 @@
 """One block of a series or a map keeps two threads busy, and its bits do not depend on their number."""
 
 import threading
+from functools import cache
 from importlib import import_module
 
 import dask
@@ -15,6 +16,7 @@ from ogive.invert._mean_fit.blocks import CellFitter
 from ogive.run._scheduler import client_of
 from ogive.run._steps.mean import estimate_run_map
 from ogive.testing.velocity_cubes import velocity_cube
+from support import long
 
 pytestmark = pytest.mark.slow
 
@@ -34,6 +36,18 @@ def glacier():
     return pairs.assign(vx_error_px=pairs["vx_error"] + abs(pairs["vx"]) / 100)
 
 
+@pytest.fixture(scope="module")
+def invert_alone(glacier):
+    """The series of a method, fitted on one thread."""
+
+    @cache
+    def invert(method):
+        with dask.config.set(num_workers=1):
+            return og.invert(glacier, method=method)
+
+    return invert
+
+
 def watch_threads(monkeypatch, module, name, *, meet=False):
     """Return the threads that call a function; with `meet`, the first call returns only once a second thread calls."""
     threads, has_met, function = set(), threading.Event(), getattr(module, name)
@@ -49,10 +63,9 @@ def watch_threads(monkeypatch, module, name, *, meet=False):
     return threads
 
 
-@pytest.mark.parametrize("method", ["adaptive", "annual", "ticoi"])
-def test_a_series_in_memory_has_the_same_bits_on_any_threads(glacier, monkeypatch, method):
-    with dask.config.set(num_workers=1):
-        alone = og.invert(glacier, method=method)
+@pytest.mark.parametrize("method", ["adaptive", *long("annual", "ticoi")])
+def test_a_series_in_memory_has_the_same_bits_on_any_threads(glacier, invert_alone, monkeypatch, method):
+    alone = invert_alone(method)
     threads = watch_threads(monkeypatch, _invert, "_invert_cells", meet=True)
     with dask.config.set(num_workers=2):
         xr.testing.assert_identical(og.invert(glacier, method=method), alone)
@@ -60,9 +73,9 @@ def test_a_series_in_memory_has_the_same_bits_on_any_threads(glacier, monkeypatc
     assert alone["vx"].notnull().any()
 
 
-@pytest.mark.parametrize("workers", [1, 2])
-def test_the_workers_of_write_share_one_block(glacier, monkeypatch, tmp_path, workers):
-    expected = og.invert(glacier)
+@pytest.mark.parametrize("workers", [2, *long(1)])
+def test_the_workers_of_write_share_one_block(glacier, invert_alone, monkeypatch, tmp_path, workers):
+    expected = invert_alone("adaptive")
     threads = watch_threads(monkeypatch, _invert, "_invert_cells", meet=workers > 1)
     og.write(og.invert(glacier.chunk(mid_date=32)), tmp_path / "series.zarr", workers=workers, progress=False)
     stored = og.open_velocity(tmp_path / "series.zarr")

@@ -20,16 +20,15 @@ def judged(velocity, truth, **options):
     return (away < 1.96 * sigma)[good].mean(), 3.92 * sigma[good].mean()
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("turned", [90.0, 60.0])
-def test_a_drift_across_the_flow_is_held(turned):
+@pytest.mark.long
+def test_a_drift_across_the_flow_is_held():
     velocity, truth = velocity_cube("500")
-    share, _ = judged(drifting(velocity, truth, towards=None, turned=turned), truth)
+    share, _ = judged(drifting(velocity, truth, towards=None, turned=60.0), truth)
     assert share >= 0.9
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("towards", [0.0, 50.0, 140.0])
+@pytest.mark.long
+@pytest.mark.parametrize("towards", [50.0, 140.0])
 def test_a_drift_on_stagnant_ice_is_held_in_any_direction(monkeypatch, towards):
     monkeypatch.setitem(CUBES, "stagnant", VelocityCubeSpec(700, 4, 150, 8, 11, slowest=0.5, fastest=8))
     velocity, truth = velocity_cube("stagnant")

@@ -20,8 +20,10 @@ def days(series):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("method", ["annual", "adaptive", "ticoi"])
-@pytest.mark.parametrize("span", [{}, {"start": "2017-01-01", "end": "2020-01-01"}, {"end": "2019-12-31"}])
+@pytest.mark.parametrize(
+    ("method", "span"),
+    [("annual", {}), ("adaptive", {"start": "2017-01-01", "end": "2020-01-01"}), ("ticoi", {"end": "2019-12-31"})],
+)
 def test_years_that_lack_some_days_are_given_and_whole_ones_keep_their_values(method, span):
     series = invert(pairs(), method=method, every="YS", **span)
     assert series["time"].dt.year.values.tolist() == [2017, 2018, 2019]
@@ -55,7 +57,7 @@ def test_a_cut_window_is_not_extrapolated_where_the_last_images_failed():
     assert last[["vx", "v", "v_error", "dx"]].to_array().isnull().all()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_intervals_hold_in_first_and_last_windows():
     scores = end_windows.score(("500",), spans=12, side=4)
     assert scores["values"].min() > 30

@@ -114,7 +114,7 @@ def test_motion_in_the_short_pairs_is_no_error_of_registration():
     assert float(og.correct.add_registration_error(pairs)["vx_registration_error"].max()) < 100
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.real("greenland_fronts/dev")
 def test_a_run_with_two_short_landsat_pairs_says_that_they_contradict_its_map(data, tmp_path, monkeypatch):
     """Seven crops of Jakobshavn Isbræ. Those of path 8 do not fit the others. The pixels are nominally 50 m."""

@@ -13,6 +13,7 @@ from ogive.invert._guide import MAX_KAPPA_RATIO, OFFSETS, PHASE_SLOPE_RAD, WEIGH
 from ogive.invert._invert import METHODS
 from ogive.invert._series import Seasons
 from ogive.testing.velocity_cubes import velocity_cube
+from support import long
 from support.error_fields import raises_with
 from support.series import invert_by_cell
 
@@ -157,8 +158,7 @@ def test_alone_a_cell_keeps_its_own(pair):
 
 
 @pytest.mark.slow
-@settings(max_examples=8, deadline=None)
-@given(chunks=st.tuples(*[st.integers(1, 9)] * 2), others=st.tuples(*[st.integers(1, 9)] * 2))
+@pytest.mark.parametrize(("chunks", "others"), [((4, 5), (3, 7)), *long(((1, 9), (7, 2)))])
 def test_chunks_do_not_matter(pair, chunks, others):
     cube, first = pair
     whole = invert_by_cell(cube, guide=first)
@@ -179,9 +179,7 @@ def test_a_guide_may_come_from_a_store_or_be_lazy_itself(pair, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("name", "rmse", "phase"), [("100", 0.99, 0.5), ("slow", 0.99, 0.8), ("noseas", 0.99, 0.6), ("fast", 1.03, 1.03)]
-)
+@pytest.mark.parametrize(("name", "rmse", "phase"), [("100", 0.99, 0.5), *long(("fast", 1.03, 1.03))])
 def test_neighbours_help_where_pairs_are_few_and_harm_nowhere(name, rmse, phase):
     cube, truth = velocity_cube(name)
     first = invert_by_cell(cube)

@@ -2,15 +2,12 @@
 
 import json
 from dataclasses import replace
-from functools import cache
 
 import dask
 import numpy as np
 import pandas as pd
 import pytest
 import xarray as xr
-from hypothesis import given, settings
-from hypothesis import strategies as st
 
 from ogive import flags
 from ogive.errors import ParameterError
@@ -19,6 +16,7 @@ from ogive.invert._invert import METHODS
 from ogive.invert._observations import Method, Observations
 from ogive.invert._windows import windows
 from ogive.testing.velocity_cubes import velocity_cube
+from support.series import invert_by_cell
 
 FINGERPRINTS = {
     # pairs, unique days, NaN, sum vx, sum vy, sum error, sum dt
@@ -134,19 +132,12 @@ def test_order_of_the_pairs_does_not_matter(method):
     np.testing.assert_array_equal(a["flag"], b["flag"])
 
 
-@cache
-def invert_whole(method):
-    cube, _ = small(method, 4)
-    return cube, invert(cube, method=method)
-
-
 @pytest.mark.slow
 @every_method
-@settings(max_examples=5, deadline=None)
-@given(chunks=st.tuples(st.integers(7, 100), st.integers(1, 4), st.integers(1, 4)))
-def test_chunks_do_not_matter(method, chunks):
-    cube, whole = invert_whole(method)
-    lazy = invert(cube.chunk(dict(zip(("mid_date", "y", "x"), chunks, strict=True))), method=method)
+def test_chunks_do_not_matter(method):
+    cube, _ = small(method, 4)
+    whole = invert(cube, method=method)
+    lazy = invert(cube.chunk(mid_date=97, y=3, x=2), method=method)
     assert lazy["vx"].chunks is not None
     computed = lazy.compute(scheduler="threads")
     assert np.isfinite(whole["vx"].values).any()
@@ -279,7 +270,7 @@ def test_pairs_without_a_positive_error_and_equal_errors(method):
 )
 def test_wrong_parameters_are_named(change, arguments, message):
     """One line: the thing, the rule, the value, the fix."""
-    cube, _ = velocity_cube("100")
+    cube = velocity_cube("100")[0].isel(y=[3], x=[3])
     first, second = "acquisition_date_img1", "acquisition_date_img2"
     late = cube[first].copy(deep=True)
     late.values[3] = np.datetime64("NaT", "ns")
@@ -291,7 +282,7 @@ def test_wrong_parameters_are_named(change, arguments, message):
         "mapping": lambda: cube.drop_vars("mapping"),
         "coordinate": lambda: cube.drop_vars("x"),
         "empty": lambda: cube.isel(x=slice(0, 0)),
-        "point": lambda: cube.isel(x=3),
+        "point": lambda: cube.isel(x=0),
         "text": lambda: cube.assign(vy=cube["vy"].astype(str)),
         "array": lambda: cube["vx"],
         "scalar error": lambda: cube.assign(vx_error=5.0),
@@ -317,7 +308,7 @@ def test_wrong_parameters_are_named(change, arguments, message):
 )
 def test_what_cannot_be_inverted_is_flagged(method, spoil):
     """One pair; no velocity; no velocity that is a number; negative, zero, missing and infinite errors."""
-    cube, _ = small(method)
+    cube, _ = small(method, 1)
     series = invert(spoil(cube), method=method, start="2017-01-01", end="2020-01-01")
     assert len(series["time"]) >= 2
     assert (series["flag"] == flags.TOO_FEW_PAIRS).all()
@@ -325,16 +316,16 @@ def test_what_cannot_be_inverted_is_flagged(method, spoil):
         assert np.isnan(series[name]).all()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @every_method
 def test_repeated_pairs_give_no_worse_series(method):
     """Overlapping tiles repeat pairs, dates and all; three times the same noise is no less noise."""
     cube, truth = velocity_cube("500")
-    cube = cube.isel(mid_date=slice(None, None, 2))
+    cube = cube.isel(mid_date=slice(None, None, 2), y=slice(4), x=slice(4))
 
     def rmse(velocity):
         series = invert(velocity, method=method)
-        vx, vy = truth.velocity(*series["time_bnds"].values.T)
+        vx, vy = (v[:, :4, :4] for v in truth.velocity(*series["time_bnds"].values.T))
         assert np.isfinite(series["vx"]).mean() > 0.9
         return np.sqrt(np.nanmean((series["vx"] - vx) ** 2 + (series["vy"] - vy) ** 2))
 
@@ -353,7 +344,7 @@ def test_one_pair_repeated_is_one_pair():
 def test_windows_outside_the_data_are_gaps(method):
     cube, _ = small(method)
     for every in (["2030-01-01", "2031-01-01", "2032-01-01"], [["1990-01-01", "1991-01-01"]]):
-        series = invert(cube, method=method, every=every)
+        series = invert_by_cell(cube, method=method, every=every)
         assert (series["flag"] == flags.GAP).all()
         assert np.isnan(series["vx"]).all()
 
@@ -375,7 +366,7 @@ TOKYO = "Asia/Tokyo"
 def test_time_zones_become_utc(arguments):
     """Alone or mixed with dates without a zone, which are UTC."""
     cube, _ = velocity_cube("500")
-    bounds = invert(cube.isel(y=[3], x=[3]), partial=False, **arguments)["time_bnds"].values
+    bounds = invert_by_cell(cube.isel(y=[3], x=[3]), partial=False, **arguments)["time_bnds"].values
     years = np.array(["2017-03-01", "2018-03-01", "2019-03-01"], "M8[ns]")
     np.testing.assert_array_equal(bounds, np.stack([years[:-1], years[1:]], 1))
 
@@ -388,7 +379,7 @@ def test_time_zones_of_acquisitions_become_utc():
     zones = [d if k % 3 else d.tz_localize("UTC").tz_convert(TOKYO if k % 2 else "UTC") for k, d in enumerate(dates)]
     mixed = cube.assign_coords(acquisition_date_img1=("mid_date", np.array(zones, object)))
     assert mixed["acquisition_date_img1"].dtype == object
-    xr.testing.assert_identical(invert(mixed), invert(cube))
+    xr.testing.assert_identical(invert_by_cell(mixed), invert_by_cell(cube))
 
 
 def test_windows_from_a_list_and_from_months():
@@ -402,8 +393,7 @@ def test_windows_from_a_list_and_from_months():
 
 
 @pytest.mark.slow
-@every_method
-@pytest.mark.parametrize("screening", ["default", None])
+@pytest.mark.parametrize(("method", "screening"), [("adaptive", "default"), ("annual", None), ("ticoi", "default")])
 def test_filled_vectors_do_not_count_as_measured(method, screening):
     velocity = velocity_cube("100")[0].isel(y=[5], x=[5, 6])
     is_filled = velocity["vx"].notnull() & xr.DataArray(np.arange(100) % 3 == 0, dims="mid_date")

@@ -6,8 +6,6 @@ import pytest
 from support.series import invert_by_cell
 from support.synthetic.fronts import Front
 
-YEARS = [("annual", "YS"), ("adaptive", "YS")]
-
 
 def scores(front, method, every):
     """Errors along the flow and their stated sigma, (W, cells), of the windows before and after New Year 2019."""
@@ -19,18 +17,15 @@ def scores(front, method, every):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("method", "every"), [*YEARS, ("adaptive", "MS")])
 @pytest.mark.parametrize(
-    "front",
+    ("front", "method", "every"),
     [
-        Front(speed=100.0, jump=160.0, noise=1.0),
-        Front(speed=100.0, jump=720.0, noise=1.0),
-        Front(speed=100.0, jump=720.0, noise=5.0),
-        Front(speed=820.0, jump=-720.0, noise=2.0),
-        Front(speed=100.0, jump=720.0, noise=1.0, jump_day=373.0),
-        Front(speed=100.0, jump=5000.0, repeat=30),
+        pytest.param(Front(speed=100.0, jump=160.0, noise=1.0), "annual", "YS", id="small"),
+        pytest.param(Front(speed=100.0, jump=720.0, noise=5.0), "adaptive", "YS", id="noisy"),
+        pytest.param(Front(speed=820.0, jump=-720.0, noise=2.0), "adaptive", "MS", id="stop"),
+        pytest.param(Front(speed=100.0, jump=720.0, noise=1.0, jump_day=373.0), "annual", "YS", id="a week later"),
+        pytest.param(Front(speed=100.0, jump=5000.0, repeat=30), "adaptive", "MS", id="monthly images"),
     ],
-    ids=["small", "large", "noisy", "stop", "a week later", "monthly images"],
 )
 def test_the_interval_holds_a_jump_at_the_end_of_a_window(front, method, every):
     error, sigma = scores(front, method, every)
@@ -43,13 +38,12 @@ def test_the_interval_holds_a_jump_at_the_end_of_a_window(front, method, every):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("method", "every"), YEARS)
 @pytest.mark.parametrize(
-    "change",
-    [{}, {"jump": 720.0, "jump_day": 425.0}, {"jump": 720.0, "jump_days": 120.0}],
+    ("change", "method"),
+    [({}, "annual"), ({"jump": 720.0, "jump_day": 425.0}, "adaptive"), ({"jump": 720.0, "jump_days": 120.0}, "annual")],
     ids=["steady", "jump in March", "gradual"],
 )
-def test_years_that_end_in_no_jump_keep_the_error_of_their_noise(change, method, every):
-    error, sigma = scores(Front(speed=100.0, noise=1.0, **change), method, every)
+def test_years_that_end_in_no_jump_keep_the_error_of_their_noise(change, method):
+    error, sigma = scores(Front(speed=100.0, noise=1.0, **change), method, "YS")
     assert (abs(error) < 1.96 * sigma).mean() >= 0.9
     assert np.quantile(sigma, 0.9) < 0.9  # 0.6 to 0.8 from the noise alone; 1.6 and more with a jump

@@ -97,7 +97,7 @@ def test_an_unknown_time_of_day_widens_the_errors():
 
 @pytest.mark.parametrize("is_lazy", [False, True])
 def test_a_mask_on_the_speed_holds(is_lazy, tmp_path):
-    pairs = velocity_cube("100")[0]
+    pairs = velocity_cube("100")[0].isel(y=slice(4), x=slice(5))
     mean = og.mean_map(pairs)
     if is_lazy:
         pairs, mean = pairs.chunk(), mean.chunk()

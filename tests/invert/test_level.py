@@ -88,7 +88,7 @@ def test_what_cells_share_in_the_map_stays_in_a_mean_and_cancels_in_a_change():
     assert og.areas.change_table(series, BOX, before=2019, after=2021)["dv_error"].item() < 2
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.real("truth/glamos_stakes/rhone_pairs.zarr", "imagery/swiss_s2_rhone")
 def test_the_series_of_rhone_glacier_agrees_with_its_map(data):
     pairs = og.open_velocity(data / "truth/glamos_stakes/rhone_pairs.zarr").compute()

@@ -59,14 +59,14 @@ def test_the_outline_removes_the_drift_and_narrows_its_error():
     assert error < 0.6 * wide_error
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_tongue_that_has_retreated_from_its_outline():
     is_outlined, flow = make_tongue()
     drift, error = measure_drift(flow * (NORTH > -1500), is_outlined, is_outlined)
     assert abs(drift) < min(0.3 * abs(DRIFT), 2 * error)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_an_outline_that_is_100_m_off():
     is_outlined, _ = make_tongue(east=100)
     drift, error = measure_drift(make_tongue()[1], is_outlined, is_outlined)

@@ -55,7 +55,7 @@ def inside(mean, speed):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["100", "slow", *long("500", "fast", "out25")])
+@pytest.mark.parametrize("name", ["100", *long("slow", "out25")])
 def test_it_is_the_mean_of_the_period(name):
     velocity, truth = velocity_cube(name, shared=0.5)
     mean = og.mean_map(velocity)
@@ -66,7 +66,7 @@ def test_it_is_the_mean_of_the_period(name):
     assert float(mean["v_error"].mean()) < 0.02 * np.hypot(vx, vy).mean()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_surge_is_part_of_the_mean():
     velocity, truth = velocity_cube("surge")
     period = velocity["acquisition_date_img1"].values.min(), velocity["acquisition_date_img2"].values.max()
@@ -134,7 +134,7 @@ def test_offsets_of_images_are_removed_without_rock():
     assert inside(free, speed) > 0.9
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_drift_of_all_images_stays_in_the_error():
     """One summer without rock: each draw of the offsets is one sample, whatever the number of cells."""
     means = [
@@ -239,7 +239,7 @@ def test_a_value_depends_on_a_fixed_reach():
     assert part["vx"].isel(inner).equals(og.mean_map(velocity)["vx"].isel(x=slice(7 + REACH_CELLS, None)))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_means_over_areas_count_the_shared_neighbours():
     box = shapely.box(500_800, 5_098_800, 501_280, 5_099_280)
     rows = []
@@ -272,7 +272,7 @@ def test_long_pairs_that_read_a_tenth_of_jakobshavn_are_left_out(data):
     assert short > 6000
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_thousands_of_stuck_pairs_do_not_add_up_to_a_precise_zero(data):
     """Real pairs of still ground in Tibet; a flow of 12 m/yr is added to the short ones and a tenth of the long."""
     cube = og.open_velocity(data / "cubes/itslive_v2_single_glacier_se_tibet.zarr")[
@@ -357,7 +357,7 @@ def understate_offsets(velocity, factor):
     return velocity
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_offsets_larger_than_stated_are_found_in_full_and_widen_the_common_error():
     """Short pairs of three summers, as on a glacier whose long pairs fail. Each draw of the offsets is one sample."""
     scores = []

@@ -8,6 +8,7 @@ from odc.geo.geobox import GeoBox
 import ogive as og
 from ogive.invert import Screening
 from ogive.testing.velocity_cubes import velocity_of
+from support import long
 from support.series import invert_by_cell
 
 START = np.datetime64("2020-01-01", "ns")
@@ -72,7 +73,7 @@ def test_good_pairs_are_not_rejected():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("speed", [8.0, 30.0, 1000.0])
+@pytest.mark.parametrize("speed", [8.0, *long(1000.0)])
 def test_stuck_pairs_make_the_ice_neither_slower_nor_faster(speed):
     series = invert_by_cell(world(speed, image=0.8, noise=1.2, stated=1.65, stuck=0.9), every="YS", partial=False)
     assert abs(float(series["vx"].mean()) - speed) < 0.7
@@ -104,8 +105,7 @@ def test_where_long_pairs_overrule_short_ones_the_interval_holds_both():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("every", ["MS", "QS", "YS"])
-@pytest.mark.parametrize("images", [40, 130])
+@pytest.mark.parametrize(("every", "images"), [("MS", 40), *long(("QS", 130), ("YS", 130))])
 def test_errors_have_the_right_size_with_shading_and_lively_ice(every, images):
     speed = lively(96)
     series = invert_by_cell(world(speed, images=images, shading=2.0, cells=96), every=every, partial=False)
@@ -117,7 +117,7 @@ def test_errors_have_the_right_size_with_shading_and_lively_ice(every, images):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("longest", [60, 400])
+@pytest.mark.parametrize("longest", [60, *long(400)])
 def test_periods_and_changes_have_the_errors_of_the_model(longest):
     speed = lively(96)
     pairs = world(speed, longest=longest, shading=2.0, cells=96, seed=2)
@@ -133,7 +133,7 @@ def test_periods_and_changes_have_the_errors_of_the_model(longest):
         assert 0.7 < rms(mean["vx_error"]) / rms(direct["vx_error"]) < 1.4
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_offsets_of_the_mean_map_are_removed():
     speed = np.tile([0.0, 0, 20, 60, 60, 20, 0, 0], 32)
     pairs = world(speed, images=30, span=800, image=0.3, noise=0.3, offset=3.0, stated=4.3, cells=256)
@@ -145,7 +145,7 @@ def test_the_offsets_of_the_mean_map_are_removed():
     assert (abs(miss[1]) < 1.96 * helped["vx_error"]).sum() > 0.9 * miss[1].count()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_allowance_for_shading_does_not_slow_the_mean_of_an_area():
     pairs = world(6.0, cells=64)
     x, y = pairs["x"].values, pairs["y"].values

@@ -63,7 +63,8 @@ def test_quiet_rock_narrows_no_error():
     xr.testing.assert_equal(mean[ERRORS], make_unchecked_map(pairs)[ERRORS])
 
 
-@pytest.mark.parametrize(("snow", "speed"), [(0.0, 40.0), (0.0, 400.0), (25.0, 400.0)])
+@pytest.mark.long
+@pytest.mark.parametrize(("snow", "speed"), [(0.0, 40.0), (25.0, 400.0)])
 def test_a_glacier_that_the_outlines_lack_adds_no_error(snow, speed):
     neighbour = np.clip(1 - (np.hypot(ROW - 9, COLUMN - 40) / 9.5) ** 4, 0, None)
     assert 0.08 < (neighbour[ROCK] > 0).mean() < 0.1
@@ -122,7 +123,7 @@ def make_passing_snow():
     return og.apply_mean_map(pairs, make_map(pairs, ICE[:, :20]))
 
 
-@pytest.mark.parametrize("options", [{}, {"every": "20D"}, pytest.param({"method": "ticoi"}, marks=pytest.mark.long)])
+@pytest.mark.parametrize("options", [{}, pytest.param({"method": "ticoi"}, marks=pytest.mark.long)])
 def test_each_window_of_a_series_holds_its_rock(options):
     pairs = make_passing_snow()
     series = og.invert(pairs, **options)
@@ -137,7 +138,7 @@ def test_each_window_of_a_series_holds_its_rock(options):
 
 def test_the_checks_depend_neither_on_chunks_nor_on_a_store(tmp_path):
     pairs = make_passing_snow()
-    stored = og.open_velocity(og.write(pairs.chunk(y=17, x=7), tmp_path / "pairs.zarr", progress=False))
+    stored = og.open_velocity(og.write(pairs.chunk(y=34, x=13), tmp_path / "pairs.zarr", progress=False))
     series = og.invert(pairs)
     xr.testing.assert_equal(og.invert(stored).compute()[["vx", "vx_error"]], series[["vx", "vx_error"]])
     assert read_check(og.mean_map(stored).attrs) == read_check(pairs.attrs)

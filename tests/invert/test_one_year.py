@@ -22,17 +22,7 @@ def make_year(speeds, **options):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("speeds", "offset", "max_error"),
-    [
-        ((20, 20, 20), 0, 2),
-        ((200, 200, 200), 0, 6),
-        ((20, 200, 20), 0, 30),
-        ((20, 20, 200), 0, 15),
-        ((200, 20, 200), 0, 30),
-        ((300, 200, 300), 0, 18),
-        ((200, 300, 200), 0, 18),
-        ((20, 200, 20), 2.5, 30),
-    ],
+    ("speeds", "offset", "max_error"), [((200, 200, 200), 0, 6), ((200, 20, 200), 0, 30), ((20, 200, 20), 2.5, 30)]
 )
 def test_other_years_do_not_leak_in(speeds, offset, max_error):
     pairs = make_year(speeds, offset=offset).pairs

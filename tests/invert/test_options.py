@@ -5,9 +5,9 @@ from dataclasses import fields, replace
 import pytest
 import xarray as xr
 
-import ogive as og
 from ogive.invert import AdaptiveOptions, AnnualOptions, Screening, _observations
 from ogive.testing.velocity_cubes import velocity_cube
+from support.series import invert_by_cell
 
 CHANGES = {
     "knot_spacing": 15.0,
@@ -34,7 +34,7 @@ def velocity():
 
 
 def invert(velocity, options):
-    return og.invert(velocity, options=options).compute().drop_attrs()
+    return invert_by_cell(velocity, options=options).compute().drop_attrs()
 
 
 @pytest.mark.slow

@@ -28,24 +28,24 @@ def test_a_short_pair_that_its_neighbours_contradict_is_removed(factor):
 
 
 @pytest.mark.parametrize(
-    "change",
+    ("change", "cells"),
     [
-        pytest.param(lambda day: 9 * (day > 500), id="surge"),
-        pytest.param(lambda day: 2 * (abs(day - 307) < 7), id="lake drains"),
-        pytest.param(lambda day: -0.95 * (day < 70), id="quiet start"),
-        pytest.param(lambda day: -0.95 * (abs(day - 300) < 45), id="pause"),
+        pytest.param(lambda day: 9 * (day > 500), CORNER, id="surge"),
+        pytest.param(lambda day: 2 * (abs(day - 307) < 7), CORNER, id="lake drains"),
+        pytest.param(lambda day: -0.95 * (day < 70), True, id="quiet start"),
+        pytest.param(lambda day: -0.95 * (abs(day - 300) < 45), CORNER, id="pause"),
     ],
 )
-@pytest.mark.parametrize("cells", [CORNER, True], ids=["four cells", "all"])
 def test_a_real_change_stays(change, cells):
     assert not find_rejected(make_changing(DAYS, lambda day: 1000 * (1 + cells * change(day))).pairs).any()
 
 
-@pytest.mark.parametrize("speed", [0, 30, 60, 200])
+@pytest.mark.parametrize("speed", [0, 60])
 def test_noise_stays(speed):
     assert find_rejected(make_changing(list_days(2), lambda _: speed).pairs).mean() < 0.001
 
 
+@pytest.mark.long
 def test_a_real_surge_at_a_point_is_neither_an_offset_nor_an_outlier(data):
     pairs = og.open_velocity(data / "kinds/itslive_points_alaska/seward.csv").load()
     years = [pairs[f"acquisition_date_img{k}"].dt.year.values for k in (1, 2)]

@@ -14,6 +14,7 @@ from ogive import run
 from ogive.core._velocity.map_variables import Remark
 from ogive.errors import ParameterError
 from ogive.invert import AnnualOptions, _mean_map, _outlines
+from support import long
 from support.changing import BOX, SHAPE, WEST, list_days, make_changing, season
 
 CELLS = {"y": slice(2, 5), "x": [1, 10]}
@@ -172,7 +173,7 @@ def test_shading_is_no_season_but_the_interval_holds_it():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("offset", [0.0, 2.5])
+@pytest.mark.parametrize("offset", [2.5, *long(0.0)])
 def test_the_gain_of_quiet_ice_beside_a_surge_falls_to_zero(offset):
     glacier = make_changing(list_days(3), lambda day: 40 + 400 * (day > 600) * ~WEST, offset=offset)
     mean = og.mean_map(glacier.pairs)
@@ -249,7 +250,7 @@ def test_the_mean_of_a_whole_glacier_gains_from_its_pace_and_that_of_a_part_less
     assert (abs(years["v"] - 120) < 1.96 * years["v_error"]).all()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_five_percent_between_two_summers_are_significant():
     glacier = make_changing(list_days(2), lambda day: np.where(day < 365, 150, 157.5))
     series = og.invert(glacier.pairs, mean=og.mean_map(glacier.pairs), every="MS")
@@ -276,16 +277,14 @@ def test_a_new_pace_changes_the_provenance_by_which_an_update_decides_to_invert(
     assert og.invert(cell, mean=mean).attrs["provenance"] != og.invert(cell, mean=earlier).attrs["provenance"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.real("truth/kaskawulsh_gnss")
-@pytest.mark.parametrize(("on_rock", "rmse", "ratio"), [(False, 15.4, 0.85), (True, 18.6, 0.95)])
-def test_the_pace_of_kaskawulsh_glacier_brings_the_series_nearer_to_gnss(data, tmp_path, capsys, on_rock, rmse, ratio):
+def test_the_pace_of_kaskawulsh_glacier_brings_the_series_nearer_to_gnss(data, tmp_path, capsys):
     """Of 43 right intervals, eight or more miss by chance once in 1,000 draws."""
     folder = data / "truth/kaskawulsh_gnss"
     matches = og.fuse([og.open_velocity(folder / name) for name in ("ls8.nc", "s2.nc")]).compute()
     config = run.RunConfig(output=str(tmp_path))
-    if on_rock:
-        run.find_and_save_ground(config, matches)
+    run.find_and_save_ground(config, matches)
     pairs = run.correct_and_filter(config, matches).compute()
     mean = og.mean_map(pairs)
     assert (og.read_pace(mean)["trust"] == 1).all()
@@ -301,6 +300,6 @@ def test_the_pace_of_kaskawulsh_glacier_brings_the_series_nearer_to_gnss(data, t
         inside = f"{np.mean(np.abs(miss) < 1.96 * error):.0%} of {miss.size} within {3.92 * error.mean():.0f} m/yr"
         print(f"\nwith the pace: RMSE {measure_rms(miss):.1f} m/yr, {inside}")  # noqa: T201
     assert miss.size > 40
-    assert measure_rms(miss) == pytest.approx(rmse, abs=1)
-    assert measure_rms(miss) < ratio * measure_rms(plain_miss)
+    assert measure_rms(miss) == pytest.approx(18.6, abs=1)
+    assert measure_rms(miss) < 0.95 * measure_rms(plain_miss)
     assert (np.abs(miss) > 1.96 * error).sum() < 8

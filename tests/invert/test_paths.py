@@ -38,7 +38,14 @@ def measure_miss(result, flow):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("rate", [0.12, -0.12, 0.12j], ids=["stretching", "compressed", "turning"])
+@pytest.mark.parametrize(
+    "rate",
+    [
+        pytest.param(0.12j, id="turning"),
+        pytest.param(-0.12, id="compressed"),
+        pytest.param(0.12, id="stretching", marks=pytest.mark.long),
+    ],
+)
 def test_results_stand_at_the_start_of_the_path(rate):
     pairs, flow = make_pairs(250, rate)
     is_annual = pairs["date_dt"].values > 330

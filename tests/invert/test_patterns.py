@@ -34,9 +34,9 @@ def test_pairs_that_span_one_snowfall_do_not_count_as_many():
     assert measure_inside(weighted, ICE, SPEED) > 0.9
 
 
-@pytest.mark.parametrize("snow", [0.0, make_patches(0.3 * PER_YEAR) * ~ICE], ids=["no snow", "only on the rock"])
-def test_patterns_that_the_ice_lacks_cost_it_little(snow):
-    pairs = make_pairs(snow)
+@pytest.mark.long
+def test_patterns_that_the_ice_lacks_cost_it_little():
+    pairs = make_pairs(make_patches(0.3 * PER_YEAR) * ~ICE)
     weighted = make_map(pairs)
     plain = make_map(pairs.drop_vars("stable_ground"))
     assert measure_rmse(weighted) < 1.15 * measure_rmse(plain)

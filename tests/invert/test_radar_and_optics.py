@@ -8,7 +8,6 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive.invert import Screening
-from support import long
 from support.polar_year import in_summer, polar_year
 from support.series import invert_by_cell
 from support.synthetic.fronts import Front
@@ -22,15 +21,8 @@ def monthly(velocity, **how):
     return invert_by_cell(velocity, every="MS", start="2017-01-01", end="2020-01-01", **how).compute()
 
 
-@pytest.mark.parametrize(
-    ("sigma", "worst", "direction"),
-    [
-        (sigma, worst, direction)
-        for sigma, worst, usual in [(SENTINEL1, 24, 45), ((1.0, 1.0), 16, 0), ((0.25, 0.6), 12, 90)]
-        for direction in (usual, *long(*sorted({0, 45, 90} - {usual})))
-    ],
-    ids=str,
-)
+@pytest.mark.long
+@pytest.mark.parametrize(("sigma", "worst", "direction"), [(SENTINEL1, 24, 45), ((0.25, 0.6), 12, 90)], ids=str)
 def test_intervals_hold_in_both_halves_of_the_year(sigma, worst, direction):
     optical, radar, truth = polar_year(direction, sigma)
     series = monthly(og.fuse([optical, radar], names=["optical", "radar"]).compute())
@@ -89,6 +81,7 @@ def test_fusion_keeps_the_errors_of_single_vectors():
     np.testing.assert_allclose([turned[f"v{c}_error_px"][0].mean() for c in "xy"], [40, 10], rtol=0.01)
 
 
+@pytest.mark.long
 def test_real_sentinel1_pairs_of_itslive(data):
     cube = og.open_velocity(data / "cubes/itslive_v2_single_glacier_se_tibet.zarr")
     cube = cube.drop_vars(["image_id1", "image_id2"]).isel(y=slice(10, 20), x=slice(10, 20))

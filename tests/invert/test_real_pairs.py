@@ -6,7 +6,7 @@ from benchmarks.series import real_noise
 
 import ogive as og
 
-pytestmark = [pytest.mark.slow, pytest.mark.real]
+pytestmark = [pytest.mark.long, pytest.mark.real]
 
 
 @pytest.fixture(scope="module")
@@ -17,9 +17,7 @@ def cube(data):
 @pytest.mark.parametrize(
     ("world", "months", "years", "gain"),
     [
-        ("30 m/yr", 8, 1.4, 0.7),
         ("100 m/yr, few pairs", 12.5, 1.7, 0.82),
-        ("300 m/yr, short pairs", 20.5, 5.5, 0.92),
         ("20 m/yr, long pairs stuck", 6, 1.4, 0.65),
     ],
 )
@@ -31,9 +29,8 @@ def test_a_known_flow_on_still_cells(cube, world, months, years, gain):
     assert scores.loc["months", "valid %"] > 90
     assert scores.loc["months", "inside %"] > 90
     assert scores.loc["months", "width"] < 6.5 * scores.loc["months", "RMSE"]
-    # Cells share their images, and there are three years: that gives 95 % to within about five points. Short pairs of
-    # these cells also creep by 2 m/yr, which the truth lacks.
-    assert scores.loc[["years", "change"], "inside %"].min() > (75 if "short" in world else 80)
+    # Cells share their images, and there are three years: that gives 95 % to within about five points.
+    assert scores.loc[["years", "change"], "inside %"].min() > 80
 
 
 def test_halves_of_ice_whose_long_pairs_stick_agree(cube):

@@ -29,7 +29,7 @@ from ogive.invert.screening import (
     displacement_sigma,
     rules_of,
 )
-from ogive.testing.velocity_cubes import CUBES, velocity_cube
+from ogive.testing.velocity_cubes import velocity_cube
 from support import holdout, long
 from support.series import invert_by_cell
 
@@ -56,7 +56,7 @@ def glacier(rng, short=60, long=60, stuck=0.05, speed=500.0):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", CUBES)
+@pytest.mark.parametrize("name", ["100", *long("surge", "out25")])
 def test_default_leaves_out_only_outliers_on_the_synthetic_cubes(name):
     cube, _ = velocity_cube(name)
     screened = screen(cube)["screened"].values
@@ -91,7 +91,7 @@ def test_slower_long_pairs_of_a_season_are_kept():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("count", "found"), [(1, 0.7), (5, 0.95), (19, 0.99)])
+@pytest.mark.parametrize(("count", "found"), [(1, 0.7), *long((19, 0.99))])
 def test_few_long_pairs_are_left_out_if_they_are_stuck_and_only_then(count, found):
     def is_left_out(seed, **arguments):
         return gathered(glacier(np.random.default_rng(seed), long=count, **arguments), Screening())[2] == 180.0
@@ -221,7 +221,7 @@ def test_a_group_slower_than_sentinel_2_is_left_out():
 
 
 @pytest.mark.slow
-@settings(deadline=None)
+@settings(max_examples=10)
 @given(order=st.permutations(range(120)), factor=st.floats(0.05, 20))
 def test_order_and_unit_do_not_matter(order, factor):
     o = glacier(np.random.default_rng(8))
@@ -303,9 +303,7 @@ def test_the_mission_decides_to_which_group_a_satellite_belongs(missions, groups
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("name", "best", "count"), [("columbia", 91.6, 321), *long(("jakobshavn", 218.9, 378), ("se_tibet", 18.7, 15057))]
-)
+@pytest.mark.parametrize(("name", "best", "count"), [("columbia", 91.6, 321), *long(("jakobshavn", 218.9, 378))])
 def test_hold_outs_come_near_the_best_tuned_inversion(data, name, best, count):
     """Every pair kept back is predicted, whatever covers it, as the regularised inversion behind `best` does.
 

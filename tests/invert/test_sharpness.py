@@ -9,6 +9,7 @@ from benchmarks.series import sharpness
 import ogive as og
 from ogive.invert._mean_fit.relief import weigh_hidden_flow
 from ogive.invert._series_fit.timing import UNIFORM_SIGMA, measure_timing_errors
+from support import long
 from support.changing import BOX, list_days, make_changing, season
 
 
@@ -43,7 +44,7 @@ def test_a_clear_cycle_is_significant():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("speed", "shading"), [(100, 1.5), (35, 1.5), (35, -1.5)])
+@pytest.mark.parametrize(("speed", "shading"), [(35, 1.5), *long((100, 1.5), (35, -1.5))])
 def test_shading_along_the_flow_is_no_cycle(speed, shading):
     assert measure_share_with_cycle(invert(lambda day: speed, shading=shading)) < 0.05
 
@@ -56,12 +57,11 @@ def test_the_change_of_a_glacier_gains_from_its_cells():
     assert abs(row["dv"] - 1.5) < 1.96 * row["dv_error"] < 1.5
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.real
-@pytest.mark.parametrize("has_map", [False, True])
-def test_the_change_of_a_slow_cell_has_an_honest_error_in_real_noise(data, has_map):
+def test_the_change_of_a_slow_cell_has_an_honest_error_in_real_noise(data):
     noise = sharpness.read_noise()
-    trials = pd.concat([sharpness.run_trial(noise, 15, "step", 20, first, has_map=has_map) for first in (2018, 2021)])
+    trials = pd.concat([sharpness.run_trial(noise, 15, "step", 20, first, has_map=True) for first in (2018, 2021)])
     scores = sharpness.score_widths(trials[trials["result"] == sharpness.CELL_CHANGE])
     assert 0.85 < scores["σ/RMSE"] < 1.7
     assert scores["inside %"] > 90

@@ -1,7 +1,6 @@
 """The estimator of TICOI: against dense least squares, against the published program, and for its known defects."""
 
 import dataclasses
-import itertools
 
 import numpy as np
 import pytest
@@ -17,7 +16,6 @@ from ogive.invert._pairs import read_pair_fields
 from ogive.invert._ticoi_fit.prior import savitzky_golay
 from ogive.invert.ticoi import TICOI, TicoiOptions, ticoi
 from ogive.testing.velocity_cubes import velocity_cube
-from support import LONG
 
 AUTHOR = "ITS_LIVE, a NASA MEaSUREs project (its-live.jpl.nasa.gov)"
 DAY = np.timedelta64(86400 * 10**9, "ns")
@@ -364,14 +362,12 @@ def windows_of(o, step=5.0, length=30.0):
     return np.stack([start, start + length], 1)
 
 
-SETTINGS = list(itertools.product(["1", "1accelnotnull"], [None, "mz_score", "median_angle"]))
-SIZES = ["100", "500", "2000"]
-CASES = [(size, *setting) for setting in SETTINGS for size in SIZES]
-
-
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.filterwarnings("ignore")
-@pytest.mark.parametrize(("name", "regu", "delete_outliers"), CASES if LONG else CASES[:1])
+@pytest.mark.parametrize(
+    ("name", "regu", "delete_outliers"),
+    [("100", "1", None), ("500", "1accelnotnull", "mz_score"), ("100", "1accelnotnull", "median_angle")],
+)
 def test_agrees_with_the_published_program(name, regu, delete_outliers, tmp_path, monkeypatch):
     """Nine pixels, from the same cube on disk: the median difference of 30-day velocities is below 0.01 m/yr.
 

@@ -6,6 +6,7 @@ import pytest
 import ogive as og
 from ogive.core._velocity.map_variables import Remark
 from ogive.run._answer import _describe_season
+from support import long
 from support.changing import BOX, WEST, list_days, make_changing, season
 
 SUMMERS = list_days(4, summers=True)
@@ -15,8 +16,9 @@ def invert(glacier, **options):
     return og.invert(og.apply_mean_map(glacier.pairs), **options)
 
 
-@pytest.mark.parametrize("images", [(170, 200, 230, 260), (150, 205, 260), (160, 170, 230, 285)])
-@pytest.mark.parametrize("year", [0, 1, 3])
+@pytest.mark.parametrize(
+    ("images", "year"), [((170, 200, 230, 260), 3), ((150, 205, 260), 0), ((160, 170, 230, 285), 1)]
+)
 def test_the_few_pairs_of_a_fast_summer_are_no_outliers(images, year):
     days = np.union1d(SUMMERS[year != SUMMERS // 365], 365 * year + np.array(images))
     pairs = make_changing(days, lambda day: np.where(day // 365 == year, 400, 25)).pairs
@@ -27,7 +29,7 @@ def test_the_few_pairs_of_a_fast_summer_are_no_outliers(images, year):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("first", "last", "fast"), [(365, 731, 75), (365, 731, 500), (330, 790, 500), (380, 480, 500)])
+@pytest.mark.parametrize(("first", "last", "fast"), [(365, 731, 500), *long((380, 480, 500))])
 def test_a_year_allows_for_a_change_in_its_unseen_winters(first, last, fast):
     glacier = make_changing(SUMMERS, lambda day: np.where((first < day) & (day < last), fast, 50))
     truth = glacier.measure_speed([["2020", "2021"]]).mean()

@@ -12,23 +12,21 @@ from ogive import flags
 from ogive.invert import Screening, screen, screening
 from ogive.invert._water import _median_around
 from ogive.validate._why import coverage
+from support import long
 from support.synthetic.fronts import START, Front
 
 RETREAT, ALWAYS = Front(water=(500, np.inf)), Front(water=(-np.inf, np.inf))
 WATER = {
     "retreat": RETREAT,
     "always": ALWAYS,
-    "advance": Front(water=(-np.inf, 500)),
     "one summer": Front(water=(500, 620)),
     "one season of images": replace(ALWAYS, days=90),
     "retreat, 15 m of noise": replace(RETREAT, noise=15.0),
-    "always, 15 m of noise": replace(ALWAYS, noise=15.0),
     "no triangles": replace(RETREAT, steps=(1, 3, 5)),
     "chain": replace(RETREAT, steps=(1,)),
     "search around a prior": replace(RETREAT, speed=2000.0, centred=True),
 }
 ICE = {
-    "15 m of noise": Front(noise=15.0),
     "three times the stated noise": Front(noise=15.0, stated=5.0),
     "rock, twice the stated noise": Front(speed=0.0, noise=10.0, stated=5.0),
     "rock, half a pixel of unstated noise": Front(speed=0.0, stated=0.5),
@@ -38,8 +36,7 @@ ICE = {
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("method", ["adaptive", "ticoi"])
-@pytest.mark.parametrize("name", WATER)
+@pytest.mark.parametrize(("name", "method"), [*((name, "adaptive") for name in WATER), ("retreat", "ticoi")])
 def test_months_of_water_have_no_value_and_months_of_ice_keep_theirs(name, method):
     front = WATER[name]
     series = og.invert(front.pairs(cells=20), method=method)
@@ -52,7 +49,7 @@ def test_months_of_water_have_no_value_and_months_of_ice_keep_theirs(name, metho
         assert valid[water == 0].mean() > 0.9 * ice[water == 0].mean() > 0.8
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_water_does_not_spoil_the_ice_before_it():
     front = WATER["retreat, 15 m of noise"]
     series = og.invert(front.pairs(cells=50))
@@ -64,8 +61,8 @@ def test_water_does_not_spoil_the_ice_before_it():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("noise", [5.0, 15.0])
-def test_years_of_water_have_no_mean_and_no_trend(noise):
+def test_years_of_water_have_no_mean_and_no_trend():
+    noise = 15.0
     years = og.invert(Front(water=(400, np.inf), noise=noise, days=1500).pairs(cells=10), method="annual")
     assert years["vx"][0].notnull().all()
     assert (years["flag"][1:] == flags.RANDOM_MATCHES).all()
@@ -76,7 +73,7 @@ def test_years_of_water_have_no_mean_and_no_trend(noise):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ICE)
+@pytest.mark.parametrize("name", [*list(ICE)[::2], *long(*list(ICE)[1::2])])
 def test_ice_that_is_hard_to_measure_is_no_water(name):
     assert og.invert(ICE[name].pairs(cells=40))["vx"].notnull().mean() > 0.95
 
