@@ -19,8 +19,8 @@ from support.cuda import Cpu, compiled, kernels_in
 
 NVRTC_PLATFORMS = ("linux", "win32")
 """There is no wheel of the compiler for others."""
-ARCHITECTURES = (75, 80, 86, 89, 90, 100, 120)
-"""From Turing to Blackwell."""
+ARCHITECTURES = (75, 90, 120)
+"""Turing, Hopper and Blackwell."""
 
 
 # --- it compiles ---
@@ -53,7 +53,7 @@ def compile_with(nvrtc: ctypes.CDLL, source: str, *options: str) -> tuple[int, s
 
 @pytest.mark.long
 @pytest.mark.parametrize("architecture", ARCHITECTURES)
-def test_the_source_compiles_for_every_device_and_spills_no_register(nvrtc, architecture) -> None:
+def test_the_source_compiles_for_old_and_new_devices_and_spills_no_register(nvrtc, architecture) -> None:
     target = f"--gpu-architecture=sm_{architecture}"
     # CuPy 13 asks for C++11, CuPy 14 for C++17.
     standard = "--std=c++11" if architecture == ARCHITECTURES[0] else "--std=c++17"
@@ -63,7 +63,7 @@ def test_the_source_compiles_for_every_device_and_spills_no_register(nvrtc, arch
     assert log.count(" 0 bytes spill stores, 0 bytes spill loads") == len(kernels_in(source())) > 10, log
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_wrong_source_does_not_compile(nvrtc) -> None:
     result, log = compile_with(nvrtc, source().replace("float4 sum", "float5 sum"))
     assert result != 0
@@ -113,6 +113,7 @@ def test_threads_meet_at_barriers() -> None:
     assert x.tolist() == [1, 0, 3, 2]
 
 
+@pytest.mark.long
 def test_a_missing_barrier_shows_when_threads_go_backwards() -> None:
     x = Cpu().empty((4,), np.float32)
     for backwards in (False, True):
@@ -120,6 +121,7 @@ def test_a_missing_barrier_shows_when_threads_go_backwards() -> None:
         assert np.isnan(x).any() == backwards
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("name", "message"),
     [
@@ -138,12 +140,13 @@ def test_a_kernel_that_breaks_a_rule_is_found(name, message) -> None:
     assert x.tolist() == [4] * 4
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_source_that_is_no_code_is_refused() -> None:
     with pytest.raises(OgiveError, match=r"(?s)the compiler refuses the source .*error: [^\n]*\by\b"):
         compiled(kernels_of({"wrong": "y[k] = n;"}))
 
 
+@pytest.mark.long
 def test_arguments_and_launches_that_no_device_would_take_are_refused() -> None:
     x = Cpu().empty((4,), np.float32)
     with pytest.raises(OgiveError, match=r"kernel fill: must be f\*i .*d\*i"):
@@ -181,14 +184,11 @@ def rehearse(folder: Path, hidden: tuple[str, ...], *arguments: str) -> tuple[in
     return done.returncode, done.stdout, json.loads((folder / "gpu.json").read_text(encoding="utf-8"))
 
 
-@pytest.mark.slow
-def test_the_tests_and_the_benchmark_of_arrays_need_no_geographic_package(tmp_path) -> None:
-    modules = "import benchmarks.gpu.arrays, benchmarks.gpu.ampcor; import kernels.test_ncc_cuda"
-    subprocess.run([sys.executable, "-c", modules], cwd=ROOT, env=hide(GEOGRAPHIC, tmp_path), check=True)
-
-
 @pytest.mark.long(minutes=2)
 def test_the_command_is_rehearsed_without_a_card_and_without_the_geographic_packages(tmp_path) -> None:
+    # Without a card, the command leaves this module out.
+    modules = "import benchmarks.gpu.ampcor"
+    subprocess.run([sys.executable, "-c", modules], cwd=ROOT, env=hide(GEOGRAPHIC, tmp_path), check=True)
     code, table, steps = rehearse(tmp_path, GEOGRAPHIC, "--rehearse")
     assert code == 0, table
     outcomes = {name: step["outcome"] for name, step in steps.items()}

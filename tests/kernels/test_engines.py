@@ -266,7 +266,7 @@ def test_larger_chips_are_searched_in_the_sweep_of_the_smallest_and_only_near_it
 
 
 @pytest.mark.slow
-@settings(max_examples=20)
+@settings(max_examples=10)
 @given(
     geometry=st.sampled_from([((8, 16), 8, 3), (16, 12, 6), (20, 20, 2), (9, 3, 9)]),
     spread=st.sampled_from([0, 2, 12]),

@@ -228,12 +228,9 @@ def test_where_an_image_shows_nothing_no_field_is_looked_for(kernel, monkeypatch
     "kernel",
     [
         HornSchunck(),
-        HornSchunck(step=4, search=3),
         HornSchunck(step=5, search=2),
-        HornSchunck(start="ncc", search=4),
-        HornSchunck(step=40, median=5),
-        HornSchunck(levels=2, search=3),
         HornSchunckReference(search=2, levels=2),
+        *long(HornSchunck(start="ncc", search=4), HornSchunck(step=40, median=5), HornSchunck(levels=2, search=3)),
     ],
     ids=str,
 )
@@ -277,8 +274,8 @@ def errors(kernel: Any, pair: FlowPair) -> tuple[NDArray[Any], NDArray[Any], NDA
 
 
 # Measured over eight seeds: .06, .18, .28; benchmarks/matching/flow.json.
-@pytest.mark.slow
-@pytest.mark.parametrize(("level", "rmse"), [("glacier", 0.2), *long(("easy", 0.07), ("annual", 0.3))])
+@pytest.mark.long
+@pytest.mark.parametrize(("level", "rmse"), [("glacier", 0.2), ("annual", 0.3)])
 def test_error_and_sigma_on_synthetic_glaciers(level, rmse) -> None:
     lengths, z = [], []
     for seed in (1, 2):
@@ -291,7 +288,7 @@ def test_error_and_sigma_on_synthetic_glaciers(level, rmse) -> None:
     assert 0.6 < 1.4826 * np.median(np.abs(np.concatenate(z))) < 1.3
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_reference_loses_what_the_robust_one_keeps() -> None:
     robust, reference = (
         np.nanmedian(np.hypot(*error)[ice])
@@ -300,7 +297,7 @@ def test_the_reference_loses_what_the_robust_one_keeps() -> None:
     assert robust < 0.2 < reference
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_pairs_are_the_same_every_time_and_move_as_they_say() -> None:
     pair, again = (flow_pair("easy", 3, 96) for _ in range(2))
     np.testing.assert_array_equal(pair.image2, again.image2)

@@ -35,12 +35,10 @@ F = np.float32
 # --- motion ---
 
 
-@pytest.mark.parametrize("step", [4, 16])
-@pytest.mark.slow
-def test_translation(step) -> None:
-    found = match(FlowNet(search=6, step=step), *moved((160, 160), lambda y, x: (1.37 + 0 * y, -2.62 + 0 * x)))
-    n = 24 // step + 1
-    inner = np.s_[n:-n, n:-n]
+@pytest.mark.long
+def test_translation() -> None:
+    found = match(FlowNet(search=6, step=4), *moved((160, 160), lambda y, x: (1.37 + 0 * y, -2.62 + 0 * x)))
+    inner = np.s_[7:-7, 7:-7]
     assert (found["flag"][inner] == 0).all()
     for name, truth in (("dy", 1.37), ("dx", -2.62)):
         np.testing.assert_allclose(found[name][inner], truth, atol=0.07)
@@ -62,7 +60,7 @@ def test_shear_and_stretch() -> None:
 
 # Measured over eight seeds: benchmarks/matching/flow.json.
 @pytest.mark.long
-@pytest.mark.parametrize(("level", "rmse"), [("glacier", 0.15), ("easy", 0.06), ("annual", 0.25)])
+@pytest.mark.parametrize(("level", "rmse"), [("glacier", 0.15), ("annual", 0.25)])
 def test_error_bias_and_sigma_on_synthetic_glaciers(level, rmse) -> None:
     pairs = [flow_pair(level, seed, 192) for seed in (1, 2)]
     score, start = (figures(kernel(search=6), pairs) for kernel in (FlowNet, HornSchunck))

@@ -8,6 +8,7 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from itertools import combinations
+from threading import Event
 
 import numpy as np
 import pytest
@@ -225,12 +226,22 @@ def test_a_wide_search_takes_smaller_tiles_within_its_memory() -> None:
 @pytest.mark.slow
 def test_few_of_many_threads_are_on_the_card_at_once(monkeypatch) -> None:
     monkeypatch.setattr(device, "STREAMS", 3)
-    cupy = working()
+    cupy, is_full = working(), Event()
+    synchronize = cupy.synchronize
+
+    def stay_until_three_are_on() -> None:
+        if cupy.most_at_once >= 3:
+            is_full.set()
+        assert is_full.wait(60)
+        synchronize()
+
+    monkeypatch.setattr(cupy, "synchronize", stay_until_three_are_on)
     with ThreadPoolExecutor(6) as pool:
         assert len(set(pool.map(bits, [scenes(2)] * 6))) == 1
     assert cupy.most_at_once == 3
 
 
+@pytest.mark.slow
 def test_a_broken_context_is_an_error_in_a_notebook() -> None:
     working().fault = "broken"
     with pytest.raises(GpuError, match=r"GPU: has failed.*IllegalAddress.* Fix: start Python anew"):

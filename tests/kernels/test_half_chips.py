@@ -8,6 +8,7 @@ import rasterio
 from scipy import ndimage
 
 from ogive.kernels import Multipass
+from support import long
 
 pytestmark = pytest.mark.slow
 SIZE = 192
@@ -58,8 +59,9 @@ def read_texture(path):
     return ice - ndimage.gaussian_filter(ice, 6)
 
 
-@pytest.mark.parametrize("image", ["2009/images/20090702", "2011/images/20110515"])
-@pytest.mark.parametrize(("width", "standing"), [(40, 0.05), (56, 0.1)])
+@pytest.mark.parametrize(
+    ("image", "width", "standing"), [("2009/images/20090702", 40, 0.05), *long(("2011/images/20110515", 56, 0.1))]
+)
 def test_a_narrow_trunk_of_real_texture_is_measured(data, image, width, standing):
     texture = read_texture(data / f"outlets/jakobshavn_{image}.tif")
     totals = np.zeros((2, 2), int)
@@ -75,6 +77,7 @@ def test_a_narrow_trunk_of_real_texture_is_measured(data, image, width, standing
     assert stuck < 0.85 * stuck_without
 
 
+@pytest.mark.long
 @pytest.mark.real("outlets/jakobshavn_2009/autorift.npz")
 def test_jakobshavn_keeps_its_melt_season(data):
     folder = data / "outlets/jakobshavn_2009"

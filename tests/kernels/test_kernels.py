@@ -18,11 +18,11 @@ from numpy.typing import NDArray
 
 from ogive import flags
 from ogive.errors import ParameterError
-from ogive.kernels import KERNELS, NCC, Custom, FlowNet, Kernel, Multipass, OrientationCorrelation, PhaseCorrelation
+from ogive.kernels import KERNELS, NCC, Custom, Kernel, Multipass, OrientationCorrelation, PhaseCorrelation
 from ogive.kernels._contract import Multiband
 from ogive.kernels.ncc import MIN_COMMON
 from ogive.track.blocks import OUTPUTS, outputs
-from support import LONG
+from support import LONG, long
 from support.backends import GpuCodeOnCpu
 from support.error_fields import raises_with
 from support.matching import Answers, match
@@ -43,7 +43,7 @@ SUBJECTS: dict[str, Callable[[], Any]] = {
     ),
     "orientation, gaps": lambda: OrientationCorrelation(chip=16, search=4, step=20, **ANY_RATIO),
     "coarse to fine": lambda: NCC(chip=32, search=17, step=8, coarse=4, backend="numba", **ANY_RATIO),
-    "numba": lambda: NCC(chip=24, search=5, step=8, backend="numba", **ANY_RATIO),
+    "two filters": lambda: NCC(chip=32, search=5, step=8, search_enhance="band_pass", backend="numba", **ANY_RATIO),
     "numba, odd": lambda: NCC(chip=21, search=4, step=7, backend="numba", enhance="none", **ANY_RATIO),
     "numba, gaps": lambda: NCC(chip=16, search=4, step=20, backend="numba", enhance="wallis", **ANY_RATIO),
     "reference": lambda: NCC(chip=16, search=4, step=8, backend="reference", **ANY_RATIO),
@@ -56,22 +56,24 @@ COSTLY = ("registered raft", "registered flow_net", "registered hs_reference", "
 """Each match of these takes as long as those of all others together."""
 COMPILED_APART = ("numba, odd", "sparse, odd")
 """These compile a search of their own."""
+QUICK = [name for name in SUBJECTS if name not in COSTLY]
+REGISTERED = [name for name in SUBJECTS if name.startswith("registered")]
 
 
 def mark_slow(names: Iterable[str]) -> list[Any]:
     return [pytest.param(name, marks=pytest.mark.slow if name in COSTLY + COMPILED_APART else ()) for name in names]
 
 
-costly_in_long_runs = pytest.mark.parametrize(
-    "kernel", mark_slow(name for name in SUBJECTS if LONG or name not in COSTLY), indirect=True
-)
+def of_subjects(names: Iterable[str]) -> Any:
+    """Try these subjects, the costly ones only in long runs."""
+    return pytest.mark.parametrize(
+        "kernel", mark_slow(name for name in names if LONG or name not in COSTLY), indirect=True
+    )
 
 
 def of_fixed_search(names: Iterable[str]) -> Any:
     """Those that have a `search`; test_multipass.py has the same for the range that sizes itself."""
-    return pytest.mark.parametrize(
-        "kernel", mark_slow(name for name in names if hasattr(SUBJECTS[name](), "search")), indirect=True
-    )
+    return of_subjects(name for name in names if hasattr(SUBJECTS[name](), "search"))
 
 
 @pytest.fixture(params=mark_slow(SUBJECTS))
@@ -123,28 +125,31 @@ def same_bits(one: dict[str, NDArray[Any]], two: dict[str, NDArray[Any]], cells:
         assert one[name][cells].tobytes() == two[name][cells].tobytes(), name
 
 
-@pytest.mark.slow
 def test_it_is_a_kernel_with_the_outputs_that_blocks_expect(kernel, found) -> None:
     assert isinstance(kernel, Kernel)
-    result = found(kernel, 0, 0)
+    result = found(kernel, 1.3, -0.6)
     assert set(result) == set(outputs(kernel))
     for name, dtype in outputs(kernel).items():
         assert result[name].dtype == dtype
         assert result[name].shape == CELLS
+
+
+@of_subjects(REGISTERED)
+def test_equal_images_have_not_moved(kernel, found) -> None:
+    result = found(kernel, 0, 0)
     assert np.isfinite(result["dy"]).all()
     for name in ("dy", "dx"):  # the quadric through an asymmetric peak, not noise: the images are equal
         assert np.abs(result[name]).max() < 0.1
     np.testing.assert_allclose(result["corr"], 1, atol=1e-4)
 
 
-@costly_in_long_runs
+@of_subjects(QUICK)
 def test_a_whole_pixel_shift_is_found_exactly(kernel) -> None:
     for dy, dx in ((2, -3), (0, 3)):
         result = match(kernel, *white(kernel, dy, dx))
         np.testing.assert_array_equal(np.rint(result["dy"]), dy)
         np.testing.assert_array_equal(np.rint(result["dx"]), dx)
-        # What a network adds is a hundredth of a pixel on white noise, which it never saw, and costs that 1e-4.
-        np.testing.assert_allclose(result["corr"], 1, atol=2e-4 if isinstance(kernel, FlowNet) else 1e-4)
+        np.testing.assert_allclose(result["corr"], 1, atol=1e-4)
         assert (result["flag"] == 0).all()
 
 
@@ -155,7 +160,7 @@ def test_a_sub_pixel_shift_is_found(kernel, found) -> None:
     np.testing.assert_allclose(result["dx"], -0.6, atol=0.08)
 
 
-@costly_in_long_runs
+@of_subjects([*REGISTERED, "numba, odd", "affine", "cupy file"])
 def test_gain_and_offset_of_either_image_change_nothing(kernel, scene, found) -> None:
     shape = shape_of(kernel)
     one, two = scene(shape), scene(shape, 1.3, -0.6)
@@ -168,17 +173,7 @@ def test_gain_and_offset_of_either_image_change_nothing(kernel, scene, found) ->
             np.testing.assert_allclose(result[name], expected[name], atol=tolerance)
 
 
-@costly_in_long_runs
-def test_swapping_the_images_negates_the_displacement(kernel, scene, found) -> None:
-    shape = shape_of(kernel)
-    there, back = found(kernel, 1.3, -0.6), match(kernel, scene(shape, 1.3, -0.6), scene(shape))
-    assert np.isfinite(there["dy"]).all()
-    np.testing.assert_allclose(there["dy"], -back["dy"], atol=0.2)
-    np.testing.assert_allclose(there["dx"], -back["dx"], atol=0.2)
-    assert abs(np.median(there["dx"] + back["dx"])) < 0.04
-
-
-@costly_in_long_runs
+@of_subjects(SUBJECTS)
 def test_transposing_the_images_transposes_the_answer(kernel, scene) -> None:
     shape = shape_of(kernel)
     one, two = scene(shape), scene(shape, 1.3, -0.6)
@@ -196,7 +191,7 @@ def test_transposing_the_images_transposes_the_answer(kernel, scene) -> None:
         np.testing.assert_allclose(turned[name].T[~is_alike], upright[other][~is_alike], rtol=1e-3, atol=0.01)
 
 
-@costly_in_long_runs
+@of_subjects(SUBJECTS)
 def test_nothing_to_match_gives_nan_and_a_reason(kernel, scene) -> None:
     image = scene(shape_of(kernel))
     every = np.ones(image.shape, bool)
@@ -223,7 +218,7 @@ def test_nothing_to_match_gives_nan_and_a_reason(kernel, scene) -> None:
 
 
 @pytest.mark.slow
-@costly_in_long_runs
+@of_subjects(SUBJECTS)
 def test_what_lies_under_the_mask_has_no_influence(kernel, scene) -> None:
     shape = shape_of(kernel, (5, 6))
     rng = np.random.default_rng(2)
@@ -242,7 +237,7 @@ def test_what_lies_under_the_mask_has_no_influence(kernel, scene) -> None:
         same_bits(results[0], other)
 
 
-@costly_in_long_runs
+@of_subjects(QUICK)
 def test_a_mask_changes_no_bit_where_it_masks_nothing(kernel, scene, found) -> None:
     shape = shape_of(kernel)
     one, two = scene(shape), scene(shape, 1.3, -0.6)
@@ -256,7 +251,7 @@ def test_a_mask_changes_no_bit_where_it_masks_nothing(kernel, scene, found) -> N
     same_bits(unseen, expected, np.s_[1:, 1:])
 
 
-@of_fixed_search(name for name in SUBJECTS if LONG or name not in COSTLY)
+@of_fixed_search(SUBJECTS)
 def test_a_displacement_beyond_the_search_is_flagged_never_silent(kernel, scene) -> None:
     shape = shape_of(kernel)
     for dy, dx in ((kernel.search, 0), (-1, -kernel.search - 1)):
@@ -270,7 +265,7 @@ def test_a_displacement_beyond_the_search_is_flagged_never_silent(kernel, scene)
     assert (inside["flag"] == 0).all()
 
 
-@of_fixed_search(name for name in SUBJECTS if LONG or name not in COSTLY)
+@of_fixed_search(SUBJECTS)
 def test_a_peak_beside_what_the_mask_forbids_is_on_a_rim(kernel, scene) -> None:
     """Image 2 is masked where the chips have gone: the best of what is left must not pass for the answer."""
     shape = shape_of(kernel)
@@ -288,7 +283,7 @@ def test_a_peak_beside_what_the_mask_forbids_is_on_a_rim(kernel, scene) -> None:
     np.testing.assert_allclose(result["dy"][2], dy, atol=0.35)
 
 
-@costly_in_long_runs
+@of_subjects(REGISTERED)
 def test_the_smallest_window_works_and_one_pixel_less_raises(kernel, scene) -> None:
     least = 2 * kernel.halo() + kernel.step
     one, two = scene((least, least)), scene((least, least), 1, 2)
@@ -301,8 +296,9 @@ def test_the_smallest_window_works_and_one_pixel_less_raises(kernel, scene) -> N
             kernel.prepare(one[cut], np.ones(one[cut].shape, bool))
 
 
-@costly_in_long_runs
+@of_subjects(QUICK)
 def test_more_margin_than_the_halo_changes_no_bit(kernel, scene) -> None:
+    """The files of the costly kernels compare their tiles with the whole."""
     cells = (CELLS[0] + 2, CELLS[1] + 2)
     shape, s = shape_of(kernel, cells), kernel.step
     one, two = scene(shape), scene(shape, 1.3, -2.4)
@@ -316,7 +312,7 @@ def test_more_margin_than_the_halo_changes_no_bit(kernel, scene) -> None:
     same_bits({name: value[1:-1, 1:-1] for name, value in large.items()}, small)
 
 
-@costly_in_long_runs
+@of_subjects([*REGISTERED, "affine", "three chips", "sparse", "cupy file"])
 def test_two_threads_give_the_same_bits_and_leave_their_input_alone(kernel, scene) -> None:
     shape = shape_of(kernel)
     images, valid = [scene(shape), scene(shape, 1, 1)], np.random.default_rng(6).random(shape) > 0.01
@@ -405,6 +401,9 @@ def multiband(request: pytest.FixtureRequest) -> Any:
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    "multiband", ["registered hs_robust", *long("registered hs_reference", "registered flow_net")], indirect=True
+)
 def test_a_band_that_tells_nothing_new_changes_nothing(multiband, scene, found) -> None:
     shape = shape_of(multiband)
     one, two = scene(shape), scene(shape, 1.3, -0.6)

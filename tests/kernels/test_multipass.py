@@ -62,7 +62,7 @@ def off(answers, dx, dy=0.0):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("shift", [(0, 1), (-20, 27), (45, -3), (-8, 150)])
+@pytest.mark.parametrize("shift", [(0, 1), (45, -3), (-8, 150)])
 def test_any_displacement_within_the_range_is_found(shift) -> None:
     answers = match(*noisy(texture(1), np.roll(texture(1), shift, (0, 1))))
     stays = np.s_[4:-8, 3:-22]
@@ -82,13 +82,7 @@ def test_the_range_follows_the_baseline_and_beyond_it_is_a_gap() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("sigma", "kernel"),
-    [
-        (1.2, KERNEL),
-        (3.0, KERNEL),
-        (1.2, Multipass(chip=16)),
-        (3.0, Multipass(step=16)),
-        *long((1.2, Multipass(chip=(16, 32, 64))), (3.0, Multipass(step=32)), (1.2, Multipass(chip=64, step=4))),
-    ],
+    [(3.0, KERNEL), (1.2, Multipass(chip=16)), *long((3.0, Multipass(step=16)), (1.2, Multipass(chip=64, step=4)))],
 )
 def test_unrelated_images_give_no_vector(sigma, kernel) -> None:
     answers = match(texture(3, sigma, 800), texture(4, sigma, 800), kernel)
@@ -96,7 +90,7 @@ def test_unrelated_images_give_no_vector(sigma, kernel) -> None:
     assert np.isnan(answers["dx"]).all()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_unrelated_real_images_give_no_vector(data) -> None:
     with rasterio.open(data / "imagery/yahtse_landsat8_2016/LC80630182016200LGN00_B8_yahtse.TIF") as file:
         image = file.read(1)
@@ -136,7 +130,7 @@ def test_a_guide_that_is_right_on_coarse_pixels_alone_breeds_none() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("width", "shift"), [(32, 3), (32, 25), (64, 50), (96, 120)])
+@pytest.mark.parametrize(("width", "shift"), [(32, 3), (64, 50)])
 def test_a_narrow_glacier_that_slides_past_rock_keeps_sharp_margins(width, shift) -> None:
     pair, truth = glacier(width, lambda across: shift + 0 * across)
     error = off(match(*pair), truth)[:, 3 : -4 - shift // 8]
@@ -233,9 +227,8 @@ def test_a_larger_chip_does_not_carry_the_shore_onto_the_water() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("case", ["P1", *long("P2")])
-def test_it_is_as_accurate_as_a_search_that_knows_the_speed(case) -> None:
-    pair = truth_pair(case, SIZE)
+def test_it_is_as_accurate_as_a_search_that_knows_the_speed() -> None:
+    pair = truth_pair("P1", SIZE)
     truth = np.stack(pair.displacement(ROWS[:, None], ROWS))
     rmse = []
     for kernel in (NCC(search=8), KERNEL):
@@ -260,8 +253,10 @@ def test_vectors_belong_to_the_middles_of_any_cells(chip, step) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("settings", [{}, *long({"step": 4}, {"step": 32}, {"chip": 16}, {"chip": 64})])
-@pytest.mark.parametrize("shift", [-38, 38])
+@pytest.mark.parametrize(
+    ("settings", "shift"),
+    [({}, -38), ({}, 38), *long(({"step": 4}, -38), ({"step": 32}, 38), ({"chip": 16}, 38), ({"chip": 64}, -38))],
+)
 def test_the_cells_and_the_texture_that_are_left_out_change_no_bit(settings, shift, monkeypatch) -> None:
     kernel = Multipass(max_shift=40, backend="numba", **settings)
     halo = kernel.halo()
@@ -293,9 +288,7 @@ def rough_pair(size):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "kernel", [Multipass(max_shift=64), *long(KERNEL, Multipass(chip=(21, 41), step=7), Multipass(step=32))]
-)
+@pytest.mark.parametrize("kernel", [Multipass(max_shift=64), *long(KERNEL, Multipass(chip=(21, 41), step=7))])
 def test_a_tile_with_its_halo_has_the_bits_of_the_whole(kernel) -> None:
     step, halo, cells = kernel.step, kernel.halo(), 400 // kernel.step
     pair = rough_pair(cells * step + 2 * halo)

@@ -20,6 +20,7 @@ from ogive.kernels._correlation.geometry import Geometry, Pass, SearchScene
 from ogive.kernels._correlation.products import ShiftRange
 from ogive.kernels._correlation.search import Pair
 from ogive.kernels.subpixel import quadric
+from support import long
 from support.backends import GpuCodeOnCpu
 from support.matching import cached_pair, errors, match, score
 from support.synthetic.pairs import TruthPair, fractal_scene, truth_pair
@@ -63,8 +64,11 @@ def compare(kernel: NCC, seed: int, holes: float, cells: tuple[int, int] = (3, 4
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("geometry", GEOMETRIES, ids=str)
-@pytest.mark.parametrize("backend", ["numba", "cupy file"])
+@pytest.mark.parametrize(
+    ("geometry", "backend"),
+    [*((geometry, "numba") for geometry in GEOMETRIES), *((geometry, "cupy file") for geometry in GEOMETRIES[-3:])],
+    ids=str,
+)
 def test_backends_agree_with_the_reference(geometry, backend) -> None:
     chip, step, search = geometry
     kernel = NCC(chip, search, step, "none", backend="numba")
@@ -307,16 +311,11 @@ def test_the_second_peak_is_looked_for_outside_a_box_of_five() -> None:
 # --- accuracy on pairs of known displacement ---
 
 
+# Measured .0081, .0230, .0374; a published tracker with a 64-fold pyramid has .025 and .042 for the last two.
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "chip", "refine", "rmse"),
-    # Measured .0230, .0374; a published tracker with a 64-fold pyramid has .025, .042. Refined .0081, .0187.
-    [
-        ("P1", 64, "quadric", 0.024),
-        ("P2", 32, "quadric", 0.0385),
-        ("P1", 32, "translation", 0.0085),
-        ("P2", 64, "translation", 0.020),
-    ],
+    [("P1", 32, "translation", 0.0085), ("P1", 64, "quadric", 0.024), *long(("P2", 32, "quadric", 0.0385))],
 )
 def test_error_on_a_winding_stream(name, chip, refine, rmse) -> None:
     got = score(cached_pair(name), NCC(chip=chip, search=8, step=8, refine=refine))
@@ -328,14 +327,14 @@ def test_error_on_a_winding_stream(name, chip, refine, rmse) -> None:
     assert got.bias < 0.005
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_band_pass_bears_more_noise() -> None:
     pair = cached_pair("P2")
     high, band = (score(pair, NCC(chip=32, search=8, step=8, enhance=name)) for name in ("high_pass", "band_pass"))
     assert band.rmse < 0.030 < 0.031 < high.rmse
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_error_under_changed_light_and_cloud() -> None:
     got = score(cached_pair("P5"), NCC(chip=32, search=8, step=8))
     # 15 % of image 2 is cloud that no mask tells of.
@@ -344,7 +343,7 @@ def test_error_under_changed_light_and_cloud() -> None:
     assert 0.01 < got.nmad < 0.038
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_search_by_orientation_finds_more_through_light_and_cloud() -> None:
     """Whole pixels by the direction of the gradient, their fractions on the high-pass."""
     pair = cached_pair("P5")
@@ -369,7 +368,7 @@ def test_unrelated_images_seldom_pass_and_never_with_large_chips() -> None:
         assert np.mean(found["corr"] >= 0.36) < 0.02
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_peak_locking_stays_below_the_limit_of_the_fast_mode() -> None:
     worst = 0.0
     for k in range(0, 17, 2):
@@ -383,7 +382,7 @@ def test_peak_locking_stays_below_the_limit_of_the_fast_mode() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("chip", [32, 64])
+@pytest.mark.parametrize("chip", [32, *long(64)])
 def test_both_masks_keep_the_margin_down_to_four_pixels(chip) -> None:
     pair = truth_pair("M1", 320)
     ice = np.zeros(pair.image1.shape, bool)

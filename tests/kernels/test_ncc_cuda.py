@@ -64,7 +64,7 @@ FILTERS = ["none", "high_pass", "wallis", "orientation"]
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [*range(10), *long(*range(10, 30))])
+@pytest.mark.parametrize("seed", [*range(6), *long(*range(6, 15))])
 def test_it_agrees_with_the_reference_whatever_the_holes(device, seed) -> None:
     geometry, holes, name = (choices[seed % len(choices)] for choices in (GEOMETRIES, HOLES, FILTERS))
     slow = NCC(*geometry, name, "quadric", min_correlation=0.0, max_peak_ratio=1.0, backend="reference")

@@ -15,6 +15,7 @@ from ogive import flags
 from ogive.errors import ParameterError
 from ogive.kernels import NCC
 from ogive.kernels.orientation import OrientationCorrelation, directions
+from support import long
 from support.matching import cached_pair, score
 from support.synthetic.pairs import fractal_scene
 
@@ -155,12 +156,9 @@ def test_neither_contrast_nor_haze_nor_a_bright_edge_changes_anything() -> None:
     np.testing.assert_allclose(got["dx"], expected["dx"], atol=0.06)
 
 
+# Measured .0204, .0465; a published orientation correlation has .050 for the second.
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("name", "chip", "rmse"),
-    # Measured .0204, .0465; a published orientation correlation has .050 for the second.
-    [("P1", 64, 0.022), ("P2", 32, 0.049)],
-)
+@pytest.mark.parametrize(("name", "chip", "rmse"), [("P1", 64, 0.022), *long(("P2", 32, 0.049))])
 def test_error_on_a_winding_stream(name, chip, rmse) -> None:
     got = score(cached_pair(name), OrientationCorrelation(chip=chip, search=8))
     assert got.points > 10000
@@ -170,7 +168,7 @@ def test_error_on_a_winding_stream(name, chip, rmse) -> None:
     assert got.bias < 0.006
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_under_changed_light_and_cloud_fewer_points_are_lost_than_with_ncc() -> None:
     pair = cached_pair("P5")
     # The same without a limit on the second peak, which is what tells mismatches in cloud.
@@ -205,7 +203,7 @@ def test_unrelated_images_seldom_pass() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("chip", [32, 64])
+@pytest.mark.parametrize("chip", [32, *long(64)])
 def test_both_masks_keep_the_margin_down_to_four_pixels(chip) -> None:
     pair = cached_pair("M1", 320)
     ice = np.zeros(pair.image1.shape, bool)

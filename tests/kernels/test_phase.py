@@ -11,13 +11,14 @@ from ogive import flags
 from ogive.errors import ParameterError
 from ogive.kernels import NCC, phase
 from ogive.kernels.phase import PhaseCorrelation
+from support import long
 from support.matching import cached_pair, errors, score
 from support.synthetic.pairs import fractal_scene, truth_pair
 
 # --- accuracy ---
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("name", "chip", "rmse"),
     # Measured .0103, .0462. NCC's quadric: .0230, .0374; a library's phase correlation, Hann window and hundredfold
@@ -33,7 +34,7 @@ def test_error_on_a_winding_stream(name, chip, rmse) -> None:
     assert got.bias < 0.003
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_error_on_alpine_texture(data) -> None:
     image = data / "imagery" / "everest_landsat7_20001030" / "LE71400412000304SGS00_B4.tif"
     pair = truth_pair("P4", image=image)
@@ -45,7 +46,7 @@ def test_error_on_alpine_texture(data) -> None:
     assert got.rmse < 0.074 < 0.09 < quadric.rmse
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_error_under_changed_light_and_cloud() -> None:
     got = score(cached_pair("P5"), PhaseCorrelation(chip=64, search=8))
     assert 0.9 < got.valid < 1  # 15 % of image 2 is cloud that no mask tells of
@@ -53,7 +54,7 @@ def test_error_under_changed_light_and_cloud() -> None:
     assert 0.01 < got.nmad < 0.025
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_nothing_locks_to_whole_pixels() -> None:
     """The bias is a hundredth of that of a fit to the correlation surface (test_ncc.py: up to 0.03 px)."""
     worst = 0.0
@@ -159,7 +160,7 @@ def test_what_masks_leave_too_little_of_keeps_the_quadric_and_says_so() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("chip", [32, 64])
+@pytest.mark.parametrize("chip", [32, *long(64)])
 def test_both_masks_keep_the_margin_down_to_four_pixels(chip) -> None:
     pair = cached_pair("M1", 320)
     ice = np.zeros(pair.image1.shape, bool)

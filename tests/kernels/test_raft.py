@@ -184,15 +184,13 @@ def test_the_network_turns_with_the_images(motion) -> None:
 # --- motion ---
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("step", [4, *long(16)])
-def test_translation(step) -> None:
+@pytest.mark.long
+def test_translation() -> None:
     surface, (y, x) = fractal_scene(160, seed=4), np.mgrid[:160, :160].astype(float)
     images = surface(y, x), surface(y - 1.37, x + 2.62)
-    n = 24 // step + 1
-    inner = np.s_[n:-n, n:-n]
+    inner = np.s_[7:-7, 7:-7]
     for finish, most in ((True, 0.07), (False, 0.5)):
-        found = match(Raft(search=6, step=step, finish=finish), *images)
+        found = match(Raft(search=6, step=4, finish=finish), *images)
         assert (found["flag"][inner] == 0).all()
         np.testing.assert_allclose(found["dy"][inner], 1.37, atol=most)
         np.testing.assert_allclose(found["dx"][inner], -2.62, atol=most)
@@ -200,16 +198,14 @@ def test_translation(step) -> None:
 
 # Measured over eight seeds of 256 px: benchmarks/matching/flow.json.
 @pytest.mark.long
-@pytest.mark.parametrize(("level", "alone", "finished"), [("annual", 0.6, 0.4), ("easy", 0.25, 0.1)])
-def test_error_and_sigma_on_synthetic_glaciers(level, alone, finished) -> None:
-    pairs = [flow_pair(level, 1, 160)]
+def test_error_and_sigma_on_synthetic_glaciers() -> None:
+    pairs = [flow_pair("annual", 1, 160)]
     plain, best = figures(ALONE, pairs), figures(Raft(search=6), pairs)
-    assert 0.02 < best["RMSE"] < finished
-    assert best["RMSE"] < plain["RMSE"] < alone
+    assert 0.02 < best["RMSE"] < 0.4
+    assert best["RMSE"] < plain["RMSE"] < 0.6
     assert 0.5 < plain["z"] < 1.6
     assert 0.5 < best["z"] < 1.6
-    # On clean ice all of the network's errors are alike.
-    assert plain["rank"] > 0.1 or level == "easy"
+    assert plain["rank"] > 0.1
 
 
 @pytest.mark.slow

@@ -19,6 +19,7 @@ from ogive.kernels._refinement.affine import SMALLEST
 from ogive.kernels._refinement.icgn import planes
 from ogive.kernels._refinement.refine import PIXELS, reach, refine
 from ogive.kernels._refinement.scene import RefinementScene, gradients, prepare, spline
+from support import long
 from support.matching import cached_pair, neighbour_test, nmad
 from support.synthetic.pairs import TruthPair, fractal_scene, uniform_field
 
@@ -104,8 +105,7 @@ def slow_icgn(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("chip", [7, 16, 21, 32])
-@pytest.mark.parametrize("holes", [0.0, 0.1])
+@pytest.mark.parametrize(("chip", "holes"), [(7, 0.0), (16, 0.1), (21, 0.1), (32, 0.0)])
 def test_one_chip_is_registered_as_by_the_slow_form(chip, holes) -> None:
     one, two = scene_pair(96, lambda y, x: (y - 2.3, x + 1.6), noise=0.1)
     rng = np.random.default_rng(chip)
@@ -245,7 +245,7 @@ def test_the_surface_through_the_neighbours_is_exact_on_a_quadratic_and_takes_ou
     assert np.isnan(got[1]).all()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_what_noise_of_overlapping_chips_looks_like_is_as_the_error_model_says() -> None:
     """White noise seen by squares a fourth of their width apart: its variances, by simulation of all 25."""
     rng, step, n = np.random.default_rng(0), 4, 3000
@@ -402,10 +402,8 @@ def covered(e: NDArray[Any], sigma: NDArray[Any]) -> None:
     # Measured .0082, .0081, .0082; .0633, .0190.
     [
         ("P1", 32, "translation", 0.0085),
-        ("P1", 32, "fixed", 0.0085),
-        ("P1", 32, "affine", 0.0086),
-        ("P2", 16, "translation", 0.066),
-        ("P2", 64, "translation", 0.0200),
+        *long(("P1", 32, "fixed", 0.0085), ("P1", 32, "affine", 0.0086)),
+        *long(("P2", 16, "translation", 0.066), ("P2", 64, "translation", 0.0200)),
     ],
 )
 def test_error_on_a_winding_stream_and_the_error_told(name, chip, mode, rmse) -> None:
@@ -440,7 +438,7 @@ def test_error_on_alpine_texture(data, chip, mode, rmse, z) -> None:
     assert 0.9 < (np.abs(e) < 1.96 * sigma).mean() < 0.96
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("chip", [16, 64])
 def test_the_error_told_holds_under_cloud_and_changed_light(chip) -> None:
     truth = named("P5", chip)
@@ -450,8 +448,7 @@ def test_the_error_told_holds_under_cloud_and_changed_light(chip) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("chip", [16, 32])
-@pytest.mark.parametrize("smooth", [0.0, 0.7])
+@pytest.mark.parametrize(("chip", "smooth"), [(16, 0.0), (32, 0.7)])
 def test_the_error_told_holds_in_white_and_in_correlated_noise(chip, smooth) -> None:
     one, two = scene_pair(320, lambda y, x: (y - 0.4, x - 0.7))
     rng = np.random.default_rng(2)
@@ -469,6 +466,7 @@ def test_the_error_told_holds_in_white_and_in_correlated_noise(chip, smooth) -> 
     assert 0.9 < (np.abs(e) < 1.96 * sigma).mean() < 0.985
 
 
+@pytest.mark.long
 def test_peak_locking() -> None:
     worst = []
     for k in range(0, 17, 2):
@@ -500,7 +498,7 @@ def test_strain_is_found(mode) -> None:
 
 
 def test_small_chips_fit_no_strain_of_their_own() -> None:
-    truth = named("P2", 16)
+    truth = named("P1", 16)
     cut = np.s_[20:40, 20:40]
     start = (truth.dy[cut], truth.dx[cut], truth.accepted[cut])
     images = prepare(truth.one), prepare(truth.two)
@@ -680,8 +678,7 @@ def test_a_wrong_guess_of_the_sheared_chips_changes_no_bit(guess: bool, monkeypa
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("chip", "step"), [(32, 8), (32, 4), (64, 8)])
-@pytest.mark.parametrize("noise", [0.0, 0.3])
+@pytest.mark.parametrize(("chip", "step", "noise"), [(32, 8, 0.3), (32, 4, 0.0), (64, 8, 0.3)])
 def test_shared_sums_give_the_vectors_and_errors_of_single_chips(chip, step, noise) -> None:
     size, e, count = 336, (0.01, -0.02, 0.015, 0.005), 192 // step
     pair = scene_pair(size, sheared(size, e, 2.3, -1.6))

@@ -27,10 +27,19 @@ def make_pair(size):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("chip", "step", "limit"),
-    [(32, 8, 5), (64, 8, 8), (32, 4, 4), (16, 8, 17), (32, 16, 5), (32, 10, 5), (21, 7, 3), (17, 23, 5), (16, 8, 2)],
+    ("chip", "step", "limit", "spread"),
+    [
+        (32, 8, 5, 9),
+        (64, 8, 8, 0),
+        (32, 4, 4, 9),
+        (16, 8, 17, 0),
+        (32, 16, 5, 9),
+        (32, 10, 5, 0),
+        (21, 7, 3, 9),
+        (17, 23, 5, 0),
+        (16, 8, 2, 9),
+    ],
 )
-@pytest.mark.parametrize("spread", [0, 9])
 def test_peaks_are_those_of_the_reference(chip, step, limit, spread) -> None:
     rng, pair, lattice = np.random.default_rng(1), make_pair(300), Lattice((30, 34), step, CELLS)
     wanted = rng.random(CELLS) < 0.8

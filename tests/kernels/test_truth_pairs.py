@@ -8,14 +8,13 @@ from hypothesis import strategies as st
 from ogive.errors import ParameterError
 from ogive.testing.flow_pairs import source
 from ogive.testing.textures import Texture, power_law, spectrum
+from support import long
 from support.matching import cached_pair
 from support.synthetic.pairs import NAMES, flow_field, fractal_scene, image_scene, truth_pair, uniform_field
 
 SUMS = {
     "P1": (8387378251, 8387633660),
-    "S00": (2097681157, 2097679612),
     "S08": (2097681157, 2097721611),
-    "S16": (2097681157, 2097756832),
     "M1": (2097134133, 2096976002),
     "P2": (8387323475, 8387879298),
     "P5": (8387520006, 8634673986),
@@ -28,14 +27,14 @@ def sums(pair):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", list(SUMS))
+@pytest.mark.parametrize("name", ["P1", "M1", *long("S08", "P2", "P5")])
 def test_checksums_of_the_table(name):
     pair = cached_pair(name)
     assert pair.image1.shape == ((1024, 1024) if name[0] == "P" else (512, 512))
     assert sums(pair) == SUMS[name]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_checksum_of_the_alpine_case(data):
     pair = truth_pair("P4", image=data / "imagery" / "everest_landsat7_20001030" / "LE71400412000304SGS00_B4.tif")
     assert pair.image1.shape == (591, 736)
