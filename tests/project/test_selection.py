@@ -146,7 +146,7 @@ def test_changes_are_found_committed_or_not(checkout):
 
 
 def test_a_change_names_the_tests_of_its_folder():
-    assert find_tests(["src/ogive/track/blocks.py", "tests/track/test_blocks.py"]) == ["tests/track"]
+    assert find_tests(["src/ogive/track/blocks.py", "tests/track/test_blocks.py"]) == ["tests/pins", "tests/track"]
     assert find_tests(["tests/track/test_blocks.py", "tests/track/test_deleted.py"]) == ["tests/track/test_blocks.py"]
     assert find_tests(["tests/support/changes.py"]) == ["tests/project/test_selection.py"]
     assert find_tests(["docs/stores.md"]) == ["tests/project"]
