@@ -270,7 +270,7 @@ def test_pairs_without_a_positive_error_and_equal_errors(method):
 )
 def test_wrong_parameters_are_named(change, arguments, message):
     """One line: the thing, the rule, the value, the fix."""
-    cube = velocity_cube("100")[0].isel(y=[3], x=[3])
+    cube = velocity_cube("100")[0].isel(y=slice(2), x=slice(2))
     first, second = "acquisition_date_img1", "acquisition_date_img2"
     late = cube[first].copy(deep=True)
     late.values[3] = np.datetime64("NaT", "ns")

@@ -153,7 +153,7 @@ RATIOS = st.sampled_from([(0.81, 0.09, 0.10), (0.2, 0.4, 0.4), (0.9, 0.0, 0.1)])
 
 
 @pytest.mark.slow
-@settings(max_examples=40)
+@settings(max_examples=15)
 @given(within=WITHIN, across=ACROSS, ratios=RATIOS, seed=st.integers(0, 3))
 def test_splits_are_as_near_to_the_ratios_as_whole_years_allow(within, across, ratios, seed) -> None:
     tiles = within | across

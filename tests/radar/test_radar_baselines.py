@@ -24,8 +24,11 @@ def write_glacier(folder, texture, coherence):
     return {"source": folder / "images", "ice": folder / "ice.gpkg", "output": folder / "run", "progress": False}
 
 
-@pytest.mark.parametrize("has_outline", [True, False])
-@pytest.mark.parametrize(("texture", "coherence", "longest"), [(0, 0.7, 12), (3, 0, 72)], ids=["snow", "crevasses"])
+@pytest.mark.parametrize(
+    ("texture", "coherence", "longest", "has_outline"),
+    [(0, 0.7, 12, True), (3, 0, 72, False)],
+    ids=["snow", "crevasses"],
+)
 def test_baselines_follow_the_surface(tmp_path, texture, coherence, longest, has_outline):
     arguments = write_glacier(tmp_path, texture, coherence)
     stable = {"ice": str(arguments["ice"])} if has_outline else {}
@@ -36,6 +39,7 @@ def test_baselines_follow_the_surface(tmp_path, texture, coherence, longest, has
     assert pairs["stack_count"].max() == 3
 
 
+@pytest.mark.long
 def test_slow_crevassed_ice_is_measured(tmp_path):
     with answer_only():
         run = og.measure(**write_glacier(tmp_path, 3, 0), invert=None)

@@ -11,6 +11,7 @@ import ogive as og
 from ogive.kernels._correlation.tables import erode
 from ogive.kernels._strips import texture
 from ogive.kernels._strips.texture import Outline, add_texture
+from support import long
 
 pytestmark = pytest.mark.slow
 KERNEL = og.Multipass(max_shift=32)
@@ -63,7 +64,7 @@ def score(result, truth):
     return np.mean(miss < 0.2 * speed), np.mean(miss > np.maximum(3 * error, 0.3 * speed))
 
 
-@pytest.mark.parametrize(("radius", "shift"), [(60, 5), (90, 5), (90, -6), (150, 7)])
+@pytest.mark.parametrize(("radius", "shift"), [(60, 5), *long((90, -6))])
 def test_a_striped_bend_has_its_speed(radius, shift):
     images, ice, truth = paint(radius, shift)
     right, wrong = score(match(images, ice), truth)
@@ -74,10 +75,10 @@ def test_a_striped_bend_has_its_speed(radius, shift):
     assert score(match(images, ice, bends=False, half_chips=False), truth)[1] > 0.1
 
 
-@pytest.mark.parametrize(("radius", "shift"), [(90, 3), (90, 5), (150, 7)])
-def test_the_middle_of_a_bend_keeps_its_speed(radius, shift):
+def test_the_middle_of_a_bend_keeps_its_speed():
     """Whole chips alone average over the profile, and read 2 % or more too slow there."""
-    images, ice, truth = paint(radius, shift, noise=0)
+    shift = 5
+    images, ice, truth = paint(shift=shift, noise=0)
     result = match(images, ice)
     is_middle = abs(truth) > 0.9 * shift
     ratio = np.hypot(result["dx"], result["dy"])[is_middle] / abs(truth[is_middle])
@@ -100,7 +101,7 @@ def test_other_texture_keeps_its_bits(surface, most_changed):
     assert np.mean(np.nan_to_num(now) != np.nan_to_num(before)) <= most_changed
 
 
-@pytest.mark.parametrize("step", [8, 4])
+@pytest.mark.parametrize("step", [8, *long(4)])
 def test_any_tiling_gives_the_same_bits(moving, step):
     cube = moving()[0].load().isel(time=slice(2))
     images, ice, _ = paint(shape=cube["image"].shape[1:])

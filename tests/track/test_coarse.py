@@ -67,13 +67,14 @@ def test_the_plain_images_read_the_relief():
 
 
 def test_tiles_batches_and_chunks_change_no_bit():
-    cube = make_cube().where(lambda cube: cube.x + cube.y > WEST + NORTH - 2500, 0)
+    cube = make_cube(DATES[::3]).where(lambda cube: cube.x + cube.y > WEST + NORTH - 2500, 0)
     kernel = og.Multipass(max_shift=32)
     whole = match_years(cube, kernel=kernel)
-    xr.testing.assert_equal(match_years(cube, kernel=kernel, tile=7, batch=4), whole)
+    xr.testing.assert_equal(match_years(cube, kernel=kernel, tile=11, batch=1), whole)
     xr.testing.assert_equal(match_years(cube.chunk(y=50), kernel=kernel, tile=9), whole)
 
 
+@pytest.mark.long
 def test_a_window_of_a_large_image_has_the_bits_of_the_whole():
     rng = np.random.default_rng(0)
     images = ndimage.gaussian_filter(rng.normal(size=(64, 1800)), 1) + 0.1 * rng.normal(size=(3, 64, 1800))
@@ -111,9 +112,12 @@ def measure(folder, dates, make_image=make_image):
     with answer_only():
         if (folder / "run").exists():
             return og.update(folder / "run", progress=False)
-        return og.measure(source=folder / "images", ice=OUTLINE, output=folder / "run", invert=None, progress=False)
+        return og.measure(
+            source=folder / "images", ice=OUTLINE, output=folder / "run", invert=None, workers=1, progress=False
+        )
 
 
+@pytest.mark.long
 def test_a_run_of_one_year_and_its_update_match_alike(tmp_path):
     assert provenance.read(measure(tmp_path, DATES[:3]).open_velocity())["kernel"]["chip"] == [16, 32, 64]
     updated = select_ice(measure(tmp_path, DATES[3:]).open_map()).compute()

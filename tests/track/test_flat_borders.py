@@ -91,15 +91,13 @@ def test_a_real_border_is_a_gap(data):
         assert is_fill[image > 0].mean() < 0.02
 
 
-@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.real("imagery/still_s2_planchon_nir", "imagery/still_landsat_tatara")
 @pytest.mark.parametrize(
-    "name",
-    [
-        pytest.param(f"imagery/{name}", marks=pytest.mark.real(f"imagery/{name}"))
-        for name in ("still_s2_planchon_nir", "still_landsat_tatara")
-    ],
+    ("name", "limits"),
+    [("imagery/still_s2_planchon_nir", (0, 50)), ("imagery/still_landsat_tatara", (30, 100))],
+    ids=["saturated snow", "black shadow"],
 )
-@pytest.mark.parametrize("limits", [(0, 50), (30, 100)], ids=["saturated snow", "black shadow"])
 def test_real_images_that_are_clipped_keep_their_vectors(name, limits, data, monkeypatch):
     images = read_images(data / name / "images", 2)
     images[images == 0] = np.nan
@@ -109,10 +107,10 @@ def test_real_images_that_are_clipped_keep_their_vectors(name, limits, data, mon
     assert kept >= 0.98 * np.isfinite(match(images, og.Multipass(max_shift=32))).sum() > 30
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_of_files_with_a_border_has_the_right_speed(tmp_path):
     for k in range(2):
         save(tmp_path / "images" / f"199007{10 * k + 1:02}.tif", cut(77, 2 * k))
     with answer_only():
-        result = og.measure(source=tmp_path / "images", output=tmp_path / "run", progress=False)
+        result = og.measure(source=tmp_path / "images", output=tmp_path / "run", workers=1, progress=False)
     np.testing.assert_allclose(np.nanquantile(og.open_velocity(result.matches)["vx"], [0.01, 0.99]), 730, rtol=0.02)

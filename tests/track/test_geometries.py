@@ -13,6 +13,7 @@ from ogive.scenes._acquisitions import select_best_versions
 from ogive.scenes.sensors._geometry import COPERNICUS_DEM, DURING_CHANGE, PLANET_DEM, UNKNOWN_MODEL, name_geometry
 from ogive.track import pairs as pairing
 from ogive.track.ladder import ladder_pairs
+from support import long
 
 GRID = GeoBox.from_bbox((600_000, 5_200_000, 601_280, 5_201_600), "EPSG:32632", resolution=10)
 ICE, INNER_ICE = GRID[80:].geographic_extent.geom, GRID[104:136, 32:96].geographic_extent.geom
@@ -104,7 +105,7 @@ def assert_covered(result):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("method", ["adaptive", "annual"])
+@pytest.mark.parametrize("method", ["adaptive", *long("annual")])
 def test_the_jump_does_not_average_out_in_a_series(forced, method):
     cells = {"y": slice(14, 16), "x": slice(6, 9)}
     series = og.invert(forced.isel(cells), method=method)

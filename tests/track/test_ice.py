@@ -43,8 +43,7 @@ def at_cells(pixels):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("outlined", [True, False])
-@pytest.mark.parametrize("angle", [0, 25, 45, 100, 215])
+@pytest.mark.parametrize(("angle", "outlined"), [(0, True), (45, False), (100, True), (215, False)])
 def test_a_glacier_of_half_a_chip_has_its_speed_and_the_rock_beside_it_none(angle, outlined):
     images, ice, shift = paint(16, angle=angle)
     result, truth = match(images, ice & outlined), at_cells(shift)
@@ -98,12 +97,7 @@ def valley(moving):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("outlined", "settings", "stack"),
-    [
-        (True, {}, None),
-        (False, {}, None),
-        (True, {}, [[0, 1]]),
-        *long((True, {"step": 4}, None), (False, {"chip": 16}, None)),
-    ],
+    [(True, {}, None), *long((False, {"chip": 16}, None), (True, {"step": 4}, [[0, 1]]))],
 )
 def test_any_tiling_and_any_choice_of_cells_give_the_same_bits(valley, outlined, settings, stack):
     (cube, ice), kernel = valley, og.Multipass(max_shift=32, **settings)
@@ -155,9 +149,9 @@ def test_ice_needs_multipass_and_the_grid_of_the_images(valley):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "settings", [{}, {"step": 4}, *long({"step": 32}, {"chip": 16}, {"chip": (21, 41), "step": 7})]
+    ("settings", "shift"),
+    [({}, -45), *long(({"step": 4}, 45), ({"step": 32}, 45), ({"chip": (21, 41), "step": 7}, -45))],
 )
-@pytest.mark.parametrize("shift", [-45, 45])
 def test_the_halo_that_is_left_out_beyond_the_image_changes_no_bit(valley, settings, shift, monkeypatch):
     """The ice leaves the image, and the wanted cells end near its edge."""
     (cube, ice), kernel = valley, og.Multipass(max_shift=64, **settings)

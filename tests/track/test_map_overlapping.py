@@ -126,7 +126,7 @@ def test_two_workers_resume_after_a_kill_and_take_a_persisted_cube(expected, tmp
 
 @pytest.mark.slow
 def test_dated_images_on_a_map_lead_through_a_store_to_a_series(moving, tmp_path):
-    cube, _ = moving()
+    cube = moving()[0].isel(y=slice(64), x=slice(72))
     path = og.write(
         og.map_overlapping(KERNEL, cube, [(0, 1), (0, 2), (1, 2)]), tmp_path / "shifts.zarr", progress=False
     )

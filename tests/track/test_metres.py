@@ -13,6 +13,7 @@ from ogive.core import ground
 from ogive.core.grid import geobox_of
 from ogive.errors import GridError, ParameterError
 from ogive.track.tile import try_tile
+from support import long
 from support.backends import Uniform
 from support.places import PLACES, box_at, distance
 
@@ -40,7 +41,7 @@ def test_a_displacement_in_pixels_is_its_length_on_the_ellipsoid(moving: Callabl
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("place", ["polar north at 79 degrees", "Web Mercator at 60 degrees"])
+@pytest.mark.parametrize("place", ["polar north at 79 degrees", *long("Web Mercator at 60 degrees")])
 def test_every_tiling_gives_the_same_bytes(moving: Callable[..., Any], place: str) -> None:
     box = box_at(*PLACES[place], shape=(200, 264), pixel=60.0)
     whole, tiled = (matched(moving, box, tile=tile).compute() for tile in (64, 7))

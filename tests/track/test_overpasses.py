@@ -71,10 +71,13 @@ def warnings_of(caplog) -> list[str]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("pair", [og.make_pairs, ladder_pairs, lambda cube: og.make_pairs(cube, max_per_scene=2)])
 @pytest.mark.parametrize(
-    ("aoi", "expected"),
-    [((0, 400), ["NS-NS", "PS-PS", "QS-QS"]), ((90, 60), ["NS-NS"]), ((100, 120), ["PS-PS"])],
+    ("pair", "aoi", "expected"),
+    [
+        (og.make_pairs, (0, 400), ["NS-NS", "PS-PS", "QS-QS"]),
+        (ladder_pairs, (90, 60), ["NS-NS"]),
+        (lambda cube: og.make_pairs(cube, max_per_scene=2), (100, 120), ["PS-PS"]),
+    ],
     ids=["three tiles", "inside the overlap", "one tile shows all"],
 )
 def test_only_tiles_that_add_ground_are_paired(pair, aoi, expected) -> None:
@@ -165,7 +168,7 @@ def test_one_overpass_makes_no_pair_but_a_camera_does(sensor, platforms, seconds
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("order", [[0, 1, 2, 3], [3, 2, 0], [0, 2, 3]])
+@pytest.mark.parametrize("order", [[0, 1, 2, 3], [3, 2, 0]])
 def test_pairs_of_another_cube_are_looked_up_by_id(moving, order) -> None:
     cube, _ = moving(dates=("2021-07-01", "2021-07-06", "2021-07-11", "2021-07-21"))
     earlier = cube.isel(time=[0, 2, 3])

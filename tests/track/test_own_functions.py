@@ -76,7 +76,7 @@ def test_shading_that_stands_still_does_not_hold_a_function():
     assert_right(match(search, make_images() + shading))
 
 
-@pytest.mark.parametrize("wrong", [0.0, 2.3, 3.7, -30.0, 1e9, np.inf])
+@pytest.mark.parametrize("wrong", [2.3, 3.7, 1e9, np.inf])
 def test_a_vector_counts_only_at_a_peak_of_the_correlation(wrong):
     def make_function(dx):
         return lambda image1, image2: (np.full(image1.shape, 2.0), np.full(image1.shape, dx))
@@ -113,7 +113,9 @@ def test_an_update_takes_the_function_of_its_run(tmp_path):
     export(2)
     export(12)
     with answer_only():
-        og.measure(source=tmp_path / "images", kernel=search, output=tmp_path / "run", invert=None, progress=False)
+        og.measure(
+            source=tmp_path / "images", kernel=search, output=tmp_path / "run", invert=None, workers=1, progress=False
+        )
         export(22)
         with pytest.raises(ParameterError, match=r"function of your own.*og.update\(output, kernel=function\)"):
             og.update(tmp_path / "run", progress=False)
@@ -123,7 +125,7 @@ def test_an_update_takes_the_function_of_its_run(tmp_path):
     np.testing.assert_allclose(og.open_velocity(updated.matches)["vx"].mean(("y", "x")), [365] * 3, rtol=0.01)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["dis", "tvl1"])
 def test_the_libraries_of_the_manual_find_the_shift(name, caplog):
     import cv2

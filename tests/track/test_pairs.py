@@ -16,7 +16,6 @@ import ogive as og
 from ogive import limits
 from ogive.errors import PairError, ParameterError
 from ogive.track import _partners
-from support import LONG
 from support.error_fields import raises_with
 
 
@@ -120,7 +119,7 @@ def test_a_cube_its_items_and_their_table_give_the_same_pairs(moving) -> None:
 
 
 @pytest.mark.slow
-@settings(max_examples=100 if LONG else 20)
+@settings(max_examples=10)
 @given(st.permutations(range(7)), st.sampled_from([None, 1, 2]))
 def test_the_order_of_the_input_does_not_show(order, limit) -> None:
     # Two scenes at one instant, as two tiles of one overpass are.

@@ -17,7 +17,7 @@ from ogive.kernels import NCC, Custom, Multipass
 from ogive.store import search_warning
 from ogive.store._append import append
 from ogive.track._search_range import check
-from support import buckets
+from support import buckets, long
 from support.items import GRID, make_item
 from support.spies import spy
 from support.synthetic.readers import FakeReader
@@ -234,8 +234,10 @@ def test_long_pairs_of_multipass_may_lose_ice_that_short_ones_measure(tmp_path) 
     assert search_warning(og.write(velocity, tmp_path / "a.zarr", progress=False)) is None
 
 
-@pytest.mark.parametrize("rate", [3.0, 5.0], ids=["at the limit", "beyond it"])
-@pytest.mark.parametrize(("rows", "warns"), [(ICE, True), (slice(0, ICE.start), False), (None, True)])
+@pytest.mark.parametrize(
+    ("rate", "rows", "warns"),
+    [(3.0, ICE, True), (5.0, slice(0, ICE.start), False), *long((3.0, slice(0, ICE.start), False), (5.0, None, True))],
+)
 def test_what_drifts_outside_the_outlines_needs_no_wider_search(rate, rows, warns, tmp_path) -> None:
     ice: Any = "auto"
     if rows is not None:

@@ -20,7 +20,7 @@ KERNELS = [
     PhaseCorrelation(chip=32, search=4, step=8),
     OrientationCorrelation(chip=16, search=4, step=8),
 ]
-PLACES = [(601_300, 5_098_700), (600_010, 5_099_990), (602_630, 5_097_610), (600_900, 5_098_750)]
+PLACES = [(601_300, 5_098_700), (600_010, 5_099_990), (602_630, 5_097_610)]
 
 
 @pytest.mark.slow

@@ -410,6 +410,7 @@ def test_closure_of_the_real_cube_with_its_repeated_pairs(data):
 
 @pytest.mark.slow
 def test_why_says_that_an_empty_place_lies_outside_the_outlines(cube):
+    cube = cube.isel(y=slice(3), x=slice(5))
     pairs, ice = cube.copy(deep=True), xr.ones_like(cube["vx"][0], bool)
     pairs["vx"][1:, :, :3] = np.nan
     ice[:, 0] = False

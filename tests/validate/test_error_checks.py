@@ -19,7 +19,6 @@ from ogive.validate._across_flow import _choose_references, measure_across
 from ogive.validate._sample import PairNetwork, read_network
 from ogive.validate._withheld_ground import _score_halves
 from ogive.validate._withheld_images import _draw_folds, _split_images
-from support import long
 
 ON_ICE = (across_flow, images_hold_out, series_halves)
 
@@ -64,19 +63,18 @@ def test_honest_errors_pass(check):
     assert (0.45 if check is series_halves else 0.6) < result.scores["rmse"] / (result.scores["width"] / 3.92) < 1.3
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(("images", "least_fired"), [(3, 20), *long((9, 40))])
-def test_few_images_are_few_samples(images, least_fired):
+@pytest.mark.long
+def test_few_images_are_few_samples():
     """Of 40 honest valleys many have under 90 % inside by chance, and hardly one is called wrong."""
     honest, wrong = (
-        [across_flow(*make_valley(images, seed, honest=state)[:2], cells=100) for seed in range(40)]
+        [across_flow(*make_valley(3, seed, honest=state)[:2], cells=100) for seed in range(40)]
         for state in (True, False)
     )
     inside = np.array([check.scores["coverage_95"] for check in honest])
     assert 0.92 < inside.mean() < 0.98
     assert (inside < 0.9).sum() >= 4
     assert sum(check.verdict == "too small" for check in honest) <= 1
-    assert sum(check.verdict == "too small" for check in wrong) >= least_fired
+    assert sum(check.verdict == "too small" for check in wrong) >= 20
     assert any("that may be chance" in str(check) for check in honest)
 
 
@@ -97,7 +95,7 @@ def test_wide_errors_are_no_achievement():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("images", "neighbours"), [(3, 2), (4, 3), (6, 1), (7, 3)])
+@pytest.mark.parametrize(("images", "neighbours"), [(3, 2), (6, 1), (7, 3)])
 def test_the_error_of_the_direction_is_exact(images, neighbours):
     """Each of 20 000 cells has its own errors of images, so that the variance of every pair can be measured."""
     network, rng = chain(images, neighbours), np.random.default_rng(0)

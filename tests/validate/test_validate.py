@@ -18,7 +18,6 @@ from ogive.testing.velocity_cubes import velocity_cube
 from ogive.validate import against_truth, gps, pairs_hold_out, stakes, static_ground, summary
 from ogive.validate._hold_out import draw
 from ogive.validate._scores import nmad
-from support import long
 from support.series import invert_by_cell
 
 
@@ -212,7 +211,7 @@ def test_stakes_are_inverted_as_the_series_was(screening):
     """Exactly what `invert` gives for the interval, with the options of the series; lazy pairs give the same bits."""
     cube, _ = velocity_cube("500")
     options = AdaptiveOptions(kappas=(0.06, 0.5), knot_spacing=7.0)
-    series = invert_by_cell(cube, options=options, **screening)
+    series = invert_by_cell(cube.isel(y=slice(3, 9), x=slice(4, 9)), options=options, **screening)
     intervals = [["2018-03-03", "2018-03-20"], ["2017-09-09", "2018-10-01"], ["2018-03-03", "2018-03-20"]]
     at = ((3, 4), (3, 4), (8, 8))
     rows = [
@@ -229,7 +228,7 @@ def test_stakes_are_inverted_as_the_series_was(screening):
             assert out[column][k] != float(default[name])
         assert out["vx_sigma"][k] == float(one["vx_error"])
         assert out["modelled"][k] == pytest.approx(float(one["v"]), rel=1e-6)
-    lazy = stakes(series, pd.DataFrame(rows), velocity=cube.chunk(mid_date=100, y=5, x=5))
+    lazy = stakes(series, pd.DataFrame(rows), velocity=cube.chunk(mid_date=300, y=5))
     pd.testing.assert_frame_equal(lazy, out, check_exact=True)
 
 
@@ -250,10 +249,9 @@ def short_stakes(cube, truth, count=400):
     return pd.DataFrame({"x": x, "y": y, "t1": t1, "t2": t1 + length, "vx": vx, "vy": vy, "v_error": 0.5})
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("name", ["fast", *long("500", "out25", "2000")])
-def test_exact_intervals_are_nearer_to_the_truth_and_their_errors_hold(name):
-    cube, truth = velocity_cube(name)
+@pytest.mark.long
+def test_exact_intervals_are_nearer_to_the_truth_and_their_errors_hold():
+    cube, truth = velocity_cube("fast")
     series, table = invert_by_cell(cube), short_stakes(cube, truth)
     exact, averaged = stakes(series, table, velocity=cube), stakes(series, table)
     assert exact["difference"].notna().sum() >= 395
@@ -341,7 +339,7 @@ def test_repeated_pairs_cannot_predict_themselves():
     assert (chosen.all(1) == chosen.any(1)).all()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_sum_of_variances_holds_without_outliers():
     cube = velocity_cube("500")[0]
     cube["vx"] = cube["vx"].where(~cube["outlier"])
