@@ -128,7 +128,7 @@ def test_warnings_follow_answer_and_map_and_their_links_unfold_the_guide(tmp_pat
     assert page.index("9 m/yr") < page.index("Figure 1. Map") < page.index("It may calve")
     path = tmp_path / "report.html"
     path.write_text(page, encoding="utf-8")
-    with browser.watched(path.as_uri(), timeout=30) as seen:
+    with browser.watched(path.as_uri()) as seen:
         assert not seen.page.locator("#melange").is_visible()
         seen.page.locator(".alert a").click()
         seen.page.locator("#melange").wait_for()

@@ -7,6 +7,7 @@ import shutil
 import subprocess
 import sys
 import threading
+import time
 from queue import Queue
 from types import SimpleNamespace
 
@@ -79,8 +80,12 @@ def test_a_long_step_says_how_far_it_is_and_that_it_compiles(monkeypatch):
         assert lines.empty()
     with progress.show_steps("reading"):
         assert list(progress.count_parts("ab", 3)) == ["a", "b"]
-        later = (compile_something() or lines.get(timeout=60) for _ in range(40))
-        assert any("still reading, 2 of 3 (compiling" in line for line in later)
+        deadline = time.monotonic() + 120
+        line = ""
+        while "still reading, 2 of 3 (compiling" not in line:
+            assert time.monotonic() < deadline, line
+            compile_something()
+            line = lines.get(timeout=120)
     assert set(threading.enumerate()) <= threads
 
 
