@@ -27,7 +27,7 @@ from ogive.run import summary
 from ogive.run._answer import describe_speed, measure_speed
 from ogive.run._reporting import open_results
 from ogive.run._steps.overwrite import _clear_results
-from support.runs import answer_only, plain_report
+from support.runs import answer_only, blank_pictures, plain_report
 from support.valley import Valley
 
 SPEEDS, MEAN_OF_PROFILE = (150.0, 60.0), 6 / 7
@@ -56,7 +56,8 @@ def measure(valley, area, output, **settings):
 
 @pytest.fixture(scope="module")
 def result(valley):
-    return measure(valley, IDS[0], "one")
+    with blank_pictures():
+        return measure(valley, IDS[0], "one")
 
 
 @pytest.fixture
@@ -114,7 +115,7 @@ def test_the_geotiff_holds_the_mean_map(result):
     assert result.read_glaciers()["id"].tolist() == IDS[:1]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_box_gets_a_row_for_each_glacier_and_the_mean_of_all(valley):
     with answer_only():
         both = measure(valley, tuple(valley.outlines().to_crs(4326).total_bounds), "both", invert=None)
@@ -154,7 +155,7 @@ def test_without_outlines_there_is_no_mean_and_no_table(copy):
     assert "of the area" in again.summary["Measured"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_command_prints_its_notes_only_if_verbose(copy):
     short = CliRunner().invoke(cli.app, ["report", str(copy)]).stdout
     assert short.startswith("Place:")
@@ -217,7 +218,7 @@ def test_a_narrow_glacier_is_not_hidden_by_a_wide_one(tmp_path, caplog):
     assert re.search(r"Of the outlined ice, \d % is narrower", caplog.text)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_with_square_chips_on_narrow_ice_warns_once_and_in_its_answer(valley, caplog, monkeypatch):
     monkeypatch.setattr(summary, "write", plain_report)
     chips = measure(valley, IDS[1], "chips", kernel={"name": "ncc", "search": 4}, invert=None)

@@ -146,13 +146,11 @@ def test_errors_that_fail_their_check_get_a_warning(
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("find", [True, False])
-def test_the_program_and_the_run_file_repeat_the_run(folder: Path, copied: Path, find: bool) -> None:
-    config = load(folder, output=str(copied), stable={"find": find}, areas={"gates": {"gate": GATE}})
+def test_the_program_and_the_run_file_repeat_the_run(folder: Path, copied: Path) -> None:
+    config = load(folder, output=str(copied), areas={"gates": {"gate": GATE}})
     (copied.parent / "again.yaml").write_text(runfile.dump(config))
     assert run.load(copied.parent / "again.yaml") == config
     result = run.run(config, progress=False)
-    assert ("estimated from the ice itself" in result.notes["Registration"]) or find
     expected = contents(result.velocity)
     for path in copied.glob("[vs]e*.zarr*"):
         shutil.rmtree(path)

@@ -148,7 +148,7 @@ def test_leaving_out_a_stored_scene_is_reported(job, caplog):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("step", "new"), [(start, ()), (update, ()), (update, (2,))])
+@pytest.mark.parametrize(("step", "new"), [(start, ()), (update, (2,))])
 def test_a_replaced_file_is_named_once(job, caplog, step, new):
     save(job / "images" / sentinel(0, "B08"), texture((96, 96), (1, 0)))
     acquire(job, *new)

@@ -18,6 +18,7 @@ from ogive.run import RunConfig, prepare
 from ogive.run._defaults import borrowing
 from ogive.run._steps.changed_settings import read_saved_config
 from ogive.run.update import update
+from support import long
 from support.runs import answer_only, blank_pictures
 
 pytestmark = pytest.mark.slow
@@ -58,6 +59,7 @@ def list_borrowed(pairs, year=2020):
     return times[times.year != year].strftime("%F").tolist()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("crs", "months"), [("EPSG:32632", {"08", "09"}), ("EPSG:32759", {"02", "03"})])
 def test_a_dense_archive_lends_three_clear_scenes_of_each_late_summer(tmp_path, crs, months):
     clouded = ("2019-08-29", "2019-02-20")
@@ -144,6 +146,7 @@ def test_an_update_borrows_no_further_scene_that_is_only_a_little_better(tmp_pat
     assert borrowing.choose_scenes(pairs, cube, kept=[second], count=1) == {second}
 
 
+@pytest.mark.long
 def test_items_in_memory_lend_scenes_too(tmp_path):
     arguments = write_images(tmp_path, list_summers(2019, 2020))
     items = iter(og.search(None, source=arguments["source"]))
@@ -152,7 +155,7 @@ def test_items_in_memory_lend_scenes_too(tmp_path):
     assert len(list_borrowed(run.open_velocity())) == 3
 
 
-@pytest.mark.parametrize(("kernel", "search"), [("ncc", 32), ("hs_robust", 32), ({"name": "ncc", "search": 6}, 6)])
+@pytest.mark.parametrize(("kernel", "search"), [("ncc", 32), *long(({"name": "ncc", "search": 6}, 6))])
 def test_every_kernel_gets_the_same_pairs_and_a_search_for_them(tmp_path, kernel, search):
     write_images(tmp_path, list_summers(2019, 2020), speeds=(200, 200, 200))
     pairs = plan_pairs(tmp_path, None, kernel=kernel)

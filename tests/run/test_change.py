@@ -11,6 +11,7 @@ import ogive as og
 from ogive.run._answer import list_histories
 from ogive.run._change import describe_change
 from ogive.run._html import figures
+from support import long
 from support.changing import BOX, WEST, list_days, make_changing, season
 
 pytestmark = pytest.mark.slow
@@ -42,6 +43,7 @@ CHANGES = {
     "parts differ": (3, lambda day: np.where(WEST, 100 - day / 15, 300 + day / 30), r"^[56]\S* ± \S+ % slower in 2021"),
     "parts cancel": (3, lambda day: 200 + np.where(WEST, -day, day) / 15, "^$"),
 }
+RARE = ("strong season", "end of a surge", "fast year", "parts cancel")
 
 
 def fit(years, speed_on, outlines=None):
@@ -50,7 +52,7 @@ def fit(years, speed_on, outlines=None):
     return mean, og.invert(pairs, mean=mean)
 
 
-@pytest.mark.parametrize("name", CHANGES)
+@pytest.mark.parametrize("name", [*(name for name in CHANGES if name not in RARE), *long(*RARE)])
 def test_the_first_lines_name_the_change(name):
     years, speed_on, expected = CHANGES[name]
     text = describe_change(list_histories(*fit(years, speed_on), AREA, None))
@@ -88,7 +90,7 @@ def test_a_large_glacier_is_thinned_and_shows_the_same_change(monkeypatch):
     assert re.search(expected, describe_change([glacier]))
 
 
-@pytest.mark.parametrize("days", [430, 470, 540, 800])
+@pytest.mark.parametrize("days", [470, *long(800)])
 def test_windows_that_drift_through_a_strong_season_give_no_change_between_years(days):
     pairs = make_changing(np.arange(60, 60 + days, 10), lambda day: 1000 + 400 * season(day)).pairs
     mean = og.mean_map(pairs)

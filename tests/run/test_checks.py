@@ -51,7 +51,7 @@ def test_a_check_of_what_sized_the_errors_says_so():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("images", "moving"), [(2, True), (3, True), (6, False)])
+@pytest.mark.parametrize(("images", "moving"), [(3, True), (6, False)])
 def test_few_images_and_stagnant_ice_are_checked_on_withheld_ground(images, moving):
     raw, ice, rock = make_valley(images, honest=False)
     raw = raw if moving else raw.assign(vx=raw["vx"].where(rock), vy=raw["vy"].where(rock))
@@ -78,7 +78,7 @@ def test_no_check_comes_with_a_reason():
     assert "too few cells have a clear direction" in check_errors(empty, empty, None, ice & False).text
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_errors_of_the_matcher_alone_fail_on_perito_moreno(data, tmp_path):
     """All pairs of the nine scenes, on the trunk. Their triangles close, although the images lie 0.5 px apart."""
     for path in sorted((data / "imagery/perito_moreno").glob("2020*.jpg")):

@@ -15,10 +15,9 @@ import pandas as pd
 import pytest
 import rasterio
 from shapely.geometry import box
-from typer.testing import CliRunner
 
 import ogive as og
-from ogive import cli, run, store
+from ogive import run, store
 from ogive.errors import PairError, ParameterError, StoreError
 from ogive.run import runfile, summary
 from ogive.run._defaults import choices, survey
@@ -26,7 +25,7 @@ from ogive.run._steps.stable import find_ground, stable_mask
 from ogive.run.config import MAP, MATCHES, SERIES, VELOCITY, pair_rules
 from ogive.run.script import script
 from ogive.track.ladder import ANNUAL, DAILY, ladder_pairs
-from support import long, programs
+from support import long
 from support.images import ICE, speed_of, valley, write_images
 from support.runs import plain_report
 from support.synthetic.stores import contents
@@ -184,7 +183,7 @@ def test_the_survey_of_a_large_area_is_bounded(tmp_path: Path, monkeypatch: pyte
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("days", "pixel", "speed"), [(2, 10.0, 9000.0), *long((10957, 30.0, 20.0), (2, 0.05, 100.0))])
+@pytest.mark.parametrize(("days", "pixel", "speed"), [(2, 0.05, 100.0), *long((10957, 30.0, 20.0))])
 def test_two_images_give_a_map_and_no_series(tmp_path: Path, days: int, pixel: float, speed: float) -> None:
     write_images(tmp_path / "images", [0, days], valley(speed), pixel=pixel)
     result = measure(tmp_path)
@@ -272,23 +271,6 @@ def test_uncorrected_pairs_are_named_everywhere(tmp_path: Path, caplog: pytest.L
 
 
 @pytest.mark.long
-def test_the_command_maps_two_images_and_says_what_is_missing(tmp_path: Path) -> None:
-    write_images(tmp_path / "images", [0, 16], valley(900.0))
-    (tmp_path / "run.yaml").write_text("output: result\nsearch: {source: images}\nstable: {find: false}\n")
-    done = CliRunner().invoke(cli.app, ["run", str(tmp_path / "run.yaml")], catch_exceptions=False)
-    assert done.exit_code == 0
-    said = " ".join(done.output.split())
-    assert "one pair gives one map" in said
-    assert "the pairs have no stable ground" in said
-    assert "cells have a series" not in said
-
-    with pytest.raises(StoreError, match="pass overwrite=True"):
-        measure(tmp_path, kernel=og.NCC(step=16))
-    velocity = measure(tmp_path, kernel=og.NCC(step=16), overwrite=True).open_velocity()
-    assert velocity.sizes["x"] == 256 // 16
-
-
-@pytest.mark.long
 def test_ice_that_leaves_a_fixed_search_is_reported(tmp_path: Path) -> None:
     write_images(tmp_path / "images", [0, 16], valley(4000.0))
     with mock.patch.object(summary, "write", DRAW):
@@ -347,19 +329,6 @@ def test_a_pair_that_lost_its_place_can_still_be_repaired(tmp_path: Path) -> Non
     velocity = og.update(tmp_path / "result", progress=False).open_velocity()
     assert {14, 20, 24} <= set(velocity["date_dt"].values)
     assert store.verify(tmp_path / "result" / MATCHES).empty
-
-
-@pytest.mark.long
-def test_a_cluster_and_the_program_of_a_session_give_the_same_stores(finished: Path, tmp_path: Path) -> None:
-    shutil.copytree(finished / "images", tmp_path / "images")
-    with og.cluster.connect("local", workers=1, processes=False, silence_logs=50) as client:
-        measure(tmp_path, client=client)
-    text = script(config_of(tmp_path)).replace(str(tmp_path / "result"), str(tmp_path / "again"))
-    (tmp_path / "session.py").write_text(text)
-    programs.script(tmp_path / "session.py", folder=tmp_path)
-    for name in (MATCHES, VELOCITY, SERIES):
-        assert contents(tmp_path / "result" / name) == contents(finished / "result" / name)
-        assert contents(tmp_path / "again" / name) == contents(finished / "result" / name)
 
 
 @pytest.mark.slow

@@ -71,6 +71,7 @@ def test_ground_without_annual_pairs_gets_other_long_ones(tmp_path: Path) -> Non
     assert pair_days(cube, DEFAULT_BASELINES) - pair_days(cube, DEFAULT_BASELINES, None) == {(0, 600), (10, 600)}
 
 
+@pytest.mark.long
 def test_a_begun_run_keeps_its_pairs(tmp_path: Path) -> None:
     images = write_strips(tmp_path / "images", {0: ALL, 13: WEST, 19: WEST, 25: ALL})
     area = rasterio.warp.transform_bounds(32632, 4326, *AREA)

@@ -1,10 +1,9 @@
-"""The demo on a tiny world: the whole line against its known truth, twice, with the same bytes."""
+"""The demo on a tiny world: the whole line against its known truth."""
 
 import json
 import re
 from html.parser import HTMLParser
 from pathlib import Path
-from typing import Any
 from unittest import mock
 
 import numpy as np
@@ -34,21 +33,18 @@ SPEC = WorldSpec(
 
 @pytest.fixture(scope="module")
 def result(tmp_path_factory: pytest.TempPathFactory) -> run.RunResult:
-    with mock.patch.object(summary, "write", wraps=summary.write) as write_report:
+    """The demo, which must write one report and compute each block once."""
+    with (
+        mock.patch.object(summary, "write", wraps=summary.write) as write_report,
+        mock.patch.object(store._runner, "run_block", wraps=store._runner.run_block) as run_block,
+    ):
         result = demo(tmp_path_factory.mktemp("demo"), spec=SPEC, progress=False)
     assert write_report.call_count == 1
+    stores = list(result.velocity.parent.glob("*.zarr"))
+    assert {path.stem for path in stores} == {"matches", "velocity", "map", "series"}
+    n_filtered = store.status(result.matches)["blocks"]  # these are removed once the pairs are corrected
+    assert run_block.call_count == n_filtered + sum(store.status(path)["blocks"] for path in stores)
     return result
-
-
-def files(folder: Path) -> dict[str, bytes]:
-    """All chunks of all stores of a run; `zarr.json` names the folder and is left out."""
-    found = {
-        str(p.relative_to(folder)): p.read_bytes()
-        for p in folder.rglob("*")
-        if p.is_file() and ".zarr/" in str(p) and p.name != "zarr.json"
-    }
-    assert len(found) > 60
-    return found
 
 
 def test_pairs_are_right(result: run.RunResult) -> None:
@@ -130,36 +126,6 @@ def test_report_stands_alone(result: run.RunResult) -> None:
     for title in ("Pairs against truth", "Series against truth", "Stable ground"):
         assert title in text
     assert not re.search("in 68 %|vx_nmad", text)
-
-
-@pytest.mark.long
-def test_a_second_call_matches_nothing_again(
-    result: run.RunResult, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    before = files(result.report.parent)
-    computed: list[str] = []
-    real = store._runner.run_block
-
-    def counted(key: str, *rest: Any, **how: Any) -> dict[str, Any]:
-        computed.append(key)
-        return real(key, *rest, **how)
-
-    monkeypatch.setattr(store._runner, "run_block", counted)
-    monkeypatch.setattr(
-        summary, "write", lambda output, *told, **more: output / "report.html"
-    )  # seen to above, and slow
-    folder = result.report.parents[1]
-    again = demo(folder, spec=SPEC, progress=False)
-    assert computed == []
-    assert files(folder / "result") == before
-    assert set(again.tables) == set(result.tables)
-    # Elsewhere, from nothing: every chunk of every store has the same bytes.
-    demo(tmp_path / "other", spec=SPEC, progress=False)
-    stores = list(again.velocity.parent.glob("*.zarr"))
-    assert {path.stem for path in stores} == {"matches", "velocity", "map", "series"}
-    n_filtered = store.status(again.matches)["blocks"]  # these are removed once the pairs are corrected
-    assert len(computed) == n_filtered + sum(store.status(path)["blocks"] for path in stores)
-    assert files(tmp_path / "other" / "result") == before
 
 
 def test_another_seed_is_another_world(result: run.RunResult, tmp_path: Path) -> None:

@@ -22,7 +22,7 @@ def make_texture(seed, width=1.2):
     return flat / flat.std()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_yearly_scenes_of_an_icefall_give_a_speed_that_may_be_too_slow(tmp_path):
     """The tongue moves 40 m/yr. The western third keeps its relief, and gets new crevasses each year."""
     rows, columns = np.indices(SHAPE)

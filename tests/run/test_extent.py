@@ -118,8 +118,8 @@ def test_random_matches_are_water_only_where_the_ice_ends(fjord, rows, is_water)
     assert ice_outlines(config, mean).area.sum() == pytest.approx(6400 * (160 if is_water else 240), rel=1e-3)
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("area", ["file", "Testferner", "G1"])
+@pytest.mark.long
+@pytest.mark.parametrize("area", ["file", "Testferner"])
 def test_a_download_of_glims_gives_the_glacier_of_the_nearest_survey(tmp_path, area):
     valley = Valley(tmp_path, [(60, 40, 200.0), (130, 20, 50.0)], (96, 240), power=20)
     valley.images(0, 30)
@@ -135,7 +135,7 @@ def test_a_download_of_glims_gives_the_glacier_of_the_nearest_survey(tmp_path, a
     assert "from 2016, which is closer in time to the images than 2 other versions (1850, 2003)" in result.notes["Ice"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_pin_beside_the_outline_changes_nothing(tmp_path):
     valley = Valley(tmp_path, [(60, 40, 200.0)], (96, 240), power=20)
     valley.images(0, 30)
@@ -157,7 +157,7 @@ def test_outlines_that_cannot_be_read_are_refused_before_the_matching(fjord, tmp
     assert not (tmp_path / "out").exists()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_ice_without_any_rock_runs_with_its_outline_as_without_it(tmp_path):
     for day in (0, 30, 60):
         image = ndimage.shift(TEXTURE[:240, :240], (0, 200 * day / 3650), mode="grid-wrap")

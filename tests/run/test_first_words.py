@@ -11,7 +11,7 @@ from ogive import cli, run
 from ogive.run import summary
 from support.runs import counted_run, plain_report, run_file
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 COST = r"matching 3 pairs of 3 scenes: up to [\d.]+ .B to read, and [\d.]+ .B of memory for \d+ threads?\n"
 
 

@@ -89,6 +89,7 @@ def result(saved_run, monkeypatch):
     return result
 
 
+@pytest.mark.long
 def test_deleted_matches_are_made_again(result) -> None:
     first = result.open_velocity().load()
     delete_matches()

@@ -10,6 +10,7 @@ from ogive import run as runs
 from ogive.run._steps import stored_pairs
 from ogive.track._dataset import compute_mid_dates
 from ogive.track.blocks import BATCH
+from support import long
 
 ORBIT_OF_DAY = {0: 65, 2: 108}
 
@@ -52,7 +53,7 @@ def test_pairs_stay_in_order_of_time_if_another_order_saves_little(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("earlier_key", [compute_mid_dates, lambda pairs: pairs["i1"].to_numpy()])
+@pytest.mark.parametrize("earlier_key", [compute_mid_dates, *long(lambda pairs: pairs["i1"].to_numpy())])
 def test_a_begun_run_keeps_the_order_of_its_store(tmp_path, monkeypatch, earlier_key):
     config = make_config(tmp_path, days=200)
     _, new_order = list_pairs(config)

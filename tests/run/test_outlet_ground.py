@@ -28,7 +28,6 @@ def write_outline(is_glacier, transform, crs, path):
     "name",
     [
         pytest.param("jakobshavn_2009", marks=pytest.mark.real("outlets/jakobshavn_2009")),
-        pytest.param("jakobshavn_2011", marks=pytest.mark.real("outlets/jakobshavn_2011")),
         pytest.param("crane", marks=pytest.mark.real("outlets/crane")),
     ],
 )

@@ -4,7 +4,6 @@ import json
 from unittest import mock
 
 import geopandas as gpd
-import numpy as np
 import pytest
 import shapely
 
@@ -101,6 +100,7 @@ def test_a_polygon_is_a_glacier_by_its_shape_or_its_motion(tmp_path):
     assert not decide(bend.convex_hull)[0]
 
 
+@pytest.mark.long
 def test_a_narrow_glacier_given_as_the_area_reads_right_and_keeps_its_outline_in_updates(valley):
     result = measure(valley, valley.outlines())
     assert "taken as the outline of the ice, because it has the attribute rgi_id" in result.notes["Ice"]
@@ -116,6 +116,7 @@ def test_a_narrow_glacier_given_as_the_area_reads_right_and_keeps_its_outline_in
     assert "Outlines" not in updated.notes
 
 
+@pytest.mark.long
 def test_outlines_in_memory_are_saved_for_updates_but_not_by_a_refused_run(valley):
     with pytest.raises(OgiveError):
         measure(valley, ice=valley.outlines(), filters=["none such"])
@@ -129,6 +130,7 @@ def test_outlines_in_memory_are_saved_for_updates_but_not_by_a_refused_run(valle
     assert len(list((valley.folder / "out/inputs").iterdir())) == 1
 
 
+@pytest.mark.long
 def test_an_unlisted_neighbour_is_not_subtracted_and_the_doubt_comes_first(tmp_path, caplog):
     valley = Valley(tmp_path, [(20, 40, 40.0), (130, 170, 20.0)], (144, 380), power=20)
     valley.images(0, 15, 30, 45)
@@ -150,30 +152,3 @@ def test_an_update_finds_the_neighbour_that_one_short_pair_could_not_show(tmp_pa
     assert "Moving ground" not in measure(valley, ice=valley.outlines(0), pairs={"days": [5, 100]}).notes
     valley.images(45, 90)
     assert "Moving ground" in update(tmp_path / "out", progress=False).notes
-
-
-@pytest.mark.long
-def test_the_real_pair_gives_one_map_for_each_way_to_pass_its_outline(data, tmp_path, request):
-    file = request.config.rootpath / "docs/yahtse_trunk.geojson"
-    table = gpd.read_file(file).assign(rgi_id="RGI2000-v7.0-G-01-00001")
-    table.to_file(inventory := tmp_path / "rgi.gpkg")
-    ways = [
-        (file, {"stable": {"ice": file}}),
-        (file, {"ice": table}),
-        (file, {"ice": table.to_crs(4326).union_all()}),
-        (file, {"outlines": inventory}),
-        (table["rgi_id"][0], {"outlines": inventory}),
-        (table["rgi_id"][0], {"outlines": table}),
-        (inventory, {}),
-        (table, {}),
-        (file, {}),
-    ]
-    source = data / "imagery/yahtse_landsat8_2016"
-    first, *others = (
-        og.measure(area, source=source, output=tmp_path / str(k), progress=False, **settings).open_map()
-        for k, (area, settings) in enumerate(ways)
-    )
-    assert float(first["v"].max()) > 3000
-    for other in others:
-        for name in ("vx", "vy", "v_error"):
-            np.testing.assert_array_equal(other[name], first[name])

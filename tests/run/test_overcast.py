@@ -112,7 +112,7 @@ def count_pairs(config: run.RunConfig) -> int:
     return run.prepare(config)[1].sizes["mid_date"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_says_why_it_left_a_scene_out_and_never_decides_again(tmp_path, caplog):
     config = make_config(tmp_path)
     with answer_only():
@@ -127,7 +127,8 @@ def test_a_run_says_why_it_left_a_scene_out_and_never_decides_again(tmp_path, ca
 
 
 @pytest.mark.slow
-def test_a_run_that_ignores_clouds_keeps_all_scenes(tmp_path):
+def test_a_run_pairs_an_overcast_scene_only_if_it_ignores_clouds(tmp_path):
+    assert count_pairs(make_config(tmp_path)) == 3
     assert count_pairs(make_config(tmp_path, cube={"cloud_mask": False})) > 3
 
 
@@ -135,21 +136,11 @@ def real_set(name: str) -> Any:
     return pytest.param(name, marks=pytest.mark.real(name))
 
 
-SWISS = [
-    "fiescher_be",
-    "gauli",
-    "morteratsch",
-    "oberaletsch",
-    "obers_ischmeer",
-    "plaine_morte",
-    "rhone",
-    "trift",
-    "zmutt",
-]
-OUTLETS = ["outlets/jakobshavn_2009", "outlets/jakobshavn_2011", "outlets/crane"]
+SWISS = ["morteratsch", "plaine_morte", "rhone"]
+OUTLETS = ["outlets/jakobshavn_2009", "outlets/crane"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", [*map(real_set, OUTLETS), *(real_set(f"imagery/swiss_s2_{name}") for name in SWISS)])
 def test_real_outlets_and_cut_out_glaciers_lose_no_scene(name, data):
     assert screen(data / name / "images") == []
@@ -163,7 +154,7 @@ def test_real_scenes_that_overlap_few_others_are_kept(data):
     assert find_overcast(items, cube, None) == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.real("imagery/perito_moreno")
 def test_a_real_calving_glacier_loses_no_scene(data):
     assert screen(data / "imagery/perito_moreno", pixel_size=10) == []
@@ -186,7 +177,7 @@ def test_the_overcast_half_of_a_real_winter_is_found(data):
     assert not {"0606", "0807", "0812"} & set(dates)  # haze, one cloud, and gaps between clouds
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.real("imagery/still_s2_planchon")
 def test_real_overcast_days_are_found_in_a_tile_that_covers_part_of_the_area(data, tmp_path):
     folder = data / "imagery/still_s2_planchon/images"

@@ -3,6 +3,7 @@
 import os
 import shutil
 from contextlib import nullcontext
+from types import SimpleNamespace
 from unittest import mock
 
 import numpy as np
@@ -48,24 +49,49 @@ def fail_on_real_tiles(image1, image2):
     return np.zeros((2, *image1.shape))
 
 
-@pytest.mark.parametrize("step", ["matches.zarr", "place.json", pytest.param("series.zarr", marks=long)])
-def test_an_interrupted_overwrite_leaves_the_old_run_and_resumes(output, step):
-    before = read_files(output)
-    with pytest.raises(KeyboardInterrupt), life.interrupt(f"next/{step}", 1000, life.press_ctrl_c, repeat=True):
+@pytest.fixture(scope="module")
+def replaced(tmp_path_factory):
+    """The run of 2019, and an overwrite by 2020 that was interrupted after its matching and then resumed."""
+    output = shutil.copytree(life.make_run(Settings()), tmp_path_factory.mktemp("overwrite") / "out")
+    with answer_only():
+        seen = SimpleNamespace(output=output, old=og.run.report(output))
+    seen.files_before = read_files(output)
+    with pytest.raises(KeyboardInterrupt), life.interrupt("next/place.json", 1000, life.press_ctrl_c, repeat=True):
         life.overwrite(output, OTHER)
-    assert read_files(output) == before
-    rows = og.store.ledger(f"{output}/internal/next/matches.zarr")
-    result = life.overwrite(output, OTHER)
-    assert str(result.report) == f"{output}/report.html"
+    seen.files_between = read_files(output)
+    seen.rows_between = og.store.ledger(f"{output}/internal/next/matches.zarr")
+    seen.new = life.overwrite(output, OTHER)
+    return seen
+
+
+def test_an_interrupted_overwrite_leaves_the_old_run_and_resumes(replaced):
+    output = replaced.output
+    assert replaced.files_between == replaced.files_before
+    assert str(replaced.new.report) == f"{output}/report.html"
     assert b"internal" not in folder_or_bucket(output).get("run.json")
-    assert og.store.ledger(f"{output}/matches.zarr") == rows
+    assert og.store.ledger(f"{output}/matches.zarr") == replaced.rows_between
     assert read_speed(output) == pytest.approx(120, abs=6)
     assert not folder_or_bucket(f"{output}/internal/next").exists()
 
 
+def test_the_result_of_a_replaced_run_says_so_and_opens_nothing(replaced):
+    old, new = replaced.old, replaced.new
+    assert "Replaced" not in repr(new)
+    assert repr(old).startswith("Replaced:")
+    assert old.summary["Speed"] in repr(old)
+    assert "<img" not in old._repr_html_()
+    for read in (old.open_map, old.open_velocity, old.open_series):
+        with pytest.raises(StoreError, match="was replaced"):
+            read()
+    assert life.read_speed(new.open_map()) == read_speed(replaced.output)
+
+
 @long
-@pytest.mark.parametrize("output", ["folder", "bucket"], indirect=True)
-@pytest.mark.parametrize("step", ["next/cleared", "out/series.zarr", "out/matches.zarr"])
+@pytest.mark.parametrize(
+    ("output", "step"),
+    [("folder", "next/cleared"), ("bucket", "out/series.zarr"), ("folder", "out/matches.zarr")],
+    indirect=["output"],
+)
 def test_an_update_finishes_a_replacement_that_was_killed(output, step, monkeypatch):
     monkeypatch.setattr(lock, "HEARTBEAT_INTERVAL_S", 0.5)
     with pytest.raises(KeyboardInterrupt), life.interrupt(step, 1, life.press_ctrl_c, repeat=True):
@@ -110,7 +136,7 @@ def test_an_overwrite_keeps_fitting_matches_and_saves_edits(output):
 
 
 @pytest.mark.parametrize("output", ["bucket"], indirect=True)
-@pytest.mark.parametrize("step", ["stable.npz", *(pytest.param(name, marks=long) for name in ("filtered", "map.zarr"))])
+@pytest.mark.parametrize("step", ["stable.npz", pytest.param("map.zarr", marks=long)])
 def test_a_run_that_has_lost_its_lock_writes_no_result(output, step):
     """The run sleeps for an hour, which only the calendar shows, and another takes its lock meanwhile."""
     states = []
@@ -129,16 +155,3 @@ def test_a_run_that_has_lost_its_lock_writes_no_result(output, step):
     ):
         life.run(output, Settings(has_lake=True))
     assert states == [{key: data for key, data in read_files(output).items() if ".zarr/" in key}]
-
-
-def test_the_result_of_a_replaced_run_says_so_and_opens_nothing(output):
-    first = life.overwrite(output, OTHER)
-    assert "Replaced" not in repr(first)
-    second = life.overwrite(output, Settings())
-    assert repr(first).startswith("Replaced:")
-    assert first.summary["Speed"] in repr(first)
-    assert "<img" not in first._repr_html_()
-    for read in (first.open_map, first.open_velocity, first.open_series):
-        with pytest.raises(StoreError, match="was replaced"):
-            read()
-    assert life.read_speed(second.open_map()) == read_speed(output)

@@ -18,7 +18,7 @@ from ogive.run import RunConfig
 from ogive.run._steps.series import store_series
 from ogive.store._points import write_points
 from ogive.testing.velocity_cubes import velocity_cube, velocity_of
-from support import life
+from support import life, long
 from support.life import TWO_YEARS, Settings
 from support.servers import range_server
 
@@ -99,7 +99,7 @@ def test_a_map_that_xarray_opened_gives_the_same_errors(run):
     assert tables[0]["v_error"].item() == tables[1]["v_error"].item() > 0
 
 
-@pytest.mark.parametrize("name", ["matches", "velocity", "series"])
+@pytest.mark.parametrize("name", ["velocity", *long("matches", "series")])
 def test_a_store_opens_whole_without_its_ledger_and_when_it_is_written_again(run, name, tmp_path):
     whole = og.open_velocity(run / f"{name}.zarr")
     copy = shutil.copytree(run / f"{name}.zarr", tmp_path / "copy.zarr")

@@ -98,6 +98,7 @@ def test_a_run_keeps_its_products_until_it_is_overwritten(items):
     assert list_matched_scenes("out") == list_ids([items[0], back, late, dead])
 
 
+@pytest.mark.long
 def test_a_copy_of_a_left_out_product_stays_out(items):
     best = reprocess(items[1])
     others = [items[0], *items[2:]]

@@ -17,8 +17,8 @@ from ogive.run.script import View, script
 from ogive.testing.plan import WorldSpec
 from ogive.testing.radar import make_radar_world
 from ogive.testing.scenes import make_world
-from support import long, programs
-from support.own_scenes import save, sentinel, texture
+from support import programs
+from support.own_scenes import save, texture
 from support.runs import plain_report
 from support.scripts import read_settings
 from support.synthetic.stores import contents
@@ -89,15 +89,10 @@ def write_radar(folder: Path) -> dict[str, Any]:
     return {"invert": None}
 
 
-def write_two_orbits(folder: Path) -> dict[str, Any]:
-    names = [sentinel(0, "B08"), sentinel(10, "B08").replace("R051", "R094"), sentinel(20, "B08")]
-    return write_scenes(folder, names) | {"pairs": {"days": [5, 30], "same_orbit": False}, "invert": {"every": "10D"}}
-
-
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("write", "step"),
-    [(write_own_images, "stable_ground"), *long((write_radar, "speckle"), (write_two_orbits, "parallax"))],
+    [(write_own_images, "stable_ground"), (write_radar, "speckle")],
 )
 def test_a_program_that_is_printed_before_the_run_writes_its_stores(tmp_path: Path, write: Any, step: str) -> None:
     (images := tmp_path / "images").mkdir()

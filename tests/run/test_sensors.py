@@ -10,7 +10,7 @@ from ogive.scenes.local import write_items
 from support.runs import answer_only
 from support.valley import Valley
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 
 @pytest.fixture
@@ -42,7 +42,6 @@ def test_steady_ice_shows_no_jump_where_a_sensor_begins(valley):
     assert "each pair on its own pixels of 10 and 30 m" in og.methods(result).text
 
 
-@pytest.mark.long
 def test_an_update_adds_a_coarser_sensor_on_its_own_pixels(valley):
     items = valley.sentinel(20, 50)
     measure(valley, items, invert=None)

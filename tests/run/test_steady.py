@@ -11,6 +11,7 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive.run._answer import describe_speed, measure_speed
+from support import long
 from support.coasts import COLUMN, ROW, SHAPE, VALLEY, matches, scatter
 from support.runs import blank_pictures
 from support.snow import PER_YEAR, make_patches
@@ -77,8 +78,7 @@ def change_input(flow, places, seed):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("seed", "offset_px"), [(0, 0.02), (1, 0.15)])
-@pytest.mark.parametrize("has_glacier", [False, True])
+@pytest.mark.parametrize(("seed", "offset_px", "has_glacier"), [(1, 0.15, True), *long((0, 0.02, False))])
 def test_small_changes_keep_the_ground_and_the_headline(seed, offset_px, has_glacier):
     flow = has_glacier * VALLEY + make_patches(10.0, seed)
     for pairs in change_input(flow, scatter(7, offset_px, seed), seed):

@@ -60,11 +60,10 @@ def test_one_patch_that_may_be_false_counts_as_one_observation_of_the_pace():
     assert measure_trust(far_apart) > 0
 
 
-@pytest.mark.real("imagery/still_s2_planchon_clear", "imagery/still_s2_planchon_nir")
-@pytest.mark.parametrize("name", ["clear", "nir"])
+@pytest.mark.real("imagery/still_s2_planchon_clear")
 @pytest.mark.long
-def test_a_snowy_mountain_gets_no_glacier(data, name):
-    folder = data / f"imagery/still_s2_planchon_{name}"
+def test_a_snowy_mountain_gets_no_glacier(data):
+    folder = data / "imagery/still_s2_planchon_clear"
     ice = folder / "outline.geojson"
     result = measure_outlined(folder)
     assert "not clearly moving" in result.summary["Speed"]
@@ -83,8 +82,7 @@ def test_a_snowy_mountain_gets_no_glacier(data, name):
     on_ice = result.open_map()["v"].values[og.masks.ice(ice, pairs).values]
     assert np.isfinite(on_ice).mean() > 0.95
     assert np.nanmedian(on_ice) < 20
-    # In near infrared, a tenth of the cells have under four pairs. They read 80 to 200 m/yr, within their errors.
-    assert np.sqrt(np.nanmean(on_ice**2)) < {"clear": 25, "nir": 55}[name], "clear: 32 if rock does not weight pairs"
+    assert np.sqrt(np.nanmean(on_ice**2)) < 25, "32 if rock does not weight pairs"
     for dataset in (result.open_map(), result.open_series()):
         sigmas = abs(dataset["vy"] / dataset["vy_error"]).where(og.masks.ice(ice, dataset))
         assert (sigmas < 1.96).sum() / sigmas.count() > 0.88

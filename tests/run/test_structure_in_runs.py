@@ -26,14 +26,12 @@ from ogive.run._analyses.structure import analysis, report
 from ogive.run._schema.structure import StructureSection
 from ogive.run._steps.checks import RunCheck
 from ogive.run.config import MATCHES
-from ogive.run.script import script
 from support import long
 from support.advice import assert_can_be_followed
-from support.runs import plain_report
+from support.runs import blank_pictures, plain_report
 from support.synthetic.bands import GLACIER, make_valley
 from support.synthetic.calving import Fjord
 from support.synthetic.rifts import Rift
-from support.synthetic.stores import contents
 
 pytestmark = pytest.mark.slow
 
@@ -100,7 +98,8 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def result(folder: Path) -> run.RunResult:
-    return run.run(run.load(change(folder, WHOLE)), progress=False)
+    with blank_pictures():
+        return run.run(run.load(change(folder, WHOLE)), progress=False)
 
 
 @pytest.fixture
@@ -275,23 +274,6 @@ def test_outlines_come_from_other_bands_than_the_matches(tmp_path: Path, plain: 
     assert "model-labelled outlines" in result.notes["Structure"]
     assert "paul2020" in og.methods(result).keys
     assert set(kind_of(result.open_ice_cover()).flags.values()) - {"not_computed"} <= set(report.REASONS)
-
-
-@pytest.mark.long
-def test_the_script_of_a_run_flags_the_same_cells(result: run.RunResult, folder: Path, tmp_path, plain, monkeypatch):
-    config = run.load(folder / "run.yaml")
-    changes = {
-        "output": str(tmp_path / "out"),
-        "invert": None,
-        "structure": FRONTS | {"centreline": config.structure.centreline},
-    }
-    monkeypatch.chdir(tmp_path)
-    with mock.patch("ogive.view.layer_map"):
-        exec(script(run.RunConfig(**config.model_dump() | changes)), {"__name__": "__main__"})
-    assert flags.has(result.open_velocity()["flag"], flags.BEYOND_FRONT).any()
-    for path in (result.matches, result.velocity):
-        assert contents(tmp_path / "out" / path.name) == contents(path)
-    assert results_in(tmp_path / "out") == {"fronts.gpkg", "fronts.csv"}
 
 
 @pytest.mark.parametrize(

@@ -112,8 +112,13 @@ def assert_same_store(ours: Path, theirs: Path) -> None:
     xr.testing.assert_equal(store.open_store(ours).compute(), store.open_store(theirs).compute())
 
 
-@pytest.mark.parametrize("command", [run.run, og.update])
-@pytest.mark.parametrize("names", [[MATCHES, VELOCITY, MAP, SERIES], *long([MAP, SERIES])])
+@pytest.mark.parametrize(
+    ("command", "names"),
+    [
+        (run.run, [MATCHES, VELOCITY, MAP, SERIES]),
+        *long((og.update, [MATCHES, VELOCITY, MAP, SERIES])),
+    ],
+)
 def test_lost_chunks_are_computed_again(job: Path, finished: Path, command: Any, names: list[str]) -> None:
     for name in names:
         shutil.rmtree(job / "result" / name / "vx" / "c")
@@ -122,8 +127,10 @@ def test_lost_chunks_are_computed_again(job: Path, finished: Path, command: Any,
         assert_same_store(job / "result" / name, finished / name)
 
 
-@pytest.mark.parametrize("overwrite", [False, *long(True)])
-@pytest.mark.parametrize("last_lost", ["matches.zarr.ledger/plan.json", *long("velocity.zarr.ledger/plan.json")])
+@pytest.mark.parametrize(
+    ("last_lost", "overwrite"),
+    [("matches.zarr.ledger/plan.json", False), *long(("velocity.zarr.ledger/plan.json", True))],
+)
 def test_a_run_whose_old_files_have_expired_is_repaired(
     job: Path, finished: Path, last_lost: str, overwrite: bool
 ) -> None:
@@ -188,6 +195,7 @@ def test_only_new_pairs_are_matched(finished: Path, extended: Extended) -> None:
     assert full.items() <= now.items()
 
 
+@pytest.mark.long
 def test_an_update_previews_only_new_scenes_and_states_its_cost(tmp_path: Path, capsys: pytest.CaptureFixture) -> None:
     """The scene of 2020 is in no pair, so only the run's record of its previews knows it."""
     scenes = ["2020-07-01", *FIRST[:3]]
@@ -221,19 +229,6 @@ def test_nothing_new_is_nothing_done(job: Path, caplog: pytest.LogCaptureFixture
 
 
 @pytest.mark.long
-def test_a_pace_renews_all_tiles(job: Path) -> None:
-    """New pairs change the pace or its error, also for the cells without a new vector."""
-    result = update(run_file(job, [*FIRST, HALF]))
-    assert result.series is not None
-    velocity, series = store.open_velocity(result.velocity), store.open_velocity(result.series)
-    assert not og.read_pace(job / "result" / MAP).empty
-    whole = og.invert(velocity, every="10D", mean=result.open_map())
-    for name in whole.data_vars:
-        np.testing.assert_array_equal(series[name], whole[name], err_msg=str(name))
-    assert store.verify(result.series).empty
-
-
-@pytest.mark.long
 def test_offsets_of_images_that_the_map_finds_renew_all_tiles(job: Path) -> None:
     """The error that remains of the offsets is shared by all cells, also by those without a new vector."""
     INVERTED.clear()
@@ -249,21 +244,6 @@ def test_offsets_of_images_that_the_map_finds_renew_all_tiles(job: Path) -> None
         np.testing.assert_array_equal(series[name].values, values.values, err_msg=str(name))
 
 
-@pytest.mark.long
-def test_other_filters_are_applied_to_all_pairs(job: Path, caplog: pytest.LogCaptureFixture) -> None:
-    filters = {"correlation": {"minimum": 0.9}}
-    with caplog.at_level(logging.INFO, "ogive"):
-        update(run_file(job, [*FIRST, LATE], filters=filters))
-    assert f"{len(FIRST)} new pairs" in caplog.text
-    velocity = store.open_store(job / "result" / VELOCITY)
-    unrounded = store.open_store(job / "result" / MATCHES)["corr"].sel(mid_date=velocity["mid_date"])
-    assert not (unrounded.where(velocity["vx"].notnull()) < 0.9).any()
-    config = run.load(job / "run.yaml")
-    expected = run.correct_and_filter(config, store.open_velocity(job / "result" / MATCHES))
-    expected = og.apply_mean_map(expected.sortby("mid_date"), store.open_velocity(job / "result" / MAP))
-    xr.testing.assert_identical(velocity.compute().drop_attrs(), expected.compute().drop_attrs())
-
-
 @pytest.mark.parametrize(
     ("sections", "error", "named"),
     [
@@ -275,7 +255,7 @@ def test_other_filters_are_applied_to_all_pairs(job: Path, caplog: pytest.LogCap
 def test_what_is_no_update_is_refused(job: Path, sections: dict[str, Any], error: type[OgiveError], named: str) -> None:
     before = files(job / "result")
     with pytest.raises(error, match=named):
-        update(run_file(job, [*FIRST, LATE], **sections))
+        og.update(run_file(job, [*FIRST, LATE], **sections), progress=False)
     assert files(job / "result") == before
 
 

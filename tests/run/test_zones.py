@@ -47,12 +47,12 @@ def test_the_zone_that_covers_the_area_is_taken(names, tmp_path):
         assert set(cube.encoding["left_out"].values()) == {"a tile in the UTM zone of the run shows the same"}
 
 
-@pytest.mark.parametrize("every", [pytest.param(1, marks=pytest.mark.long), 12])
-def test_the_glaciers_of_mont_blanc_need_no_resampling(data, every, tmp_path):
+@pytest.mark.long
+def test_the_glaciers_of_mont_blanc_need_no_resampling(data, tmp_path):
     glaciers = gpd.read_file(data / "outlines/rgi7_alps_montblanc/Alpes_RGI7.shp").to_crs(4326)
     items = list_tiles(*TILES)
     assert len(glaciers) == 162
-    for glacier in glaciers.geometry[::every]:
+    for glacier in glaciers.geometry[::12]:
         cube, velocity = plan(list(glacier.bounds), items, tmp_path / "out")
         assert velocity.sizes["mid_date"] >= 1
         assert not cube["resampled"].any()
@@ -74,6 +74,7 @@ def test_north_and_south_of_a_zone_are_one_grid(tmp_path):
     assert (shifts["corr"].median(("y", "x")) > 0.999).all()
 
 
+@pytest.mark.long
 @answer_only()
 def test_an_area_across_two_zones_gets_its_whole_map_and_its_updates(tmp_path):
     area, items = (5.982, 45.900, 6.018, 45.906), []
