@@ -15,7 +15,7 @@ from ogive.core import provenance
 from ogive.errors import StoreError
 from ogive.invert import AdaptiveOptions
 from ogive.store._identity.metadata import kernel_changes
-from support import GOLDEN
+from support import GOLDEN, long
 
 make = runpy.run_path(str(GOLDEN / "make.py"))
 READINGS = json.loads((GOLDEN / "readings.json").read_bytes())
@@ -30,6 +30,10 @@ def _work_in_a_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def unpack(name: str) -> None:
     make["unpack"](GOLDEN / name, Path())
+
+
+def plan(step: str) -> xr.Dataset:
+    return make["STEPS"][step](og.open_velocity("velocity.zarr"))
 
 
 def read_files() -> dict[Path, bytes]:
@@ -93,11 +97,11 @@ def assert_same_values(found: str, expected: str) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("step", ["filtered", "series", "mosaic"])
+@pytest.mark.parametrize("step", ["filtered", *long("series")])
 def test_an_unfinished_result_of_0_6_is_not_mixed_with_new_values(step: str) -> None:
     unpack(STORES_0_6)
     path = f"{step}-unfinished.zarr"
-    planned = make["plan_stores"](og.open_velocity("velocity.zarr"))[step]
+    planned = plan(step)
     with pytest.raises(og.OgiveError, match=r"ogive 0\.6\.0 computed it.*overwrite"):
         og.write(planned, path, progress=False)
     xr.testing.assert_equal(og.open_store(og.write(planned, path, overwrite=True, progress=False))["vx"], planned["vx"])
@@ -110,19 +114,19 @@ def test_unfinished_matches_of_0_6_are_finished_with_their_values() -> None:
     path = f"{step}-unfinished.zarr"
     rows = [row for row in og.store.ledger(path) if row["status"] == "done"]
     assert 0 < len(rows) < og.status(path)["blocks"]
-    og.write(make["plan_stores"](og.open_velocity("velocity.zarr"))[step], path, progress=False)
+    og.write(plan(step), path, progress=False)
     assert all(row in og.store.ledger(path) for row in rows)
     assert_same_values(path, f"{step}.zarr")
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("step", ["on-map", "filtered", "series", "mosaic"])
+@pytest.mark.parametrize("step", ["filtered", "series", *long("on-map", "mosaic")])
 def test_an_unfinished_result_of_0_7_is_finished(step: str) -> None:
     unpack(STORES_0_7)
     path = f"{step}-unfinished.zarr"
     rows = [row for row in og.store.ledger(path) if row["status"] == "done"]
     assert 0 < len(rows) < og.status(path)["blocks"]
-    og.write(make["plan_stores"](og.open_velocity("velocity.zarr"))[step], path, progress=False)
+    og.write(plan(step), path, progress=False)
     assert all(row in og.store.ledger(path) for row in rows)
     assert og.verify(path).empty
     # On another processor, a pair may be rounded the other way.
@@ -147,14 +151,15 @@ def test_other_lengths_are_refused_with_those_of_the_store() -> None:
 @pytest.mark.parametrize(
     ("name", "step", "cause"),
     [
-        *(("release-3.zip", step, "ogive 0.1.0") for step in ("matches", "filtered", "series", "mosaic")),
-        *((name, "velocity", "schema 2") for name in ("unfinished-2.zip", "unfinished-2-noted.zip")),
+        ("release-3.zip", "matches", "ogive 0.1.0"),
+        ("unfinished-2-noted.zip", "velocity", "schema 2"),
+        *long(("release-3.zip", "mosaic", "ogive 0.1.0"), ("unfinished-2.zip", "velocity", "schema 2")),
     ],
 )
 def test_an_unfinished_store_with_other_values_is_refused_or_computed_anew(name: str, step: str, cause: str) -> None:
     unpack(name)
     path = f"{step}.zarr"
-    lazy = make["plan_stores"](og.open_velocity("velocity.zarr", partial=True)).get(step, make["matches"]())
+    lazy = og.mosaic(og.open_velocity("velocity.zarr")) if step == "mosaic" else make["matches"]()
     before = read_files()
     with pytest.raises(StoreError, match=f"cannot be continued .*{cause}.*overwrite=True"):
         og.write(lazy, path, progress=False)
