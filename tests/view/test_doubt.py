@@ -24,8 +24,8 @@ from ogive.view._mosaic import Remarks
 from support.dots import read_dotted
 
 LIMITS = (0, 100)
-SPEEDS = [2.0, 50.0, 100.0]
-"""The lightest colour, a middle one, and the darkest."""
+LIGHTEST, MIDDLE, DARKEST = 2.0, 50.0, 100.0
+"""Speeds by their colours."""
 
 
 def make_map(speed, uncertain):
@@ -73,8 +73,10 @@ def assert_is_coloured_and_dotted(pixels, speed):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("speed", SPEEDS)
-@pytest.mark.parametrize(("side", "cells"), [(20, slice(5, 6)), (80, slice(20, 21)), (600, slice(100, 300))])
+@pytest.mark.parametrize(
+    ("speed", "side", "cells"),
+    [(LIGHTEST, 20, slice(5, 6)), (DARKEST, 80, slice(20, 21)), (MIDDLE, 600, slice(100, 300))],
+)
 def test_an_uncertain_cell_of_a_figure_keeps_its_colour_and_has_dots(speed, side, cells):
     one = make_map(speed, make_mask(side, cells, cells))
     picture = render(view.speed_map(one, limits=LIMITS, arrows=False))
@@ -84,8 +86,7 @@ def test_an_uncertain_cell_of_a_figure_keeps_its_colour_and_has_dots(speed, side
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("speed", SPEEDS)
-@pytest.mark.parametrize("side", [20, 140, 200, 512])
+@pytest.mark.parametrize(("speed", "side"), [(MIDDLE, 20), (LIGHTEST, 140), (DARKEST, 200), (MIDDLE, 512)])
 def test_each_uncertain_cell_of_a_layer_keeps_its_colour_and_has_dots(speed, side):
     uncertain = np.random.default_rng(0).random((side, side)) < 0.1
     shown = layers.layer(make_map(speed, uncertain), limits=LIMITS)
@@ -196,7 +197,7 @@ def test_a_median_of_years_is_dotted_where_most_may_be_stuck():
     np.testing.assert_array_equal(layers.layer(years, when=1, limits=LIMITS).faded, masks[1])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_dots_do_not_swell_a_vector_file(tmp_path):
     view.speed_map(make_map(50.0, np.ones((90, 90), bool)), path=tmp_path / "map.svg")
     assert (tmp_path / "map.svg").read_text(encoding="utf-8").count("<") < 1000

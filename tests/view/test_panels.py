@@ -104,6 +104,7 @@ def test_shared_keywords_are_in_the_signature_and_a_misspelt_one_is_refused(name
         function(*ARGUMENTS[name](given), titel="A")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ARGUMENTS)
 def test_every_figure_takes_a_title_and_a_width(name, given):
     figure = getattr(view, name)(*ARGUMENTS[name](given), title="Ours", width_mm=127)

@@ -70,11 +70,15 @@ def rendered(figure: Figure) -> np.ndarray:
     return np.asarray(figure.canvas.buffer_rgba())
 
 
-def colour_at(figure: Figure, x: float, y: float) -> tuple[int, ...]:
+def colours_at(figure: Figure, points: list[tuple[float, float]]) -> list[tuple[int, ...]]:
     """Rendered RGB at map coordinates."""
-    picture = rendered(figure)
-    column, row = figure.axes[0].transData.transform((x, y))
-    return tuple(int(v) for v in picture[picture.shape[0] - 1 - int(row), int(column), :3])
+    picture = rendered(figure)[::-1]
+    pixels = figure.axes[0].transData.transform(points).astype(int)
+    return [tuple(picture[row, column, :3].tolist()) for column, row in pixels]
+
+
+def colour_at(figure: Figure, x: float, y: float) -> tuple[int, ...]:
+    return colours_at(figure, [(x, y)])[0]
 
 
 def colour_count(picture: np.ndarray) -> int:
@@ -168,8 +172,8 @@ def test_invalid_pixels_are_grey_and_zero_is_not() -> None:
     vx[:20, :30] = np.nan
     vx[:20, 30:] = 0.0
     figure = view.speed_map(single(vx, vx * 0), arrows=False)
-    for dx in range(0, 1000, 90):  # across the hatching: every colour of it is neutral
-        red, green, blue = colour_at(figure, 498_500 + dx, 5_001_300)
+    across_the_hatching = [(498_500 + dx, 5_001_300) for dx in range(0, 1000, 90)]
+    for red, green, blue in colours_at(figure, across_the_hatching):
         assert red == green == blue > 150
     zero = colour_at(figure, 502_500, 5_001_300)
     assert max(zero) - min(zero) > 30
@@ -631,7 +635,7 @@ def test_stakes_series_draws_both_speeds_over_their_intervals() -> None:
         view.stakes_series(data, many)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_stakes_figures_are_saved(tmp_path: Path) -> None:
     view.stakes_scatter(stakes_table(), path=tmp_path / "a.png")
     view.stakes_series(series_of([50, 55, 60], [0, 0, 0]), stakes_table(), path=tmp_path / "b.png")
