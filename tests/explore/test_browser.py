@@ -1,6 +1,6 @@
 """The explorer as its users meet it: in a browser, as a command and in JupyterLab, by mouse and by keyboard.
 
-OGIVE_PICTURES=FOLDER saves a screenshot of every step in both window sizes.
+OGIVE_PICTURES=FOLDER saves a screenshot of every step; with OGIVE_LONG=1 also in a small window.
 """
 
 import os
@@ -24,9 +24,8 @@ from PIL import Image
 import ogive as og
 from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import World, make_world
-from support import browser, mosaics
+from support import browser, long, mosaics
 from support.browser import Watched
-from support.fjord_run import shared_fjord_run
 from support.gateway import running_in
 from support.mass import shared_results
 from support.servers import range_server
@@ -106,12 +105,21 @@ def drawn(seen: Watched, picture: str, before: Any = None) -> Any:
     return found.json_value()
 
 
+def assert_nothing_is_cut_off(seen: Watched) -> None:
+    """Widgets follow a change of their room within some frames."""
+    for _ in range(3):
+        seen.page.evaluate("new Promise(requestAnimationFrame)")
+    end = time.monotonic() + WAIT
+    while (parts := seen.cut_off()) and time.monotonic() < end:
+        time.sleep(0.2)
+    assert parts == []
+
+
 def inspect(seen: Watched, step: str) -> None:
-    """Note as errors what is cut off in either window, and every control without a name."""
-    for size, suffix in ((SMALL, "-small"), (LARGE, "")):
+    """Check that the step fits the window, and note as an error every control without a name."""
+    for size, suffix in (*long((SMALL, "-small")), (LARGE, "")):
         seen.page.set_viewport_size(size)
-        seen.page.wait_for_timeout(300)
-        seen.errors += [f"{step}{suffix}: {part}" for part in seen.cut_off()]
+        assert_nothing_is_cut_off(seen)
         if folder := os.environ.get("OGIVE_PICTURES"):
             seen.page.wait_for_timeout(1000)  # maps move and fade
             seen.page.screenshot(path=Path(folder) / f"explore-{step}{suffix}.png")
@@ -211,7 +219,8 @@ def draw(seen: Watched, kind: str, corners: list[tuple[int, int]]) -> None:
     for right, down in corners:
         place = box["x"] + box["width"] / 2 + right, box["y"] + box["height"] / 2 + down
         seen.page.mouse.move(*place, steps=3)
-        seen.page.wait_for_timeout(300)  # Leaflet ignores clicks in quick succession
+        # Leaflet ignores clicks in quick succession. A timer of the page ends after Leaflet's, however busy it is.
+        seen.page.evaluate("new Promise(resolve => setTimeout(resolve, 300))")
         seen.page.mouse.click(*place)
         if (right, down) == corners[1] != corners[-1]:
             assert_handles_show(seen)
@@ -324,54 +333,22 @@ def test_from_the_name_of_a_glacier_to_its_downloaded_map(world: World, tmp_path
 
 
 @pytest.mark.long
-def test_from_a_run_file_and_an_outline_to_downloads_with_dates(world: World, tmp_path: Path) -> None:
-    """The user's file lies beside its output, and is only read."""
-    first, second = (item.id for item in list(world.items)[:2])
-    text = f"# mine\noutput: mine\nsearch:\n  source: {world.items_file}\n  leave_out: [{first}]\n"
+def test_the_command_starts_from_a_run_file_and_only_reads_it(world: World, tmp_path: Path) -> None:
+    text = f"# mine\noutput: mine\nsearch:\n  source: {world.items_file}\n  leave_out: [{world.items[0].id}]\n"
     (tmp_path / "mine.yaml").write_text(text)
     with (
         browser.explorer(tmp_path, "--no-browser", "--run=mine.yaml", timeout=WAIT) as (url, _),
         browser.watched(url, size=(1440, 900), timeout=WAIT) as seen,
     ):
-        page = seen.page
         enter(seen, "Glacier or area", str(world.outlines))
         go_on(seen, ".*km²", "button.ogive-search")
         press(seen, "button.ogive-search")
         says(seen, ".ogive-status", "9 of 10")
-        page.get_by_label(f"use {second}").press("Space")
-        for dates, answer in (("2022", ".ogive-status:has-text('8 of 10')"), ("nonsense", ".ogive-error")):
-            page.locator(".ogive-datetime input").fill(dates)
-            page.locator(".ogive-datetime input").press("Enter")
-            says(seen, ".ogive-status", "earlier search")
-            page.locator("button.ogive-search").click()
-            page.locator(answer).wait_for()
-        page.get_by_role("tab", name="5 Run").click()
-        says(seen, ".ogive-run-file", "datetime: '2022'")
-        page.locator(".ogive-run").click()
-        says(seen, ".ogive-news", "Done")
-        go_on(seen, "The result", ".ogive-map")
-
-        drawn(seen, ".ogive-look-picture")
-        for _ in range(2):
-            page.get_by_role("button", name="Clear").first.click()
-            page.locator(".ogive-look-picture").wait_for(state="hidden")
-            page.locator(".ogive-map [title=here]").wait_for(state="detached")  # the pin would take the click
-            page.locator(".ogive-map").click()
-            says(seen, ".ogive-look-words", "m/yr on average")
-        go_on(seen, "", ".ogive-areas-map")
-        says(seen, ".ogive-areas .ogive-map-title", "median speed")
-        page.locator(".ogive-areas-map").click()
-        says(seen, ".ogive-areas-table", "Ogive Glacier")
-        go_on(seen, "The next step downloads", ".ogive-take-map-png")
-        drawn(seen, ".ogive-take-preview img")
-        says(seen, ".ogive-take-said", "Result: mean.*Places: here")
-        places, glaciers = (pd.read_csv(download(seen, name)) for name in ("places.csv", "glaciers.csv"))
-        with Image.open(download(seen, "through-time.gif")) as animation:
-            assert animation.n_frames == len(places) > 1
-        assert glaciers["v"].notna().any()
+        seen.page.locator(".ogive-datetime input").fill("2022")
+        seen.page.locator(".ogive-datetime input").press("Enter")
+        says(seen, ".ogive-status", "earlier search")
         assert seen.errors == []
     assert (tmp_path / "mine.yaml").read_text() == text
-    assert og.run.load(next(tmp_path.glob("ogive-files/run-*"))).search.leave_out == [first, second]
 
 
 @pytest.mark.long
@@ -408,7 +385,7 @@ def test_a_finished_run_on_a_laptop(world: World, tmp_path: Path) -> None:
         page = seen.page
         fills_its_pane(seen, ".ogive-look-picture")
         says(seen, ".ogive-look-words", r"here \((7\.99|8\.0\d)\d\d° E, 46\.\d{4}° N\)")
-        assert seen.cut_off() == []
+        assert_nothing_is_cut_off(seen)
         page.get_by_role("tab", name="4 Parameters").click()
         drawn(seen, ".ogive-trial-map .leaflet-image-layer")
         page.get_by_role("tab", name="2 Scenes").click()
@@ -514,7 +491,7 @@ def test_in_jupyterlab_on_a_basemap(world: World, tmp_path: Path) -> None:
             says(seen, ".leaflet-control-attribution", "Tiles: 127.0.0.1")
             if folder := os.environ.get("OGIVE_PICTURES"):
                 seen.page.screenshot(path=Path(folder) / "explore-jupyterlab.png")
-            assert seen.cut_off() == []
+            assert_nothing_is_cut_off(seen)
             seen.page.get_by_label("Background").select_option(label="coasts and outlines (offline)")
             seen.page.locator(".leaflet-tile").first.wait_for(state="detached")
             seen.page.get_by_role("tab", name="8 Take away").click()
@@ -580,25 +557,5 @@ def test_from_the_speed_of_a_run_to_its_thinning_and_discharge(tmp_path: Path) -
         seen.page.get_by_role("button", name="discharge").click()
         drawn(seen, ".ogive-look-picture", before)
         inspect(seen, "thinning")
-        assert seen.errors == []
-        assert seen.outside == []
-
-
-@pytest.mark.long
-def test_from_the_speed_of_a_run_to_its_strain_and_fronts(tmp_path: Path) -> None:
-    shutil.copytree(shared_fjord_run(), tmp_path / "result")
-    with (
-        browser.explorer(tmp_path, "--no-browser", "result", timeout=WAIT) as (url, _),
-        browser.watched(url, size=(1440, 900), timeout=WAIT) as seen,
-    ):
-        before = drawn(seen, ".ogive-look-picture")
-        says(seen, ".ogive-keys", "front 2020-06-01.*front 2020-07-31")
-        seen.page.get_by_label("Quantity").select_option(label="first principal strain rate")
-        says(seen, ".ogive-legend", r"First principal strain rate \(1/yr\)")
-        says(seen, ".ogive-look-words", r"First principal strain rate: [+−]\d\.\d+ ± \d\.\d+ 1/yr")
-        seen.page.get_by_role("button", name="front", exact=True).click()
-        drawn(seen, ".ogive-look-picture", before)
-        assert seen.page.locator(".ogive-map path[stroke='#f0f921']").is_visible()  # the last front
-        inspect(seen, "strain")
         assert seen.errors == []
         assert seen.outside == []

@@ -10,7 +10,7 @@ from PIL import Image
 import ogive as og
 from support.runs import counted_run, run_file
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("blank_charts")]
 
 DATES = ["2021-07-01", "2021-07-11", "2021-07-21", "2021-07-31", "2021-08-10"]
 
@@ -31,7 +31,7 @@ def untick(app, position):
 
 
 def test_a_run_leaves_the_users_file_alone_and_every_choice_comes_back(tmp_path):
-    file = run_file(tmp_path, DATES).rename(tmp_path / "result.yaml")
+    file = run_file(tmp_path, DATES[:4]).rename(tmp_path / "result.yaml")
     file.write_text("# mine\n" + file.read_text())
     before = file.read_text()
     with counted_run():
@@ -73,6 +73,7 @@ def test_a_new_search_keeps_the_ticks_and_a_refused_one_the_settings(tmp_path):
     assert (app.session.config.search.datetime, len(app.session.chosen)) == ("2021", 4)
 
 
+@pytest.mark.long
 def test_downloads_with_dates_come_from_the_series_while_the_mean_map_is_shown(tmp_path):
     with counted_run():
         result = og.run.run(og.run.load(run_file(tmp_path, DATES)), progress=False)
@@ -92,8 +93,9 @@ def test_downloads_with_dates_come_from_the_series_while_the_mean_map_is_shown(t
         assert picture.n_frames == n_dates
 
 
+@pytest.mark.long
 def test_an_outline_that_is_chosen_as_the_area_reaches_look_and_the_tables(tmp_path):
-    file = run_file(tmp_path, DATES, stable={})
+    file = run_file(tmp_path, DATES[:3], stable={})
     outline = gpd.read_file(tmp_path / "rock.gpkg").translate(600, 0).to_frame("geometry").assign(glac_name="Mine")
     outline.to_file(tmp_path / "glacier.gpkg")
     with counted_run():

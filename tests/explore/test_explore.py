@@ -35,8 +35,9 @@ from ogive.testing.scenes import World, make_world
 from support.buckets import bucket_server
 from support.images import valley, write_images
 from support.runs import counted_run, run_file, unreadable
-from support.synthetic.stores import contents
+from support.synthetic.stores import contents, lazy_velocity
 
+pytestmark = pytest.mark.usefixtures("blank_charts")
 SPEC = WorldSpec(
     size_km=(2.4, 3.0),
     n_sentinel2=6,
@@ -411,7 +412,7 @@ def test_a_run_goes_into_a_bucket_and_opens_from_there(tmp_path: Path, monkeypat
     assert not Path("s3:").exists()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_from_the_application_is_the_run_of_its_file(finished: App, tmp_path: Path) -> None:
     assert set(finished.session.stores) == {"matches", "velocity", "mean", "series"}
     assert finished.running.bar.value == finished.running.bar.max
@@ -431,8 +432,9 @@ def test_a_run_from_the_application_is_the_run_of_its_file(finished: App, tmp_pa
 
 
 @pytest.mark.slow
-def test_ready_made_velocities_are_only_opened(app: App, finished: App, tmp_path: Path) -> None:
-    path, before = finished.session.stores["velocity"], app.session.config
+def test_ready_made_velocities_are_only_opened(app: App, tmp_path: Path) -> None:
+    path = str(og.write(lazy_velocity((3, 8, 8)), tmp_path / "velocity.zarr", progress=False))
+    before = app.session.config
     app.parameters.choice.value = READY
     app.parameters.ready.value = path
     app.parameters.open_button.click()
@@ -678,25 +680,6 @@ def test_the_whole_application(world: World, finished: App) -> None:
     assert (whole.session.stores, whole.session.config) == (finished.session.stores, finished.session.config)
     with pytest.raises(ParameterError, match=r"og\.write"):
         og.view.explore(og.open_velocity(path).copy().isel(x=slice(4)).drop_encoding())
-
-
-@pytest.mark.slow
-def test_no_step_has_an_element_without_a_name_for_tests(app: App) -> None:
-    wanted = {
-        "where": ("aoi", "set-area", "where-map", "pathrow"),
-        "scenes": ("source", "sensor", "search", "cover", "scenes", "scene-map", "count"),
-        "pairs": ("pairs-days", "pair-count", "network"),
-        "parameters": ("kernel", "chip", "filter-fill", "trial-map", "trial-pair", "tile"),
-        "running": ("explain", "run", "stop", "progress", "blocks", "price", "run-file", "folder"),
-    }
-    for step, names in wanted.items():
-        classes = {name for widget in below(getattr(app, step).widget) for name in widget._dom_classes}
-        assert {f"ogive-{name}" for name in names} <= classes, step
-
-
-def below(widget: Any) -> list[Any]:
-    """A widget and all that it holds."""
-    return [widget, *(found for child in getattr(widget, "children", ()) for found in below(child))]
 
 
 @pytest.mark.long

@@ -51,6 +51,7 @@ def assert_shows_the_area(app: Explorer) -> None:
     assert "area" in {layer.name for layer in trial.map.layers}
 
 
+@pytest.mark.usefixtures("blank_charts")
 def test_the_steps_show_the_scenes_and_pairs_of_the_run(world: World, folder: Path) -> None:
     app = og.view.explore(folder, view="step=parameters")
     assert_shows_the_area(app)
@@ -64,6 +65,7 @@ def test_the_steps_show_the_scenes_and_pairs_of_the_run(world: World, folder: Pa
     assert list(app.session.config.pairs["days"]) == [10, 50]
 
 
+@pytest.mark.usefixtures("blank_charts")
 def test_areas_have_dates_while_the_mean_map_is_shown(folder: Path) -> None:
     app = og.view.explore(folder, view="step=regions")
     areas = app.steps["regions"]
@@ -74,6 +76,7 @@ def test_areas_have_dates_while_the_mean_map_is_shown(folder: Path) -> None:
     assert areas.change["dv"].count() > 0
 
 
+@pytest.mark.usefixtures("blank_charts")
 def test_a_run_of_an_online_archive_names_its_scenes_without_a_search(
     world: World, folder: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -99,16 +102,20 @@ def find_first_point(source: Path) -> tuple[float, float]:
     return look.last[1]
 
 
+@pytest.mark.usefixtures("blank_charts")
 def test_a_run_opens_on_the_point_of_its_report(folder: Path) -> None:
     config, _, series = open_results(folder)
     assert find_first_point(folder) == choose_points(config, og.open_velocity(folder / "map.zarr"), series)["A"]
 
 
+@pytest.mark.usefixtures("blank_charts")
+@pytest.mark.long
 def test_a_run_without_a_mean_map_opens_on_fast_ice(folder: Path, tmp_path: Path) -> None:
     x, y = find_first_point(shutil.copytree(folder, tmp_path / "result", ignore=shutil.ignore_patterns("map.zarr*")))
     assert og.open_velocity(folder / "map.zarr")["v"].sel(x=x, y=y, method="nearest") > SPEC.speed / 2
 
 
+@pytest.mark.usefixtures("blank_charts")
 def test_a_place_is_given_in_degrees_too(world: World, folder: Path) -> None:
     look, place = og.view.explore(folder).steps["look"], og.aoi.resolve_aoi("RGI60-00.00001", world.outlines)
     lon, lat = round(place.centroid.x, 3), round(place.centroid.y, 3)

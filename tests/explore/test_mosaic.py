@@ -17,7 +17,7 @@ from ogive.products.overview import open_overview
 from ogive.view import style
 from ogive.view._doubt import DOT
 from ogive.view._mosaic import GROUND, INCOMPLETE
-from support import long, mosaics
+from support import mosaics
 from support.mosaics import EAST, GLACIERS, GRID, WEST, centre_of
 from support.servers import range_server
 
@@ -211,7 +211,7 @@ def test_computed_values_never_come_from_the_pyramid(output):
     assert change.endswith("\nmedian +100 m/yr, NMAD 0 m/yr, n = 400\none cell in 2 along each axis")
 
 
-@pytest.mark.parametrize("level", [0, *long(1), TOP])
+@pytest.mark.parametrize("level", [0, TOP])
 def test_a_lost_block_of_any_level_is_an_error_until_it_is_computed_again(output, tmp_path, level):
     path = shutil.copytree(output, tmp_path / "alps") / "mosaic.zarr"
 

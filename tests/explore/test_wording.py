@@ -77,7 +77,7 @@ def test_every_control_that_advice_can_name_is_in_its_step(texts: dict[int, set[
     assert named - set().union(*labels.values()) == set()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_no_fix_offers_a_keyword_as_if_it_could_be_typed() -> None:
     fixes = [fix.text for fix in list_fixes()]
     assert len(fixes) > 100
