@@ -28,6 +28,7 @@ from support.runs import plain_report
 from support.sample import run_readme, shared_sample
 
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
+TRACKING = ROOT / "docs" / "tracking.md"
 TEXTS = [
     *PAGES,
     *(p for p in (ROOT / "ARCHITECTURE.md", ROOT / "CONTRIBUTING.md", ROOT / "CHANGELOG.md") if p.exists()),
@@ -88,26 +89,34 @@ def test_there_is_python_to_run() -> None:
     assert blocks(ROOT / "README.md", "python", "python run")
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    "page",
-    [
-        pytest.param(page, marks=pytest.mark.long if page.name in ("others.md", "tracking.md") else ())
-        for page in PAGES[1:]
-        if blocks(page, "python", "python run")
-    ],
-    ids=identifier,
-)
-def test_python_runs_as_written(page: Path, readme_run: RunResult, names: dict[str, Any]) -> None:
+def run_python(page: Path, names: dict[str, Any]) -> None:
     for line, text in blocks(page, "python", "python run"):
         if "og.sample()" in text:
             shutil.copytree(shared_sample().folder, "ogive-sample", dirs_exist_ok=True)  # not rendered once more
         # Empty lines in front, so that a traceback names the line of the page.
         exec(compile("\n" * (line - 1) + text, str(page), "exec"), names)
-    if page.name == "tracking.md":  # its single steps repeat the README's run
-        for own, stored in ((names["mean"], readme_run.open_map()), (names["series"], readme_run.open_series())):
-            assert own["vx"].notnull().any()
-            np.testing.assert_array_equal(own["vx"], stored["vx"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "page",
+    [
+        pytest.param(page, marks=pytest.mark.long if page.name == "others.md" else ())
+        for page in PAGES[1:]
+        if page != TRACKING and blocks(page, "python", "python run")
+    ],
+    ids=identifier,
+)
+def test_python_runs_as_written(page: Path, names: dict[str, Any]) -> None:
+    run_python(page, names)
+
+
+@pytest.mark.long
+def test_the_single_steps_repeat_the_run_of_the_readme(readme_run: RunResult, names: dict[str, Any]) -> None:
+    run_python(TRACKING, names)
+    for own, stored in ((names["mean"], readme_run.open_map()), (names["series"], readme_run.open_series())):
+        assert own["vx"].notnull().any()
+        np.testing.assert_array_equal(own["vx"], stored["vx"])
 
 
 def commands() -> list[tuple[str, str]]:
@@ -158,14 +167,16 @@ def anchors(page: Path) -> set[str]:
     return {re.sub(r"[^\w\- ]", "", title.strip().lower()).replace(" ", "-") for title in titles}
 
 
-@pytest.mark.parametrize(("page", "target"), links())
-def test_links_lead_somewhere(page: str, target: str) -> None:
+def leads_somewhere(page: str, target: str) -> bool:
     path, _, anchor = target.partition("#")
     file = (ROOT / page).parent / path if path else ROOT / page
-    assert file.exists(), f"{page}: {target}"
-    assert file.resolve().is_relative_to(ROOT)
-    if anchor:
-        assert anchor in anchors(file), f"{page}: {target}"
+    return file.exists() and file.resolve().is_relative_to(ROOT) and (not anchor or anchor in anchors(file))
+
+
+def test_links_lead_somewhere() -> None:
+    found = links()
+    assert len(found) > 100
+    assert [link for link in found if not leads_somewhere(*link)] == []
 
 
 def test_every_page_can_be_reached_from_the_readme() -> None:

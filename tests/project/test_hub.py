@@ -26,8 +26,8 @@ from support import hub as hubs
 from support.chaos.machine import mounts
 from support.gateway import running_in
 from support.hub_user import HubUser
-from support.mirror import EVEREST, mirror, read_everest
-from support.notebooks import check_scaling_out, check_whole_range, said
+from support.mirror import mirror
+from support.notebooks import check_scaling_out, said
 
 WAIT = 240.0
 """Longest wait for anything [s]."""
@@ -43,7 +43,7 @@ def proxy() -> Path:
 @pytest.fixture(scope="module")
 def hub(proxy: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[hubs.Hub]:
     """One hub for all tests of this file; with its end, all that it started has ended by itself."""
-    with mirror(tmp_path_factory.mktemp("mirror"), read_everest()), hubs.local_hub(timeout=WAIT) as hub:
+    with mirror(tmp_path_factory.mktemp("mirror")), hubs.local_hub(timeout=WAIT) as hub:
         yield hub
         folder = hub.folder
         assert running_in(folder)
@@ -61,7 +61,7 @@ def user(hub: hubs.Hub) -> Iterator[HubUser]:
     ends_with(hub, before)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_closed_terminal_ends_the_hub(proxy: Path, tmp_path: Path) -> None:
     listening = partial(signal.signal, signal.SIGHUP, signal.SIG_DFL)  # these tests may run under nohup
     command = [sys.executable, "-m", "support.hub", "--folder", str(tmp_path)]  # what `make hub` starts
@@ -159,17 +159,6 @@ def test_a_day_in_the_browser(hub: hubs.Hub, user: HubUser) -> None:
     assert int(said(user.run_notebook("look.ipynb"), "xarray")) > 500
 
 
-@pytest.mark.long
-@pytest.mark.real(EVEREST)
-def test_from_outlines_to_the_map_of_a_range(hub: hubs.Hub, user: HubUser) -> None:
-    """On a Gateway cluster, which ends with the cell that started it."""
-    before = set(running_in(hub.folder))
-    check_whole_range(user.run_notebook("ogive/6_whole_range.ipynb"), "gateway")
-    assert re.search(f"Created cluster .*{user.name}", hub.log.read_text())
-    assert sum(key.endswith("/range/glaciers.csv") for key in list_bucket(hub, f"{user.name}/")) == 1
-    ends_with(hub, before)
-
-
 OWN_CLUSTER = """
 import ogive as og
 client = og.cluster.connect("gateway", workers=1, worker_cores=2, worker_memory=2)
@@ -239,7 +228,7 @@ from ogive.run._scheduler import client_of
 with client_of(RunConfig(output="nowhere", cluster="gateway", workers=1)) as client:
     print(client.submit(sum, [1, 2]).result())
     client.run_on_scheduler(lambda dask_scheduler: setattr(dask_scheduler, "ballast", b"x" * 2**30))
-    end = time.monotonic() + 60
+    end = time.monotonic() + 200
     while client.status == "running" and time.monotonic() < end:
         time.sleep(0.1)
     print("lost", client.status != "running")

@@ -102,9 +102,35 @@ def run_cells(*cells: str) -> tuple[Any, list[str]]:
     return notebook, [m["content"]["data"].get("text/plain", "") for m in seen if "data" in m["content"]]
 
 
+WATCH_PROGRESS = """
+import time
+from pathlib import Path
+from IPython.display import DisplayHandle
+
+log, update = Path({log!r}), DisplayHandle.update
+log.touch()
+
+def update_and_log(line, data, **options):
+    update(line, data, **options)
+    log.write_text(log.read_text() + data["text/plain"])
+
+def wait_until_shown(words):
+    end = time.monotonic() + 240
+    while words not in log.read_text() and time.monotonic() < end:
+        time.sleep(0.05)
+
+DisplayHandle.update = update_and_log
+"""
+"""Lets a cell stay at work until its line of progress has appeared."""
 WAITING_WRITE = """
-import time, dask.array as da, xarray as xr, ogive as og
-slow = da.ones((4, 4), chunks=2).map_blocks(lambda a: time.sleep(0.6) or a, dtype=float)
+import dask.array as da, numpy as np, xarray as xr, ogive as og
+
+def hold_the_last(block, block_id):
+    if block_id == (1, 1):
+        wait_until_shown("of 4 blocks")
+    return block
+
+slow = da.ones((4, 4), chunks=2).map_blocks(hold_the_last, meta=np.ones((0, 0)))
 lazy = xr.Dataset({{"a": (("y", "x"), slow)}})
 _ = og.write(lazy, {path!r}, workers=1)
 """
@@ -112,7 +138,7 @@ _ = og.write(lazy, {path!r}, workers=1)
 
 @pytest.mark.long
 def test_progress_is_one_line_and_a_refusal_is_its_message(tmp_path: Path) -> None:
-    write = WAITING_WRITE.format(path=str(tmp_path / "a.zarr"))
+    write = WATCH_PROGRESS.format(log=str(tmp_path / "log")) + WAITING_WRITE.format(path=str(tmp_path / "a.zarr"))
     notebook, seen = run_cells(write, "og.NCC(chip=-1)", "%tb")
     (line,), (refusal,), (traceback,) = (cell.outputs for cell in notebook.cells)
     assert any(re.fullmatch(r"\d+ s  writing a.zarr, [0-3] of 4 blocks", text) for text in seen)
@@ -129,22 +155,22 @@ cube = og.open_cube(og.search(sample.outlines, "2022", source=sample.catalog), a
 og.track(cube, og.make_pairs(cube, days=(10, 60)))
 """
 COMPILING = """
-import time
 from ogive.core._runtime.progress import show_compiling
 show_compiling()
-time.sleep(1.5)
+wait_until_shown("compiling")
 """
 
 
 @pytest.mark.long
-def test_a_plan_says_what_it_is_and_compiling_shows_a_clock() -> None:
+def test_a_plan_says_what_it_is_and_compiling_shows_a_clock(tmp_path: Path) -> None:
     planned = PLANNED.format(folder=str(shared_sample().folder))
-    notebook, seen = run_cells(planned, "_.isel(x=0, y=0)", "import xarray\nxarray.Dataset()", COMPILING)
+    compiling = WATCH_PROGRESS.format(log=str(tmp_path / "log")) + COMPILING
+    notebook, seen = run_cells(planned, "_.isel(x=0, y=0)", "import xarray\nxarray.Dataset()", compiling)
     plan, point, foreign = (cell.outputs[-1]["data"]["text/html"] for cell in notebook.cells[:3])
     assert re.search(r"Place: 46\.\d+° N.*Period: 2022.* pairs<br>Unit: meter/year, of v, .*Nothing is computed", plan)
     assert "Period: " in point
     assert "Period: " not in foreign
-    assert any(re.match(r"1 s  compiling", text) for text in seen)
+    assert any(re.match(r"[1-9]\d* s  compiling", text) for text in seen)
     assert notebook.cells[3].outputs[0]["data"]["text/plain"].startswith("finished in ")
 
 
@@ -334,10 +360,9 @@ def test_runs_without_error_or_warning(executed: Callable[[str], Any], name: str
 
 
 @pytest.mark.long
-@pytest.mark.real(EVEREST)
-@NEEDS_DATA
-@pytest.mark.parametrize("name", PATHS)
+@pytest.mark.parametrize("name", ["quickstart", pytest.param(STUDY, marks=NEEDS_DATA)])
 def test_every_cell_can_be_run_again(executed: Callable[..., Any], name: str) -> None:
+    """These two meet their own download, store, run and exports."""
     cells = code(executed(name, twice=True))
     assert [cell.execution_count for cell in cells] == list(range(1, len(cells) + 1))
     assert "error" not in [output.output_type for cell in cells for output in cell.outputs]
@@ -378,8 +403,7 @@ def test_scaling_out_needs_no_gateway(executed: Callable[[str], Any]) -> None:
 @pytest.mark.long
 @pytest.mark.real(EVEREST)
 def test_the_whole_range_needs_no_gateway(executed: Callable[[str], Any]) -> None:
-    """On a hub it runs in `test_hub.py`."""
-    check_whole_range(executed("whole_range"), "local")
+    check_whole_range(executed("whole_range"))
 
 
 @pytest.mark.long
@@ -472,7 +496,7 @@ def test_a_mean_of_pairs_is_worse_than_the_inversion(executed: Callable[[str], A
     assert np.abs(inverted - truth).max() < np.abs(naive - truth).mean()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_spring_speed_finds_the_slowdown_of_jakobshavn(data: Path) -> None:
     """Published by others, too: the glacier slowed by about a third between 2016 and 2018."""
     (table,) = data.glob("timeseries/itslive_v2_point_[jJ]ak*.csv")

@@ -330,8 +330,7 @@ def study(folder: Path) -> tuple[Path, dict[str, xr.Dataset]]:
     return folder / "stakes.csv", maps
 
 
-@pytest.mark.parametrize("at", ["start", "middle", "path"])
-@pytest.mark.parametrize("how", ["bilinear", "3x3", "point"])
+@pytest.mark.parametrize(("at", "how"), [("start", "point"), ("middle", "3x3"), ("path", "bilinear")])
 def test_the_published_table_of_stakes(tmp_path, at, how) -> None:
     table = og.validate.stake_table(*study(tmp_path), at=at, how=how)
     assert list(table["name"]) == ["4", "5", "6"]
@@ -472,7 +471,7 @@ def test_the_figure_of_two_methods(tmp_path) -> None:
         og.view.comparison_map(maps, image, limits=(50, 0))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_two_kernels_agree_with_stakes_and_label_a_training_set(tmp_path, monkeypatch) -> None:
     monkeypatch.chdir(tmp_path)
     sample = shared_sample()

@@ -5,13 +5,24 @@ from benchmarks.maps import stakes
 
 import ogive as og
 
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.real("truth/glamos_stakes", "truth/glamos_stakes/rhone_pairs.zarr", "imagery/swiss_s2_rhone"),
+]
 
-@pytest.mark.slow
-@pytest.mark.real("truth/glamos_stakes", "truth/glamos_stakes/rhone_pairs.zarr", "imagery/swiss_s2_rhone")
-def test_the_map_of_rhone_holds_the_stakes_within_tight_errors(data):
-    """The pairs are stored, so a change of the matcher or the filters does not show here."""
-    pairs = og.open_velocity(data / "truth/glamos_stakes/rhone_pairs.zarr")
-    mean = og.mean_map(pairs, ice=data / "imagery/swiss_s2_rhone/outline.geojson")
+
+@pytest.fixture(scope="module")
+def pairs(data):
+    """They are stored, so a change of the matcher or the filters does not show here."""
+    return og.open_velocity(data / "truth/glamos_stakes/rhone_pairs.zarr")
+
+
+@pytest.fixture(scope="module")
+def mean(data, pairs):
+    return og.mean_map(pairs, ice=data / "imagery/swiss_s2_rhone/outline.geojson")
+
+
+def test_the_map_of_rhone_holds_the_stakes_within_tight_errors(mean):
     scores = stakes.score_sites(stakes.sample_map(mean, "Rhone"))
     assert scores["sites"] == scores["with a value"] == 15
     assert scores["median"] < 4.5
@@ -20,12 +31,8 @@ def test_the_map_of_rhone_holds_the_stakes_within_tight_errors(data):
     assert scores["median 1σ"] < 5.5
 
 
-@pytest.mark.slow
-@pytest.mark.real("truth/glamos_stakes", "truth/glamos_stakes/rhone_pairs.zarr", "imagery/swiss_s2_rhone")
-def test_a_year_of_stuck_pairs_does_not_stop_the_tongue_with_confidence(data):
+def test_a_year_of_stuck_pairs_does_not_stop_the_tongue_with_confidence(pairs, mean):
     """A stake at 2,355 m moved 28 to 33 m/yr in each year. Two of the three long pairs of its cell read under 10."""
-    pairs = og.open_velocity(data / "truth/glamos_stakes/rhone_pairs.zarr")
-    mean = og.mean_map(pairs, ice=data / "imagery/swiss_s2_rhone/outline.geojson")
     stake = {"x": [-1441], "y": [5_159_467]}
     cell = mean.sel(stake, method="nearest")
     assert abs(cell["v"] - 30.5) < 3 * cell["v_error"]

@@ -1,10 +1,14 @@
 """The documented run of Yahtse Glacier on real Landsat scenes: docs/yahtse.yaml as it is."""
 
+import io
 import logging
 import re
 import runpy
 import shutil
+from contextlib import redirect_stdout
+from logging.handlers import BufferingHandler
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import numpy as np
@@ -19,8 +23,9 @@ from ogive.run._steps.stable import stable_mask
 from ogive.scenes.local import local_items, write_items
 from support import ROOT
 from support.mirror import mirror
+from support.runs import answer_only
 
-pytestmark = [pytest.mark.slow, pytest.mark.real]
+pytestmark = [pytest.mark.long, pytest.mark.real]
 DOCS = ROOT / "docs"
 
 
@@ -168,38 +173,45 @@ def test_the_report_reads_well(finished: run.RunResult) -> None:
     assert (finished.report.parent / "map.png").stat().st_size > 100_000
 
 
-@pytest.mark.long
-def test_the_tutorial_shows_what_its_code_gives(
-    data: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str], caplog: pytest.LogCaptureFixture
-) -> None:
-    with mirror(tmp_path / "mirror"):
-        names = runpy.run_path(str(DOCS / "first_map.py"))["run_page"](og.fetch_tutorial(tmp_path))
+@pytest.fixture(scope="module")
+def tutorial(data: Path, tmp_path_factory: pytest.TempPathFactory) -> SimpleNamespace:
+    """The code of docs/first-map.md after it has run: its folder and variables, what it printed and what it logged."""
+    folder, log = tmp_path_factory.mktemp("tutorial"), BufferingHandler(10_000)
+    logging.getLogger("ogive").addHandler(log)
+    try:
+        with mirror(folder / "mirror"), redirect_stdout(io.StringIO()) as printed:
+            names = runpy.run_path(str(DOCS / "first_map.py"))["run_page"](og.fetch_tutorial(folder))
+    finally:
+        logging.getLogger("ogive").removeHandler(log)
+    logged = [(record.name, record.levelno, record.getMessage()) for record in log.buffer]
+    return SimpleNamespace(folder=folder, printed=printed.getvalue(), logged=logged, **names)
+
+
+def test_the_tutorial_shows_what_its_code_gives(tutorial: SimpleNamespace) -> None:
     text = (DOCS / "first-map.md").read_text(encoding="utf-8")
     answer, note = re.findall(r"```text\n(.*?)```", text, re.DOTALL)
-    printed = capsys.readouterr().out.replace("\\", "/")
+    printed = tutorial.printed.replace("\\", "/")
     # Another processor may round a match otherwise.
     speed = re.compile(r"\d+(?= ±| m/yr)")
     assert speed.sub("#", answer) == speed.sub("#", printed)
     np.testing.assert_allclose(*(np.array(speed.findall(t), float) for t in (answer, printed)), rtol=0.01, atol=3)
     # A script that never prints its result is warned too.
-    assert ("ogive", logging.WARNING, names["result"].notes["Calving front"]) in caplog.record_tuples
-    assert note.strip() in names["result"].notes["Stable ground"]
-    assert {path.name for path in tmp_path.glob("*.png")} == set(re.findall(r"images/([\w-]+\.png)", text))
-    assert names["series"]["v"].notnull().all()
+    assert ("ogive", logging.WARNING, tutorial.result.notes["Calving front"]) in tutorial.logged
+    assert note.strip() in tutorial.result.notes["Stable ground"]
+    assert {path.name for path in tutorial.folder.glob("*.png")} == set(re.findall(r"images/([\w-]+\.png)", text))
+    assert tutorial.series["v"].notnull().all()
 
 
-@pytest.mark.long
 def test_the_first_lines_of_the_readme_draw_its_picture(
-    data: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tutorial: SimpleNamespace, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """`first_map.py` draws that picture from the tutorial, so the README's lines must give the tutorial's results."""
     monkeypatch.chdir(tmp_path)
     lines = re.findall(r"^```py\n(.*?)^```", (ROOT / "README.md").read_text(encoding="utf-8"), re.M | re.S)[0]
     readme: dict[str, Any] = {}
-    with mirror(tmp_path / "mirror"):
+    with mirror(tmp_path / "mirror"), answer_only():
         exec(lines, readme)
-        tutorial = runpy.run_path(str(DOCS / "first_map.py"))["run_page"](og.fetch_tutorial(tmp_path / "tutorial"))
     assert {path.name for path in tmp_path.glob("*.png")} == {"map.png", "series.png"}
-    assert readme["result"].summary["Speed"] == tutorial["result"].summary["Speed"]
+    assert readme["result"].summary["Speed"] == tutorial.result.summary["Speed"]
     assert readme["series"]["v"].notnull().all()
-    xr.testing.assert_equal(readme["series"]["v"], tutorial["series"]["v"])
+    xr.testing.assert_equal(readme["series"]["v"], tutorial.series["v"])

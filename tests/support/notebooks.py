@@ -34,7 +34,7 @@ def check_scaling_out(notebook: Any, where: str, output: str) -> None:
     assert sum("image/png" in shown.get("data", {}) for shown in cells[-1].outputs) == 1
 
 
-def check_whole_range(notebook: Any, where: str) -> None:
+def check_whole_range(notebook: Any) -> None:
     """What the notebook on a range promises: four units, two maps, and every glacier near its true speed."""
     cells = [cell for cell in notebook.cells if cell.cell_type == "code"]
     problems = [o for cell in cells for o in cell.outputs if o.output_type == "error"]
@@ -42,7 +42,7 @@ def check_whole_range(notebook: Any, where: str) -> None:
     assert [cell.execution_count for cell in cells] == list(range(1, len(cells) + 1))
     assert re.search("19 glaciers .* 4 units", said(notebook, "og.plan_region"))
     run = said(notebook, "og.measure_region")
-    assert f"{where} cluster of 2 workers" in run
+    assert "local cluster of 2 workers" in run
     assert re.findall(r"EPSG:(\d+) .* done", run) == ["32645"] * 4
     assert len(set(re.findall(r"SYN-\d+", said(notebook, "result.glaciers")))) == 8
     comparison = said(notebook, "synthetic.truth")
