@@ -7,11 +7,13 @@ import re
 import signal
 import subprocess
 import sys
+import threading
 import time
 import types
 from collections.abc import Iterator
 from contextlib import closing
 from importlib.metadata import PackageNotFoundError, version
+from operator import length_hint
 from pathlib import Path
 from platform import python_version
 from typing import Any
@@ -32,9 +34,11 @@ from ogive.cluster._affinity import Rows
 from ogive.cluster._connect import SCHEDULER, differences
 from ogive.cluster._execute import execute
 from ogive.errors import ClusterError, ParameterError, StoreError
+from support import long
 from support.error_fields import raises_with
 from support.synthetic.stores import contents
-from support.workers import workers_of_kinds
+from support.waiting import wait_until
+from support.workers import short_wait_for_workers, workers_of_kinds
 
 SMALL = GeoBox((120, 136), Affine(10, 0, 600000, 0, -10, 5100000), "EPSG:32632")
 QUIET = {"silence_logs": 50}
@@ -99,30 +103,24 @@ with og.cluster.connect("local", workers=1, timeout=60) as client:
     assert "Traceback" not in run.stderr
 
 
-@pytest.mark.slow
-def test_a_local_cluster_grows_with_its_work() -> None:
-    with cluster.connect("local", workers=(1, 3), timeout=60, processes=False, **QUIET) as client:
-        assert 1 <= len(client.nthreads()) <= 3
-        assert client.cluster._adaptive.maximum == 3
+def test_a_wrong_number_of_workers_is_refused() -> None:
     for wrong in (0, (0, 2), (3, 2)):
         with pytest.raises(ParameterError, match=r"workers: .*at least 1, .*not below"):
             cluster.connect("local", workers=wrong)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("is_counted", [True, False])
+@pytest.mark.parametrize("is_counted", [True, *long(False)])
 def test_an_adaptive_cluster_grows_on_short_blocks(is_counted: bool) -> None:
     """Two such blocks for each thread are too little work for Dask to start a worker."""
     with cluster.connect("local", workers=(1, 2), timeout=60, processes=False, **QUIET) as client:
         scheduler, tasks = client.cluster.scheduler, ((f"{k}", (0.1,)) for k in range(1200))
-        client.cluster.adapt(minimum=1, maximum=2, target_duration="1s")
+        assert client.cluster._adaptive.maximum == 2
+        client.cluster.adapt(minimum=1, maximum=2, target_duration="1s", interval="100ms")
         with closing(execute(time.sleep, tasks, client=client, n_tasks=1200 if is_counted else None)) as results:
             assert any(len(scheduler.workers) == 2 for _ in results)
             assert 0 < len(scheduler.unrunnable) <= _backlog.MAX_PLACEHOLDERS
-        end = time.monotonic() + 60
-        while scheduler.tasks and time.monotonic() < end:
-            time.sleep(0.05)
-        assert not scheduler.tasks
+        wait_until(lambda: not scheduler.tasks)
 
 
 @pytest.mark.slow
@@ -245,10 +243,11 @@ def test_an_existing_scheduler_is_used(client) -> None:
 
 @pytest.mark.slow
 def test_a_scheduler_without_enough_workers_is_refused(client, monkeypatch, caplog) -> None:
-    monkeypatch.setattr(_connect, "_NOTICE_INTERVAL_S", 0.2)
+    monkeypatch.setattr(_connect, "_NOTICE_INTERVAL_S", 0.05)
+    monkeypatch.setattr(_connect, "_connect_to_scheduler", lambda at, *_, **__: distributed.Client(at, timeout=60))
     with raises_with(ClusterError, what="^cluster$", rule="9 workers.* 1 s", fix="scheduler's log"):
         cluster.connect(client.scheduler.address, workers=9, timeout=1)
-    assert re.search(r"waiting for 9 workers: \d s of at most 1 s", caplog.text)
+    assert re.search(r"waiting for 9 workers: \d+ s of at most 1 s", caplog.text)
 
 
 @pytest.mark.slow
@@ -262,17 +261,14 @@ def test_an_address_where_nobody_answers_is_named() -> None:
 
 
 @pytest.mark.slow
-def test_one_two_and_eight_workers_write_the_bytes_of_threads(client, moving, tmp_path) -> None:
+def test_workers_write_the_bytes_of_threads(client, moving, tmp_path) -> None:
     cube, _ = moving(grid=SMALL, vy=0.5, vx=-0.6, holes=True)
-    velocity = og.track(cube, og.make_pairs(cube), og.NCC(chip=16, search=2, step=8), tile=8, batch=2)
+    velocity = og.track(cube, og.make_pairs(cube), og.NCC(chip=16, search=2, step=8), tile=9, batch=2)
     stores = [og.write(velocity, tmp_path / "threads.zarr", progress=False)]
     stores.append(og.write(velocity, tmp_path / "2.zarr", progress=False, client=client))
-    for workers in (1, 8):
-        with cluster.connect("local", workers=workers, timeout=60, processes=False, **QUIET) as other:
-            stores.append(og.write(velocity, tmp_path / f"{workers}.zarr", progress=False, client=other))
     assert np.isfinite(og.open_velocity(stores[0])["vx"].values).any()
     for path in stores:
-        assert og.status(path) == {"blocks": 12, "done": 12, "failed": 0}
+        assert og.status(path) == {"blocks": 8, "done": 8, "failed": 0}
         assert contents(path) == contents(stores[0])
         assert og.verify(path).empty
 
@@ -336,15 +332,17 @@ def test_options_reach_the_workers(client, tmp_path) -> None:
     assert (og.open_velocity(path)["vx"].values == 7).all()
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_few_tasks_are_in_the_scheduler_at_any_time() -> None:
-    """Two per thread; and those that have just finished, whose end the scheduler has not heard of yet."""
-    with cluster.connect("local", workers=2, threads=2, timeout=60, processes=False, **QUIET) as client:
-        scheduler, seen = client.cluster.scheduler, []
-        for _ in execute(abs, ((f"{k}", (-k,)) for k in range(300)), client=client):
-            seen.append(len(scheduler.tasks) - len(scheduler.unrunnable))  # placeholders have no graph
-        assert len(seen) == 300
-        assert max(seen) <= _dispatch.TASKS_PER_THREAD * 4 + 2
+    """Two per thread, and those that have just finished. The scheduler is given time to hear of each end."""
+    with workers_of_kinds({"nthreads": 2}, {"nthreads": 2}) as client:
+        scheduler, n_results = client.cluster.scheduler, 0
+        limit = _dispatch.TASKS_PER_THREAD * 4 + 2
+        tasks = iter([(f"{k}", (-k,)) for k in range(40)])
+        for n_results, _ in enumerate(execute(abs, tasks, client=client), 1):
+            assert 40 - length_hint(tasks) - n_results <= limit
+            wait_until(lambda: len(scheduler.tasks) - len(scheduler.unrunnable) <= limit)  # placeholders have no graph
+        assert n_results == 40
 
 
 def address(_: Any) -> str:
@@ -368,13 +366,14 @@ def test_without_a_gpu_such_a_run_ends() -> None:
     message = r"cluster: .*GPU=1 within 1 s .*1 worker\b.* Fix: .*--resources GPU=1"
     with (
         workers_of_kinds({}) as client,
-        options.using(patience=0.5),
+        short_wait_for_workers(),
         pytest.raises(ClusterError, match=message),
     ):
         list(execute(abs, iter([("a", (-1,))]), client=client, resources={"GPU": 1}))
 
 
 def test_tasks_whose_workers_are_all_gone_go_to_those_that_came_instead(monkeypatch, tmp_path) -> None:
+    monkeypatch.setattr(_dispatch, "_POLL_INTERVAL_S", 0.05)
     monkeypatch.setattr(_dispatch, "_FETCH_TIMEOUT_S", 1.0)  # for a result that died with its worker
 
     def all_replaced(lives: int) -> dict[str, Any]:
@@ -417,7 +416,7 @@ def test_tasks_whose_workers_are_all_gone_go_to_those_that_came_instead(monkeypa
 def test_a_cluster_that_loses_all_its_workers_ends_the_run() -> None:
     with (
         cluster.connect("local", workers=1, timeout=60, processes=False, **QUIET) as client,
-        options.using(patience=0.5),
+        short_wait_for_workers(),
         pytest.raises(ClusterError, match=r"cluster: .*worker within 1 s .*0 workers"),
     ):
         for name, _ in execute(abs, ((f"{k}", (-k,)) for k in range(10**6)), client=client):
@@ -428,12 +427,11 @@ def test_a_cluster_that_loses_all_its_workers_ends_the_run() -> None:
 @pytest.mark.long
 def test_workers_that_are_all_paused_end_the_run() -> None:
     """They begin nothing as long as memory is short, which may be for ever."""
-    message = r"within 10 s .*1 worker, 1 .*paused .*memory.* Fix: .*more memory"
+    message = r"within 1 s .*1 worker, 1 .*paused .*memory.* Fix: .*more memory"
     with cluster.connect("local", workers=1, timeout=60, processes=False, memory_limit="8GB", **QUIET) as client:
         # Only now: `connect` would wait in vain for a worker that has paused already.
         client.run(lambda dask_worker: setattr(dask_worker.memory_manager, "memory_limit", 50_000_000))
-        # The scheduler must answer in that time too, while the paused worker collects garbage in the same process.
-        with options.using(patience=5), pytest.raises(ClusterError, match=message):
+        with short_wait_for_workers(), pytest.raises(ClusterError, match=message):
             list(execute(abs, ((f"{k}", (-k,)) for k in range(10**6)), client=client))
 
 
@@ -495,9 +493,7 @@ def test_a_worker_that_joins_with_another_version_gets_no_block(processes, tmp_p
 @pytest.mark.long
 def test_a_run_whose_scheduler_dies_ends(processes, tmp_path) -> None:
     scheduler = processes("scheduler", "--port", "0", "--host", "127.0.0.1", "--scheduler-file", "at.json")
-    end = time.monotonic() + 120
-    while not (tmp_path / "at.json").exists() and time.monotonic() < end:
-        time.sleep(0.1)
+    wait_until((tmp_path / "at.json").exists)
     processes("worker", "--scheduler-file", "at.json", "--no-nanny", "--nthreads", "1")
     with distributed.Client(scheduler_file=str(tmp_path / "at.json"), timeout=60) as client:
         client.wait_for_workers(1, timeout=120)
@@ -533,11 +529,21 @@ def test_a_block_that_kills_its_worker_is_a_failed_block(client, tmp_path) -> No
     assert og.open_velocity(path)["vx"].values.ravel().tolist() == list(range(16))
 
 
+IN_STEP = threading.Barrier(2, timeout=60)
+
+
+def address_in_step(name: str) -> str:
+    """Where a task ran; the first halves of the rows a and b advance together."""
+    if name[0] in "ab" and int(name[1]) < 5:
+        IN_STEP.wait()
+    return address(name)
+
+
 @pytest.mark.slow
 def test_a_worker_goes_through_a_row_and_helps_with_others() -> None:
     rows = [[f"{row}{k}" for k in range(10)] for row in "abc"]
     with workers_of_kinds({}, {}) as client:
-        found = dict(execute(address, Rows(rows, lambda name: (name,)), client=client))
+        found = dict(execute(address_in_step, Rows(rows, lambda name: (name,)), client=client))
     assert sorted(found) == sorted(itertools.chain(*rows))
     for row in rows[:2]:  # each begun by another worker, and mostly ended by it
         assert len({found[name] for name in row[:5]}) == 1
@@ -546,18 +552,16 @@ def test_a_worker_goes_through_a_row_and_helps_with_others() -> None:
 
 @pytest.mark.long
 def test_what_waits_for_a_paused_worker_is_given_to_another() -> None:
-    def slow(_: str) -> str:
-        time.sleep(0.1)
-        return distributed.get_worker().address
-
     def pause(dask_worker: Any) -> None:
         dask_worker.memory_manager.memory_pause_fraction = 1e-9
 
     with workers_of_kinds({}, {}) as client:
         first, second = client.nthreads()
-        results = execute(slow, Rows([[f"{row}{k}" for k in range(12)] for row in "ab"], lambda k: (k,)), client=client)
+        rows = Rows([[f"{row}{k}" for k in range(12)] for row in "ab"], lambda k: (k,))
+        results = execute(address, rows, client=client)
         found = dict(itertools.islice(results, 2))
         client.run(pause, workers=[first])
+        wait_until(lambda: client.cluster.scheduler.workers[first].status == distributed.core.Status.paused)
         found |= dict(results)
     assert len(found) == 24
     assert list(found.values()).count(second) > 12

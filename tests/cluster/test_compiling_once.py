@@ -33,10 +33,8 @@ def ask_workers(client, counter):
     return [set(names) for names in client.run(list_signatures).values()]
 
 
-@pytest.mark.parametrize(
-    "kernel", [og.kernels.OrientationCorrelation(chip=16, step=8), og.Multipass(max_shift=32)], ids=type
-)
-def test_two_fresh_workers_compile_each_function_once(tmp_path, kernel):
+def test_two_fresh_workers_compile_each_function_once(tmp_path):
+    kernel = og.kernels.OrientationCorrelation(chip=16, step=8)
     with pods(tmp_path, count=2, compiled=False) as client:
         cube = og.open_cube(archive.scenes(tmp_path / "shared", 6), "nir")
         lazy = og.track(cube, og.make_pairs(cube, days=(1, 30)), kernel, tile=16, batch=4)

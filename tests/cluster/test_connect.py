@@ -20,7 +20,7 @@ def cluster() -> Iterator[Any]:
         yield cluster
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_cluster_that_adapts_from_zero_starts_a_worker_and_outlives_the_client(cluster) -> None:
     cluster.adapt(minimum=0, maximum=1, interval="100ms", wait_count=100)
     for _ in range(2):
@@ -29,8 +29,9 @@ def test_a_cluster_that_adapts_from_zero_starts_a_worker_and_outlives_the_client
 
 
 @pytest.mark.slow
-def test_a_cluster_that_is_not_scaled_or_is_closed_is_refused(cluster) -> None:
-    with raises_with(ClusterError, rule="1 worker", fix="scale"):
+def test_a_cluster_that_is_not_scaled_or_is_closed_is_refused(cluster, monkeypatch) -> None:
+    with monkeypatch.context() as patch, raises_with(ClusterError, rule="1 worker", fix="scale"):
+        patch.setattr("ogive.cluster._connect._connect_to_scheduler", lambda *_, **__: Client(cluster, timeout=60))
         connect(cluster, timeout=1)
     cluster.close()
     with raises_with(ClusterError, what="^scheduler", rule="must answer"):

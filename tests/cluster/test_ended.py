@@ -3,7 +3,6 @@
 import subprocess
 import sys
 import threading
-import time
 from contextlib import closing
 
 import dask.array as da
@@ -13,8 +12,9 @@ import xarray as xr
 import ogive as og
 from ogive.errors import ClusterError, ParameterError
 from support.error_fields import raises_with
-from support.runs import counted_run, run_file
+from support.runs import answer_only, counted_run, run_file
 from support.servers import free_ports
+from support.waiting import wait_until
 
 DATES = ["2021-07-01", "2021-07-11", "2021-07-21"]
 SCHEDULER = """
@@ -37,10 +37,7 @@ def test_a_lost_cluster_is_named_and_does_not_stay_the_default(tmp_path, end):
             scheduler.kill()
     with raises_with(ClusterError, what="^cluster$", rule="ended", fix="connect again"):
         og.run.run(config, client=client, progress=False)
-    deadline = time.monotonic() + 120
-    while client.status != "closed" and time.monotonic() < deadline:
-        time.sleep(0.1)
-    assert client.status == "closed"
+    wait_until(lambda: client.status == "closed")
     assert da.ones(4).sum().compute() == 4
     with raises_with(ClusterError, rule="has ended"):
         og.write(xr.Dataset({"a": (("y", "x"), da.ones((2, 2)))}), tmp_path / "a.zarr", client=client)
@@ -49,18 +46,18 @@ def test_a_lost_cluster_is_named_and_does_not_stay_the_default(tmp_path, end):
 
 @pytest.mark.slow
 def test_a_run_without_a_client_sends_nothing_to_an_open_one(tmp_path):
-    with og.cluster.connect("local", workers=1, processes=False) as client, counted_run():
-        result = og.run.run(og.run.load(run_file(tmp_path, DATES)), progress=False)
+    with og.cluster.connect("local", workers=1, processes=False) as client, counted_run(), answer_only():
+        result = og.run.run(og.run.load(run_file(tmp_path, DATES, invert=None)), progress=False)
         assert client.cluster.scheduler.n_tasks == 0
         assert da.ones(4).sum().compute() == 4
         assert client.cluster.scheduler.n_tasks > 0
     assert result.open_map()["v"].notnull().any()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_cluster_that_ends_during_a_local_run_does_not_stay_the_default(tmp_path):
-    with closing(og.cluster.connect("local", workers=1, processes=False)) as client, counted_run():
-        og.run.run(og.run.load(run_file(tmp_path, DATES)), progress=False, watch=lambda *_: client.close())
+    with closing(og.cluster.connect("local", workers=1, processes=False)) as client, counted_run(), answer_only():
+        og.run.run(og.run.load(run_file(tmp_path, DATES, invert=None)), progress=False, watch=lambda *_: client.close())
         assert da.ones(4).sum().compute() == 4
 
 

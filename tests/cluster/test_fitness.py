@@ -22,7 +22,9 @@ from ogive.cluster._execute import assert_fit, execute
 from ogive.cluster._fitness import Fitness
 from ogive.core.blocks import BlockCost, BlockJob
 from ogive.errors import ClusterError, ParameterError, StoreError
+from support import long
 from support.error_fields import raises_with
+from support.waiting import wait_until
 from support.workers import add_worker, workers_of_kinds
 
 pytestmark = pytest.mark.slow
@@ -44,14 +46,6 @@ def name_worker(*_: Any) -> int:
 def need_odd_name() -> Exception | None:
     TRIED.append(name_worker())
     return None if name_worker() % 2 else ParameterError("card", rule="is missing")
-
-
-def wait_until(condition: Callable[[], Any]) -> None:
-    deadline = time.monotonic() + TIMEOUT_S
-    while not condition():
-        if time.monotonic() > deadline:
-            raise TimeoutError
-        time.sleep(0.01)
 
 
 def hold_worker_0(permit: str) -> None:
@@ -185,7 +179,7 @@ def fail_on(block: Any, names: tuple[int, ...]) -> Any:
     return block + name_worker()
 
 
-@pytest.mark.parametrize("name", ["a.zarr", "a.icechunk"])
+@pytest.mark.parametrize("name", ["a.zarr", *long("a.icechunk")])
 def test_a_worker_that_alone_fails_is_named_and_its_blocks_are_computed_by_others(tmp_path, caplog, name) -> None:
     with workers_of_kinds({}, {}) as client:
         assert write_names(make_blocks(partial(fail_on, names=(0,)), 24), tmp_path / name, client) == {1}
@@ -250,7 +244,7 @@ def test_workers_are_asked_again_for_a_new_folder(tmp_path, monkeypatch, caplog)
     assert caplog.text.count(f"for workers to see {tmp_path / 'a.zarr'}") == 1
 
 
-@pytest.mark.parametrize("is_new", [True, False])
+@pytest.mark.parametrize("is_new", [False, *long(True)])
 def test_a_folder_that_stays_hidden_is_refused_and_an_old_one_at_once(tmp_path, monkeypatch, is_new) -> None:
     monkeypatch.setattr(_dispatch, "exists", partial(is_seen_late, n_refusals=np.inf))
     monkeypatch.setattr(_dispatch, "NEW_FILE_S", 2 * is_new)

@@ -1,33 +1,23 @@
-"""A real Dask Gateway: clusters start, grow, lose a worker in mid-run and stop, and a store does not show it."""
+"""A real Dask Gateway: clusters start, grow and stop, and refusals are named."""
 
-import contextlib
-import os
 import re
 import signal
 import subprocess
 import sys
-import threading
 import time
 from collections.abc import Iterator
 from typing import Any
 
 import dask
-import dask.array as da
-import numpy as np
 import pytest
-import xarray as xr
-from affine import Affine
 from dask_gateway import BasicAuth
 from jupyter_client.manager import start_new_kernel
-from odc.geo.geobox import GeoBox
 
-import ogive as og
 from ogive import cluster
-from ogive.errors import ClusterError, StoreError
+from ogive.errors import ClusterError
 from support.gateway import GatewayServer, gateway_server
-from support.synthetic.stores import contents
 
-# `make slow` computes on a Gateway in its walk through the hub.
+# The walk through the hub computes on a Gateway, and so does test_glacier_on_workers.py while workers die.
 pytestmark = pytest.mark.long
 
 WAIT = 240.0
@@ -50,28 +40,6 @@ def client(server) -> Iterator[Any]:
     assert name not in server.clusters()
 
 
-def slow_velocity(seconds: float) -> xr.Dataset:
-    """36 blocks of numbers, each of which takes its time."""
-
-    def slow(block: Any) -> Any:
-        time.sleep(seconds)
-        return block * 2
-
-    values = np.arange(36.0 * 16).reshape(4, 12, 12)
-    lazy = da.from_array(values, (1, 4, 4)).map_blocks(slow, dtype=float)
-    return xr.Dataset({"vx": (("mid_date", "y", "x"), lazy)}, attrs={"kind": "velocity", "schema_version": 1})
-
-
-def test_tracking_on_a_gateway_writes_the_bytes_of_threads(client, moving, tmp_path) -> None:
-    box = GeoBox((120, 136), Affine(10, 0, 600000, 0, -10, 5100000), "EPSG:32632")
-    cube, _ = moving(grid=box, vy=0.5, vx=-0.6, holes=True)
-    velocity = og.track(cube, og.make_pairs(cube), og.NCC(chip=16, search=2, step=8), tile=8, batch=2)
-    one = og.write(velocity, tmp_path / "threads.zarr", progress=False)
-    two = og.write(velocity, tmp_path / "gateway.zarr", progress=False, client=client)
-    assert np.isfinite(og.open_velocity(two)["vx"].values).any()
-    assert contents(two) == contents(one)
-
-
 def test_the_dashboard_is_reached_through_the_gateway(server, client, monkeypatch) -> None:
     (name,) = server.clusters()
     assert client.dashboard_link == f"{server.options['address']}/clusters/{name}/status"
@@ -82,33 +50,6 @@ def test_the_dashboard_is_reached_through_the_gateway(server, client, monkeypatc
         options = {"name": name, "public_address": "/services/dask-gateway/", **server.options}
         with cluster.connect("gateway", timeout=WAIT, **options) as second:
             assert second.dashboard_link == hub + path
-
-
-def test_a_worker_killed_in_mid_run_leaves_no_trace(client, tmp_path) -> None:
-    path = tmp_path / "gateway.zarr"
-    before = client.run(os.getpid)
-    victim = min(before.values())
-    done_when_killed: list[int] = []
-
-    def kill_one() -> None:
-        end = time.monotonic() + WAIT
-        while time.monotonic() < end:
-            with contextlib.suppress(StoreError):  # a store is one from its last line of metadata on
-                if path.exists() and (done := og.status(path)["done"]) >= 4:
-                    os.kill(victim, signal.SIGKILL)
-                    done_when_killed.append(done)
-                    return
-            time.sleep(0.05)
-
-    killer = threading.Thread(target=kill_one)
-    killer.start()
-    og.write(slow_velocity(0.3), path, progress=False, client=client)
-    killer.join()
-    assert 4 <= done_when_killed[0] < 30
-    client.wait_for_workers(2, timeout=WAIT)
-    assert victim not in client.run(os.getpid, on_error="return").values()
-    assert contents(path) == contents(og.write(slow_velocity(0), tmp_path / "threads.zarr", progress=False))
-    assert og.verify(path).empty
 
 
 def test_a_running_cluster_is_used_by_its_name_and_outlives_the_client(server, client) -> None:

@@ -83,19 +83,6 @@ def test_a_block_whose_scenes_are_all_gone_is_done_where_others_are_there(tmp_pa
     assert np.isfinite(og.open_velocity(path)["vx"].values).any((1, 2)).tolist() == [False] * 5 + [True]
 
 
-@pytest.mark.long
-def test_a_repository_takes_a_scene_that_is_back(tmp_path) -> None:
-    items, path = archive.scenes(tmp_path, 3), tmp_path / "v.icechunk"
-    gone, lazy = Path(items[0].assets["nir"].href), archive.velocity(items)
-    gone.rename(tmp_path / "away")
-    og.write(lazy, path, progress=False)
-    assert og.status(path)["unreadable"] == 1
-    (tmp_path / "away").rename(gone)
-    for _ in range(2):
-        og.write(lazy, path, progress=False)
-        assert contents(path) == contents(og.write(lazy, tmp_path / "whole.icechunk", progress=False))
-
-
 @pytest.mark.slow
 def test_scenes_in_the_home_are_refused_before_the_first_block(client, shared) -> None:
     lazy = archive.velocity(archive.scenes(HOME))

@@ -9,6 +9,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
+from functools import cache
 
 import numpy as np
 import pytest
@@ -25,6 +26,7 @@ from support.error_fields import raises_with
 from support.held import TIMEOUT_S
 from support.programs import Program
 from support.synthetic.stores import lazy_velocity
+from support.waiting import LIMIT_S, wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -82,28 +84,38 @@ def assert_written(url) -> None:
 
 
 def refuse_for(front, seconds: float) -> None:
-    end = time.monotonic() + seconds
-    front.refuse = lambda _: SLOW_DOWN if time.monotonic() < end else None
+    """The time counts from the next request."""
+    end = cache(lambda: time.monotonic() + seconds)
+    front.refuse = lambda _: SLOW_DOWN if seconds and time.monotonic() < end() else None
+
+
+def wait_until_lock_is_overdue(caplog) -> None:
+    wait_until(lambda: "cannot be renewed for now" in caplog.text)
+    time.sleep(HEARTBEAT_S * lock.TIMEOUT_HEARTBEATS)
 
 
 def test_a_busy_bucket_is_waited_for_by_the_lock_the_blocks_and_readers(front, url, caplog) -> None:
+    def begin_outage() -> None:
+        refuse_for(front, LIMIT_S)
+        wait_until_lock_is_overdue(caplog)
+        refuse_for(front, 0.2)
+
     refuse_for(front, 0.1)
-    write(url, lambda: refuse_for(front, 4 * HEARTBEAT_S * lock.TIMEOUT_HEARTBEATS))
-    assert "cannot be renewed for now" in caplog.text
+    write(url, begin_outage)
     opened = og.open_velocity(url)
     refuse_for(front, 0.2)
     np.testing.assert_array_equal(opened["vx"], small()["vx"])
     assert_written(url)
 
 
-def test_a_bucket_that_stays_busy_is_named_and_no_other_run_is_blamed(front, url) -> None:
+def test_a_bucket_that_stays_busy_is_named_and_no_other_run_is_blamed(front, url, caplog) -> None:
     refuse_for(front, TIMEOUT_S)
     with og.options.using(patience=0.2), raises_with(StoreError, rule="is busy", value="503", fix="patience"):
         write(url)
     refuse_for(front, 0)
     with og.options.using(patience=0.2), lock.only_writer(storage_of(url)) as check_lock:
         refuse_for(front, TIMEOUT_S)
-        time.sleep(HEARTBEAT_S * lock.TIMEOUT_HEARTBEATS)
+        wait_until_lock_is_overdue(caplog)
         with raises_with(StoreError, rule="lock could not be renewed", fix="again later"):
             check_lock()
     refuse_for(front, 0)
@@ -112,11 +124,11 @@ def test_a_bucket_that_stays_busy_is_named_and_no_other_run_is_blamed(front, url
 
 
 @pytest.mark.parametrize("has_ended", [False, True])
-def test_a_run_that_took_over_during_an_outage_is_reported(front, url, has_ended) -> None:
+def test_a_run_that_took_over_during_an_outage_is_reported(front, url, has_ended, caplog) -> None:
     lease = storage_of(f"{url}.lock")
     with lock.only_writer(storage_of(url)) as check_lock:
         front.refuse = lambda request: SLOW_DOWN if request.headers["If-Match"] else None
-        time.sleep(HEARTBEAT_S * lock.TIMEOUT_HEARTBEATS)
+        wait_until_lock_is_overdue(caplog)
         lease.put("writer.json", OTHER_HOLDER)
         if has_ended:
             lease.clear()
@@ -158,9 +170,8 @@ def test_a_server_that_refuses_quoted_tags_keeps_a_live_lock_and_frees_a_dead_on
     _, outdated = lease.get_with_tag("writer.json")
 
     def wait_for_heartbeat(_) -> None:
-        entry, end = lease.get("writer.json"), time.monotonic() + TIMEOUT_S
-        while lease.get("writer.json") == entry and time.monotonic() < end:
-            time.sleep(HEARTBEAT_S)
+        entry = lease.get("writer.json")
+        wait_until(lambda: lease.get("writer.json") != entry)
 
     with lock.only_writer(storage_of(url)) as check_lock:
         assert lease.swap("writer.json", OTHER_HOLDER, outdated) is None

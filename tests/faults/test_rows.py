@@ -1,15 +1,16 @@
-"""Rows of the chaos suite with few trials. `make chaos` has the full counts."""
+"""Rows of the chaos suite with few trials. `make chaos` has all rows, and the full counts."""
 
 import pytest
 
-from support import LONG, chaos
+from support import chaos, long
 
-SHORT = ["drivers", "objects", "disk", "again", "reads", "tilings"]
+ROWS = ["objects", "disk", "again", *long("drivers", "workers", "read-only", "clock", "writers", "replaced")]
+ROWS += long("update", "reads", "documents", "tilings")
 
 
 @pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::ResourceWarning")
-@pytest.mark.parametrize("name", [name for name, _ in chaos.ROWS] if LONG else SHORT)
+@pytest.mark.parametrize("name", ROWS)
 def test_row_is_met(name: str) -> None:
     row = chaos.row_of(name, short=True)
     assert row.met, chaos.table([row])

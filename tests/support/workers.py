@@ -3,8 +3,14 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
+from unittest import mock
 
 import distributed
+
+import ogive as og
+from ogive.cluster import _connect, _dispatch
+
+from .waiting import LIMIT_S
 
 
 def _specify_worker(**options: Any) -> dict[str, Any]:
@@ -30,3 +36,13 @@ def add_worker(client: Any, name: int) -> None:
     cluster = client.cluster
     cluster.worker_spec[name] = _specify_worker()
     cluster.sync(cluster._correct_state)
+
+
+@contextmanager
+def short_wait_for_workers() -> Iterator[None]:
+    """Runs give up after 1 s without a usable worker, but the scheduler may take its time to answer."""
+    with (
+        og.options.using(patience=0.5),
+        mock.patch.object(_dispatch, "workers_of", lambda client, *_, **__: _connect.workers_of(client, LIMIT_S)),
+    ):
+        yield
