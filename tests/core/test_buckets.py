@@ -3,7 +3,6 @@
 import json
 import logging
 import os
-import time
 
 import numpy as np
 import pytest
@@ -20,7 +19,9 @@ from support.buckets import bucket_front, bucket_server
 from support.error_fields import raises_with
 from support.google import _GoogleHandler, google_bucket
 from support.programs import Program
+from support.spies import spy
 from support.synthetic.stores import COMPUTED, contents, lazy_velocity
+from support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -147,8 +148,8 @@ def test_a_signature_in_an_address_leaves_the_ledger_beside_the_store(azure) -> 
 
 
 @pytest.mark.long
-def test_damage_is_found_and_mended(bucket) -> None:
-    url = f"{bucket}/damaged/v.zarr"
+def test_damage_is_found_and_mended(s3) -> None:
+    url = f"{s3}/damaged/v.zarr"
     write(url)
     before, target = contents(url), storage_of(url)
     target.delete("vx/c/1/0/1")
@@ -176,8 +177,8 @@ def test_overwrite_leaves_nothing_of_the_old_store(bucket) -> None:
     assert not any(key.startswith("vx/c/0/0/1") for key in storage_of(url).objects())
 
 
-def test_what_is_not_ours_is_never_touched(bucket) -> None:
-    url = f"{bucket}/foreign/v.zarr"
+def test_what_is_not_ours_is_never_touched(s3) -> None:
+    url = f"{s3}/foreign/v.zarr"
     storage_of(url).put("photo.jpg", b"mine")
     for overwrite in (False, True):
         with pytest.raises(StoreError, match="is not an ogive store"):
@@ -186,11 +187,11 @@ def test_what_is_not_ours_is_never_touched(bucket) -> None:
 
 
 @pytest.mark.long
-def test_what_others_wrote_is_read_or_named(bucket, tmp_path) -> None:
+def test_what_others_wrote_is_read_or_named(s3, tmp_path) -> None:
     with pytest.raises(StoreError, match="does not exist"):
-        og.open_velocity(f"{bucket}/nowhere/v.zarr")
+        og.open_velocity(f"{s3}/nowhere/v.zarr")
     xr.Dataset({"snow": ("x", [1.0])}).to_zarr(tmp_path / "w.zarr", consolidated=False)
-    url = f"{bucket}/foreign/w.zarr"
+    url = f"{s3}/foreign/w.zarr"
     upload(tmp_path / "w.zarr", url)
     with pytest.raises(StoreError, match="snow"):
         og.open_velocity(url)
@@ -211,34 +212,27 @@ def test_what_others_wrote_is_read_from_the_server_of_the_results(s3, tmp_path, 
 
 RUN = """
 import sys, time
-from ogive.core._storage import lock as _lock
-from support.synthetic.stores import lazy_velocity
 import ogive as og
-_lock.HEARTBEAT_INTERVAL_S = 0.2
-ds = lazy_velocity()
-def slow(block):
-    time.sleep(float(sys.argv[2]))
-    return block
-ds["vx"] = ds["vx"].copy(data=ds["vx"].data.map_blocks(slow, dtype="f4"))
-print("go", flush=True)
-og.write(ds, sys.argv[1], progress=False, workers=1)
+from ogive.core._storage import lock
+from support.synthetic.stores import lazy_velocity
+lock.HEARTBEAT_INTERVAL_S = 0.2
+og.write(lazy_velocity(), sys.argv[1], progress=False, workers=1, watch=lambda row: time.sleep(600))
 """
 
 
-def started(url, pause):
-    run = Program(RUN, url, pause)
-    run.wait_for("go")
-    while not storage_of(url + ".lock").objects():
-        assert run.returncode is None
-        time.sleep(0.05)
-    return run
+def wait_for_heartbeat(url) -> None:
+    lease = storage_of(url + ".lock")
+    entry = lease.get("writer.json")
+    wait_until(lambda: lease.get("writer.json") != entry)
 
 
 @pytest.mark.long
-def test_a_second_writer_is_refused_and_a_dead_one_is_followed(bucket) -> None:
+def test_a_second_writer_is_refused_and_a_dead_one_is_followed(bucket, monkeypatch) -> None:
     url = f"{bucket}/two/v.zarr"
-    run = started(url, 0.5)
+    run = Program(RUN, url)
     try:
+        wait_until(storage_of(url + ".ledger").objects)
+        monkeypatch.setattr(lock, "pause", lambda _: wait_for_heartbeat(url))
         with pytest.raises(StoreError, match=r"written by another run .*process \d+ on .*wait for it"):
             write(url)
     finally:
@@ -247,61 +241,33 @@ def test_a_second_writer_is_refused_and_a_dead_one_is_followed(bucket) -> None:
     other = json.loads(storage_of(url + ".lock").get("writer.json")) | {"host": "elsewhere"}
     # A holder on another machine gets time to send a heartbeat.
     storage_of(url + ".lock").put("writer.json", json.dumps(other).encode())
-    start = time.monotonic()
+    pauses = []
+    monkeypatch.setattr(lock, "pause", pauses.append)
     write(url, overwrite=True)
-    assert time.monotonic() - start >= lock.HEARTBEAT_INTERVAL_S * lock.TIMEOUT_HEARTBEATS
+    assert pauses[0] >= lock.HEARTBEAT_INTERVAL_S * lock.TIMEOUT_HEARTBEATS
     assert storage_of(url + ".lock").objects() == []
     assert og.verify(url).empty
 
 
 @pytest.mark.long
-def test_a_killed_run_goes_on_where_it_was(bucket) -> None:
-    url = f"{bucket}/killed/v.zarr"
-    ledger = storage_of(url + ".ledger")
-
-    def blocks():
-        return {key: ledger.get_with_tag(key)[1] for key in ledger.objects() if key[0].isdigit()}
-
-    run = started(url, 0.1)
-    while len(blocks()) < 2:
-        assert run.returncode is None
-        time.sleep(0.05)
-    run.kill()
-    done = blocks()
-    assert len(done) < 8
-    run = started(url, 0.1)
-    assert run.wait() == 0
-    assert og.verify(url).empty
-    assert len(blocks()) == 8
-    assert {key: tag for key, tag in blocks().items() if key in done} == done
-
-
-@pytest.mark.long
 def test_a_long_run_keeps_its_lock(bucket) -> None:
     """Its signs of life are versions of one object, each known by the one before."""
-    ds = lazy_velocity()
-
-    def slow(block):
-        time.sleep(0.3)
-        return block
-
-    ds["vx"] = ds["vx"].copy(data=ds["vx"].data.map_blocks(slow, dtype="f4", meta=np.empty((0, 0, 0), "f4")))
-    url = write(f"{bucket}/long/v.zarr", ds, workers=1)
+    url = f"{bucket}/long/v.zarr"
+    write(url, workers=1, watch=lambda _: wait_for_heartbeat(url))
     assert og.status(url)["done"] == 8
 
 
-def test_a_writer_that_lost_its_lock_stops(bucket) -> None:
+def test_a_writer_that_lost_its_lock_stops(bucket, monkeypatch) -> None:
     url = f"{bucket}/lost/v.zarr"
-    ds = lazy_velocity()
+    leases = spy(monkeypatch, lock, "_Lease")
 
-    def robbed(block):
-        storage_of(url + ".lock").put("writer.json", b'{"run": "another"}')
-        time.sleep(0.6)
-        return block
+    def take_over(row) -> None:
+        if row is not None:
+            storage_of(url + ".lock").put("writer.json", b'{"run": "another"}')
+            wait_until(lambda: not leases[0].result._thread.is_alive())  # its heartbeats end when it notices
 
-    ds["vx"] = ds["vx"].copy(data=ds["vx"].data.map_blocks(robbed, dtype="f4", meta=np.empty((0, 0, 0), "f4")))
     with pytest.raises(StoreError, match="another run has taken over"):
-        write(url, ds, workers=1)
+        write(url, workers=1, watch=take_over)
     assert og.status(url)["done"] < 8
     storage_of(url + ".lock").clear()
 

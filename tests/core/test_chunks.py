@@ -20,7 +20,7 @@ from support.spies import spy
 def test_maps_are_the_same_in_small_blocks_and_no_block_is_larger(monkeypatch: pytest.MonkeyPatch) -> None:
     velocity = velocity_cube("100")[0].isel(y=slice(7), x=slice(5))
     expected = map_at(velocity, ["vx", "vy", "v"])
-    lazy = velocity.chunk(mid_date=30, y=5).assign_coords(velocity.coords)  # lazy dates are computed for each block
+    lazy = velocity.chunk(mid_date=60, y=5).assign_coords(velocity.coords)  # lazy dates are computed for each block
     xr.testing.assert_identical(map_at(lazy, ["vx", "vy", "v"]), expected)
     max_bytes = 4 * velocity.sizes["mid_date"] * 9  # nine cells
     monkeypatch.setattr(_chunks, "BLOCK_BYTES", max_bytes)
@@ -49,7 +49,7 @@ def test_each_chunk_is_decoded_once_for_figures_of_pairs() -> None:
 
 @pytest.mark.slow
 def test_series_are_the_same_in_small_blocks(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    velocity = velocity_cube("100")[0].isel(y=slice(6), x=slice(5)).chunk(mid_date=30)
+    velocity = velocity_cube("100")[0].isel(y=slice(6), x=slice(5)).chunk(mid_date=60)
     whole = invert(velocity, every="60D")
     monkeypatch.setattr(_chunks, "BLOCK_BYTES", 4 * velocity.sizes["mid_date"] * 9)
     cut = invert(velocity, every="60D")

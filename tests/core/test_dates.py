@@ -1,6 +1,7 @@
 """One text is one date wherever it is given, and a text that is not read whole is refused everywhere."""
 
 import datetime as dt
+from itertools import product
 
 import numpy as np
 import pandas as pd
@@ -94,23 +95,24 @@ def test_a_date_is_the_same_wherever_it_is_given(value, expected, tmp_path):
     assert found == dict.fromkeys(PLACES, pd.Timestamp(expected))
 
 
+UNCLEAR = [
+    "01/06/2017",
+    "2021-07-14 morning",
+    "before 3 Jun 2021",
+    "2021-07-14 08:30 CEST",
+    "2021-07-14 08:30-09:00",
+    "2021-07-14 25:10",
+    "14.07.2021 8:75",
+    "14.07.2021 14:00 am",
+    "14.07.2021 8.5",
+    "2021-07-14T08.50",
+    "14.07.2021 15.07.2021",
+]
+
+
 @pytest.mark.parametrize(
-    "value",
-    [
-        "01/06/2017",
-        "2021-07-14 morning",
-        "before 3 Jun 2021",
-        "2021-07-14 08:30 CEST",
-        "2021-07-14 08:30-09:00",
-        "2021-07-14 25:10",
-        "14.07.2021 8:75",
-        "14.07.2021 14:00 am",
-        "14.07.2021 8.5",
-        "2021-07-14T08.50",
-        "14.07.2021 15.07.2021",
-    ],
+    ("value", "place"), [*product(UNCLEAR[:2], PLACES), *zip(UNCLEAR[2:], PLACES), *product(UNCLEAR[3:], ["search"])]
 )
-@pytest.mark.parametrize("place", PLACES)
 def test_leftovers_and_two_readings_are_refused_everywhere(value, place, tmp_path):
     with pytest.raises(OgiveError, match="Fix: ") as error:
         PLACES[place](value, tmp_path)

@@ -98,14 +98,13 @@ def test_writers_know_the_home_folder(home, name):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("kind", [str, Path])
-def test_stores_know_the_home_folder(home, kind):
-    velocity, path = full_disk.velocity(), kind("~/a.zarr")
+def test_stores_know_the_home_folder(home):
+    velocity, path = full_disk.velocity(), Path("~/a.zarr")
     og.write(velocity.chunk(), path, progress=False)
     assert (home / "a.zarr").is_dir()
     assert og.status(path)["failed"] == len(og.verify(path)) == 0
-    og.export.to_netcdf(og.open_velocity(path), kind("~/a.nc"))
-    np.testing.assert_array_equal(og.open_velocity(kind("~/a.nc"))["vx"], velocity["vx"])
+    og.export.to_netcdf(og.open_velocity("~/a.zarr"), Path("~/a.nc"))
+    np.testing.assert_array_equal(og.open_velocity("~/a.nc")["vx"], velocity["vx"])
     assert CliRunner().invoke(app, ["export", "~/a.zarr", "~/a.tif"]).exit_code == 0
     assert (home / "a.tif").is_file()
 

@@ -305,7 +305,7 @@ def test_the_slower_of_two_writers_fails_whole(tmp_path, monkeypatch) -> None:
     np.testing.assert_array_equal(og.open_velocity(path)["vx"], another()["vx"])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_workers_of_a_cluster_write_and_the_driver_commits(tmp_path) -> None:
     path = tmp_path / "v.icechunk"
     with Client(n_workers=2, threads_per_worker=1, dashboard_address="127.0.0.1:0") as client:

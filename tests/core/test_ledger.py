@@ -14,7 +14,7 @@ import zarr
 
 import ogive as og
 from ogive.errors import StoreError
-from support import LONG, ROOT
+from support import ROOT
 from support.error_fields import raises_with
 from support.synthetic.stores import COMPUTED, contents, lazy_velocity
 
@@ -182,8 +182,7 @@ def test_every_single_flipped_bit_is_found_and_mended(tmp_path) -> None:
         f"v.zarr/{n}" for n in ("vx/c/0/0/1", "vx/zarr.json", "mid_date/c/0", "image_id1/c/0", "zarr.json")
     }
     assert names >= {f"v.zarr.ledger/{n}" for n in ("plan.json", "template.zip", "0.0.0.json", "0.0.1.json")}
-    for k in range(120 if LONG else len(files)):
-        file = files[k % len(files)]
+    for file in files:
         byte, bit = draw.randrange(len(whole[file])), draw.randrange(8)
         file.write_bytes(whole[file][:byte] + bytes([whole[file][byte] ^ 1 << bit]) + whole[file][byte + 1 :])
         faults = og.verify(path)

@@ -51,8 +51,7 @@ def steps(ratio: np.ndarray) -> np.ndarray:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("sample", [2**22, 5000], ids=["whole", "thinned"])
-@pytest.mark.parametrize("time", ["time", "mid_date"])
+@pytest.mark.parametrize(("time", "sample"), [("time", 2**22), ("time", 5000), ("mid_date", 5000)])
 def test_gaps_make_no_steps_in_a_map_over_time(year, time: str, sample: int, monkeypatch) -> None:
     """On the demo's glacier, of a series and of pairs."""
     monkeypatch.setitem(median_map._MAX_SAMPLE_VALUES, time, sample)

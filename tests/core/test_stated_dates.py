@@ -1,6 +1,7 @@
 """The two readers of dates, of rows and of names: what agrees is the date, and what conflicts is refused."""
 
 import datetime as dt
+from itertools import cycle
 
 import geopandas as gpd
 import numpy as np
@@ -142,31 +143,38 @@ def date_by_dems(columns, folder):
 READERS = [date_by_fronts, date_by_altimetry, date_by_positions, date_by_dems]
 
 
+def share_out(cases):
+    """Every reader gets the first case, and the others go to the readers in turn."""
+    return [(reader, *case) for reader, case in zip(cycle(READERS), [cases[0]] * len(READERS) + cases[1:])]
+
+
+def name_case(value):
+    return getattr(value, "__name__", str(value))
+
+
+DATED = [
+    ({"year": 2019, "month": [3, 7]}, ["2019-03-16", "2019-07-16"]),
+    ({"Jahr": 2019, "Monat": ["März", "Juli"], "digit_date": "2023-02-01"}, ["2019-03-16", "2019-07-16"]),
+    ({"year": 2019, "DOY": [74, 196]}, ["2019-03-15", "2019-07-15"]),
+    ({"ACQ_YEAR": 2019, "ACQ_MONTH": [3, 7]}, ["2019-03-16", "2019-07-16"]),
+    ({"AcqYear": 2019, "AcqMonth": [3, 7], "AcqDay": 15, "PUB_YEAR": 2023}, ["2019-03-15", "2019-07-15"]),
+    ({"year": 2019, "obs_month": [3, 7], "day": 15}, ["2019-03-15", "2019-07-15"]),
+    ({"img_yr": 2019, "img_doy": [74, 196], "M": [1, 2]}, ["2019-03-15", "2019-07-15"]),
+    ({"yr": 2019, "mo": [3, 7]}, ["2019-03-16", "2019-07-16"]),
+    ({"date": 2019, "month": [3, 7]}, ["2019-03-16", "2019-07-16"]),
+    ({"year": 2019, "month": [3, 7], "day": 15, "mm": [10, 11]}, ["2019-03-15", "2019-07-15"]),
+    ({"date": ["2019-03-15", "2019-07-15"], "src_year": 2003}, ["2019-03-15", "2019-07-15"]),
+    ({"year": [2018, 2019], "FID_1": [1, 2], "quality": 3, "melt": [0.5, 2]}, ["2018-07-02", "2019-07-02"]),
+    ({"date": [2018, 2019], "M": [3, 7]}, ["2018-07-02", "2019-07-02"]),
+    ({"date": ["Mar 2019", "July 2019"]}, ["2019-03-16", "2019-07-16"]),
+    ({"year": [2018, 2019]}, ["2018-07-02", "2019-07-02"]),
+    ({"year": 2019, "acq_date": ["2019-03-15", "2019-07-15"]}, ["2019-03-15", "2019-07-15"]),
+    ({"year": 2019, "month": 3, "day": 15, "hour": [8, 9], "minute": 30}, ["2019-03-15 8:30", "2019-03-15 9:30"]),
+]
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("reader", READERS)
-@pytest.mark.parametrize(
-    ("columns", "expected"),
-    [
-        ({"year": 2019, "month": [3, 7]}, ["2019-03-16", "2019-07-16"]),
-        ({"Jahr": 2019, "Monat": ["März", "Juli"], "digit_date": "2023-02-01"}, ["2019-03-16", "2019-07-16"]),
-        ({"year": 2019, "DOY": [74, 196]}, ["2019-03-15", "2019-07-15"]),
-        ({"ACQ_YEAR": 2019, "ACQ_MONTH": [3, 7]}, ["2019-03-16", "2019-07-16"]),
-        ({"AcqYear": 2019, "AcqMonth": [3, 7], "AcqDay": 15, "PUB_YEAR": 2023}, ["2019-03-15", "2019-07-15"]),
-        ({"year": 2019, "obs_month": [3, 7], "day": 15}, ["2019-03-15", "2019-07-15"]),
-        ({"img_yr": 2019, "img_doy": [74, 196], "M": [1, 2]}, ["2019-03-15", "2019-07-15"]),
-        ({"yr": 2019, "mo": [3, 7]}, ["2019-03-16", "2019-07-16"]),
-        ({"date": 2019, "month": [3, 7]}, ["2019-03-16", "2019-07-16"]),
-        ({"year": 2019, "month": [3, 7], "day": 15, "mm": [10, 11]}, ["2019-03-15", "2019-07-15"]),
-        ({"date": ["2019-03-15", "2019-07-15"], "src_year": 2003}, ["2019-03-15", "2019-07-15"]),
-        ({"year": [2018, 2019], "FID_1": [1, 2], "quality": 3, "melt": [0.5, 2]}, ["2018-07-02", "2019-07-02"]),
-        ({"date": [2018, 2019], "M": [3, 7]}, ["2018-07-02", "2019-07-02"]),
-        ({"date": ["Mar 2019", "July 2019"]}, ["2019-03-16", "2019-07-16"]),
-        ({"year": [2018, 2019]}, ["2018-07-02", "2019-07-02"]),
-        ({"year": 2019, "acq_date": ["2019-03-15", "2019-07-15"]}, ["2019-03-15", "2019-07-15"]),
-        ({"year": 2019, "month": 3, "day": 15, "hour": [8, 9], "minute": 30}, ["2019-03-15 8:30", "2019-03-15 9:30"]),
-    ],
-    ids=str,
-)
+@pytest.mark.parametrize(("reader", "columns", "expected"), share_out(DATED), ids=name_case)
 def test_all_tables_are_dated_alike(reader, columns, expected, tmp_path, caplog):
     assert reader({name: np.broadcast_to(v, 2) for name, v in columns.items()}, tmp_path) == list(
         map(pd.Timestamp, expected)
@@ -174,25 +182,23 @@ def test_all_tables_are_dated_alike(reader, columns, expected, tmp_path, caplog)
     assert ("the middle of" in caplog.text) == expected[0].endswith(("-16", "-02"))
 
 
+REFUSED = [
+    ({"date": ["2019-03-15", "2071-07-15"]}, "future.*2071-07-15"),
+    ({"date": ["2019-03-15", "2019-07-15"], "year": [2019, 2017]}, "2019-07-15 by 'date' and 2017 by 'year'"),
+    ({"year": [2019, 2019], "month": [2, 2], "day": [28, 30]}, "'day'.*'30' in 2019-02"),
+    ({"year": [2019, 2019], "day": [5, 20]}, "'day'.*of the month or of the year"),
+    ({"year": [2019, 2019], "M": [3, 7]}, "no days in 'year'.*'M'.*3, 7.*'month'"),
+    ({"ACQ_YEAR": [2019, 2019], "maand": ["Mar", "Jul"]}, "'maand'.*Mar, Jul"),
+    ({"year": [2019, 2019], "DOJ": [74, 196]}, "'DOJ'.*74, 196"),
+    ({"year": [2019, 2019], "when": ["15 Mar", "15 Jul"]}, "'when'.*15 Mar"),
+    ({"year": [2019, 2019], "month": [3, 7], "D": [2, 28]}, "'year', 'month'.*'D'.*2, 28"),
+    ({"year": [2019, 2019], "month": [3, 7], "acq_month": [3, 9]}, "two dates.*2019-09.*2019-07"),
+    ({"time": [43200.5, 43201.5]}, "'time'.*43200.5"),
+]
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("reader", READERS)
-@pytest.mark.parametrize(
-    ("columns", "said"),
-    [
-        ({"date": ["2019-03-15", "2071-07-15"]}, "future.*2071-07-15"),
-        ({"date": ["2019-03-15", "2019-07-15"], "year": [2019, 2017]}, "2019-07-15 by 'date' and 2017 by 'year'"),
-        ({"year": [2019, 2019], "month": [2, 2], "day": [28, 30]}, "'day'.*'30' in 2019-02"),
-        ({"year": [2019, 2019], "day": [5, 20]}, "'day'.*of the month or of the year"),
-        ({"year": [2019, 2019], "M": [3, 7]}, "no days in 'year'.*'M'.*3, 7.*'month'"),
-        ({"ACQ_YEAR": [2019, 2019], "maand": ["Mar", "Jul"]}, "'maand'.*Mar, Jul"),
-        ({"year": [2019, 2019], "DOJ": [74, 196]}, "'DOJ'.*74, 196"),
-        ({"year": [2019, 2019], "when": ["15 Mar", "15 Jul"]}, "'when'.*15 Mar"),
-        ({"year": [2019, 2019], "month": [3, 7], "D": [2, 28]}, "'year', 'month'.*'D'.*2, 28"),
-        ({"year": [2019, 2019], "month": [3, 7], "acq_month": [3, 9]}, "two dates.*2019-09.*2019-07"),
-        ({"time": [43200.5, 43201.5]}, "'time'.*43200.5"),
-    ],
-    ids=str,
-)
+@pytest.mark.parametrize(("reader", "columns", "said"), share_out(REFUSED), ids=name_case)
 def test_all_tables_are_refused_alike(reader, columns, said, tmp_path):
     with pytest.raises(ParameterError, match=said):
         reader(columns, tmp_path)

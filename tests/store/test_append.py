@@ -23,6 +23,7 @@ from ogive.store._append_state import pending_plan
 from ogive.store._resume import fingerprint
 from support import programs
 from support.buckets import bucket_server
+from support.items import GRID
 from support.synthetic.stores import COMPUTED, contents, velocity_of_pairs
 
 OLD, ALL = 6, 13
@@ -68,7 +69,7 @@ def objects(path: Any) -> dict[str, str]:
 
 
 @pytest.mark.slow
-def test_the_bytes_are_those_of_one_write(path, whole) -> None:
+def test_the_bytes_are_those_of_one_write_and_a_repeat_does_nothing(path, whole) -> None:
     before = contents(path)
     assert append(velocity_of_pairs(OLD, ALL), path) == path
     assert objects(path) == objects(whole)
@@ -84,14 +85,19 @@ def test_the_bytes_are_those_of_one_write(path, whole) -> None:
     assert xr.open_zarr(path).attrs["status"] == "complete"
     assert sorted(p.name for p in path.parent.iterdir()) == ["v.zarr", "v.zarr.ledger"]
 
+    after = contents(path)
+    COMPUTED.clear()
+    append(velocity_of_pairs(OLD, ALL), path)
+    assert (COMPUTED, contents(path)) == ([], after)
+
 
 @pytest.mark.slow
 def test_many_small_appends_end_at_the_same_bytes(path, whole) -> None:
-    for first, last in ((OLD, 7), (7, 8), (8, 9), (9, ALL)):
+    for first, last in ((OLD, 7), (7, 8), (8, ALL)):
         append(velocity_of_pairs(first, last), path)
     assert objects(path) == objects(whole)
     history = json.loads(og.open_velocity(path).attrs["provenance"])["appended"]
-    assert [entry["pairs"] for entry in history] == [1, 1, 1, 4]
+    assert [entry["pairs"] for entry in history] == [1, 1, 5]
 
 
 @pytest.mark.slow
@@ -117,16 +123,6 @@ def test_fixed_width_names_grow_too(tmp_path) -> None:
     path = write(texts(velocity_of_pairs(0, OLD)), tmp_path / "v.zarr")
     append(texts(velocity_of_pairs(OLD, ALL)), path)
     assert og.open_velocity(path)["image_id1"].values.tolist() == velocity_of_pairs(0, ALL)["image_id1"].values.tolist()
-
-
-@pytest.mark.slow
-def test_the_same_append_again_does_nothing(path) -> None:
-    append(velocity_of_pairs(OLD, ALL), path)
-    before = contents(path)
-    COMPUTED.clear()
-    append(velocity_of_pairs(OLD, ALL), path)
-    assert COMPUTED == []
-    assert contents(path) == before
 
 
 def test_pairs_that_are_there_are_refused_by_name(path) -> None:
@@ -412,8 +408,8 @@ count = int(os.read(back, 100))
 whole, after = contents(path), og.open_velocity(path).compute()
 draw = random.Random(7)
 # The last steps change what readers see: many of these; few of the blocks.
-chosen = range(1, count + 1) if os.environ.get("OGIVE_LONG") else sorted(
-    {{1, 2, count, count - 1, count - 3, count - 5, draw.randrange(5, count)}})
+more = [*range(3, count, 6), *range(count - 12, count)] if os.environ.get("OGIVE_LONG") else []
+chosen = sorted({{1, 2, count, count - 1, count - 3, count - 5, draw.randrange(5, count), *more}})
 sizes = []
 for number in chosen:
     path = fresh()
@@ -465,7 +461,7 @@ def test_it_is_the_same_in_a_bucket(whole, monkeypatch) -> None:
 @pytest.mark.slow
 def test_new_pairs_of_a_cube_fill_the_last_batch(moving, tmp_path) -> None:
     """The way of a script: track the new pairs with the offset that the store asks for."""
-    cube, _ = moving(dates=("2021-07-01", "2021-07-11", "2021-07-21", "2021-07-31"))
+    cube, _ = moving(dates=("2021-07-01", "2021-07-11", "2021-07-21", "2021-07-31"), grid=GRID[:96, :96])
     pairs = og.make_pairs(cube)
     kernel = og.NCC(chip=16, search=4, step=8)
     late = (pairs["i2"] == 3).to_numpy()

@@ -1,6 +1,7 @@
 """The Zarr conventions `proj`, `spatial` and `multiscales`, in the form of their release v0.1."""
 
 import json
+import shutil
 
 import numpy as np
 import pyproj
@@ -83,8 +84,8 @@ def test_a_mosaic_of_one_block_declares_no_pyramid(tmp_path):
 
 
 @pytest.mark.slow
-def test_a_mosaic_that_lists_its_root_as_a_level_has_the_same_levels(tmp_path):
-    path = write_mosaic(tmp_path)
+def test_a_mosaic_that_lists_its_root_as_a_level_has_the_same_levels(mosaic, tmp_path):
+    path = shutil.copytree(mosaic.parent, tmp_path / "region") / mosaic.name
     grids = Pyramid(path).grids
     root = json.loads((path / "zarr.json").read_text())
     root["attributes"]["multiscales"]["layout"].insert(0, {"asset": ".", "transform": {"scale": [1.0, 1.0]}})

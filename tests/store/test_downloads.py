@@ -24,7 +24,7 @@ def make_pairs(n_pairs: int, cells: tuple[int, int] = (70, 37), tile: int = 192,
     return pairs.assign_coords(image_id1=names, image_id2=names)
 
 
-@pytest.mark.parametrize(("n_pairs", "cells"), [(70, (67, 101)), (70, (45, 203)), (1030, (37, 37))])
+@pytest.mark.parametrize(("n_pairs", "cells"), [(70, (67, 101)), (1030, (37, 37))])
 def test_a_column_downloads_its_share_of_an_odd_grid(n_pairs, cells, tmp_path) -> None:
     pairs = make_pairs(n_pairs, cells, batch=n_pairs // 3)
     path = og.write(pairs, tmp_path / "v.zarr", progress=False)

@@ -12,6 +12,7 @@ from ogive.core._storage import storage_of
 from ogive.core._storage._ledger import LostError
 from ogive.core._storage.objects import Bucket
 from ogive.errors import StoreError
+from support import long
 from support.buckets import bucket_server
 from support.error_fields import raises_with
 from support.synthetic.stores import COMPUTED, contents, velocity_of_pairs
@@ -69,9 +70,15 @@ def path(tmp_path):
     return tmp_path / "v.zarr"
 
 
-@pytest.mark.parametrize("edit", EDITS.values(), ids=EDITS)
+@pytest.mark.parametrize(
+    "edit",
+    [
+        *("sorted", "other errors", "appended", "not consolidated", "cropped", "another codec"),
+        *long("a new variable", "a scaled map", "saved again", "saved from ogive"),
+    ],
+)
 def test_ogive_reads_what_xarray_reads_until_the_store_is_replaced(path, edit) -> None:
-    edited = write_and_edit(path, edit)
+    edited = write_and_edit(path, EDITS[edit])
     opened = og.open_velocity(path)
     assert_same(opened, edited)
     og.write(make_pairs(0, 4), path, overwrite=True, progress=False)
@@ -95,12 +102,13 @@ def test_a_store_of_another_kind_opens_after_any_edit(path) -> None:
     assert_same(og.open_store(path), edited)
 
 
-@pytest.mark.parametrize("key", ["vx/c/1/0/1", "vx_error/c/0", "x/c/0"])
-def test_a_lost_chunk_stays_an_error_beside_an_edit(path, key) -> None:
+def test_a_lost_chunk_stays_an_error_beside_an_edit(path) -> None:
     write_and_edit(path, add_variable)
-    (path / key).unlink()
-    with raises_with(LostError, value=key):
-        og.open_velocity(path).compute()
+    for key in ("vx/c/1/0/1", "vx_error/c/0", "x/c/0"):
+        (path / key).rename(path.with_name("away"))
+        with raises_with(LostError, value=key):
+            og.open_velocity(path).compute()
+        path.with_name("away").rename(path / key)
 
 
 def test_a_damaged_neighbour_is_no_edit(path) -> None:
@@ -142,7 +150,7 @@ def test_a_renewal_keeps_a_copy_of_the_edits(path, edit, caplog) -> None:
     assert_same(og.open_velocity(copy), edited)
 
 
-@pytest.mark.parametrize("is_edited", [False, True])
+@pytest.mark.parametrize("is_edited", [True, *long(False)])
 def test_a_renewal_in_a_bucket_keeps_a_copy_of_edited_values(is_edited) -> None:
     with bucket_server() as bucket:
         path = f"{bucket}/v.zarr"

@@ -9,6 +9,7 @@ import xarray as xr
 import zarr
 
 import ogive as og
+from support import long
 from support.servers import range_server
 from support.synthetic.stores import contents, lazy_velocity, velocity_of_pairs
 
@@ -18,7 +19,7 @@ PROBES = {".zgroup", ".zattrs", ".zmetadata"}
 """What zarr asks for to learn whether a store is of version 2."""
 
 
-@pytest.mark.parametrize("grown", [False, True])
+@pytest.mark.parametrize("grown", [True, *long(False)])
 def test_few_requests_open_a_store_and_read_a_pixel(grown: bool, tmp_path: Path) -> None:
     path = og.write(velocity_of_pairs(0, 2 if grown else 4), tmp_path / "v.zarr", progress=False)
     if grown:

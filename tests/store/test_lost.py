@@ -148,8 +148,7 @@ def test_files_of_the_user_beside_an_old_ledger_stay(path) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("look", [og.open_velocity, og.open_store, og.status])
-def test_a_store_that_was_stopped_before_its_root_is_not_finished(tmp_path, look) -> None:
+def test_a_store_that_was_stopped_before_its_root_is_not_finished(tmp_path) -> None:
     path = tmp_path / "stopped.zarr"
     with (
         pytest.raises(KeyboardInterrupt),
@@ -157,8 +156,9 @@ def test_a_store_that_was_stopped_before_its_root_is_not_finished(tmp_path, look
     ):
         write(lazy_velocity(), path)
     assert not (path / "zarr.json").exists()
-    with raises_with(StoreError, rule="is not finished", fix="run the same write again"):
-        look(path)
+    for look in (og.open_velocity, og.open_store, og.status):
+        with raises_with(StoreError, rule="is not finished", fix="run the same write again"):
+            look(path)
     write(lazy_velocity(), path)
     assert og.verify(path).empty
 

@@ -17,6 +17,7 @@ from ogive.core._storage import drafts, lock, storage_of
 from ogive.core._storage.objects import Bucket, Folder
 from ogive.errors import StoreError
 from ogive.store import _opening, _write
+from support import long
 from support.buckets import bucket_server
 from support.error_fields import raises_with
 from support.synthetic.stores import COMPUTED, contents, lazy_velocity, velocity_of_pairs
@@ -62,7 +63,8 @@ def test_an_open_dataset_asks_to_be_opened_again(folder) -> None:
 
 @pytest.mark.slow
 def test_so_does_one_of_an_earlier_release_whose_chunks_are_older_than_its_root(folder) -> None:
-    path = write(OLD, f"{folder}/v.zarr", watch=lambda row: time.sleep(0.6))
+    pause_s = 0.6 if isinstance(folder, str) else 0  # a bucket tells times to the second, and a folder's do not count
+    path = write(OLD, f"{folder}/v.zarr", watch=lambda row: time.sleep(pause_s))
     storage_of(f"{path}.ledger").delete("write_id.txt")
     opened = og.open_store(path)
     opened["vx"][:2].compute()
@@ -72,6 +74,7 @@ def test_so_does_one_of_an_earlier_release_whose_chunks_are_older_than_its_root(
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("folder", ["folder", *long("bucket")], indirect=True)
 def test_an_append_leaves_an_open_dataset_its_numbers(folder) -> None:
     path = write(velocity_of_pairs(0, 6), f"{folder}/v.zarr")
     opened = og.open_store(path)
@@ -80,7 +83,11 @@ def test_an_append_leaves_an_open_dataset_its_numbers(folder) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("options", [{}, {"overwrite": True, "resume": True}])
+@pytest.mark.parametrize(
+    ("folder", "options"),
+    [("folder", {}), ("folder", {"overwrite": True, "resume": True}), *long(("bucket", {}))],
+    indirect=["folder"],
+)
 def test_the_old_store_stays_until_an_interrupted_overwrite_is_finished(folder, options) -> None:
     path = write(OLD, f"{folder}/v.zarr")
     opened = og.open_store(path)
@@ -96,6 +103,7 @@ def test_the_old_store_stays_until_an_interrupted_overwrite_is_finished(folder, 
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("folder", ["folder", *long("bucket")], indirect=True)
 def test_a_draft_that_is_no_longer_wanted_is_deleted(folder) -> None:
     path = write(OLD, f"{folder}/v.zarr")
     with pytest.raises(KeyboardInterrupt):
@@ -139,7 +147,7 @@ def stopping_swap(last_step: int):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("folder", ["folder", pytest.param("bucket", marks=pytest.mark.long)], indirect=True)
+@pytest.mark.parametrize("folder", ["folder", *long("bucket")], indirect=True)
 def test_a_swap_may_stop_after_any_step(folder) -> None:
     old, new = OLD["vx"].values, NEW["vx"].values
     whole = contents(write(NEW, f"{folder}/v.zarr"))
@@ -166,6 +174,7 @@ def test_a_swap_may_stop_after_any_step(folder) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("folder", ["folder", *long("bucket")], indirect=True)
 def test_a_store_that_is_swapped_while_it_is_opened_opens_as_the_new_one(folder, monkeypatch) -> None:
     path = write(OLD, f"{folder}/v.zarr")
     read_plan = _opening._read_plan

@@ -68,8 +68,10 @@ def interrupted(ds: xr.Dataset, path: Path, blocks: int) -> None:
 
 def test_other_values_are_refused_and_overwrite_computes_them(tmp_path: Path) -> None:
     path = write(times(1), tmp_path / "v.zarr")
+    before = contents(path)
     with pytest.raises(StoreError) as caught:
         write(times(2), path)
+    assert contents(path) == before
     assert "another job" in caught.value.rule
     assert re.search("functions.*values", caught.value.value)
     assert "overwrite=True" in caught.value.fix
@@ -244,17 +246,17 @@ def test_comments_change_nothing(moving: Callable[..., Any]) -> None:
 def test_an_edited_function_is_refused_in_the_middle_of_a_run(moving: Callable[..., Any], tmp_path: Path) -> None:
     cube, _ = moving()
     pairs, path = og.make_pairs(cube), tmp_path / "v.zarr"
-    interrupted(og.track(cube, pairs, own(SOURCE), tile=8), path, 4)
-    edited = og.track(cube, pairs, own(SOURCE.replace("shift(2)", "shift(3)")), tile=8)
+    interrupted(og.track(cube, pairs, own(SOURCE), tile=17), path, 1)
+    edited = og.track(cube, pairs, own(SOURCE.replace("shift(2)", "shift(3)")), tile=17)
     with pytest.raises(StoreError, match=r"another job .*origin: kernel python .* code"):
         write(edited, path)
-    write(og.track(cube, pairs, own(SOURCE), tile=8), path)
+    write(og.track(cube, pairs, own(SOURCE), tile=17), path)
     write(edited, path, overwrite=True)
     np.testing.assert_array_equal(og.open_velocity(path)["vx"].values, edited["vx"].values)
 
 
 def test_another_guide_is_another_computation() -> None:
-    velocity = velocity_cube("100")[0].isel(y=slice(6), x=slice(6))
+    velocity = velocity_cube("100")[0].isel(y=slice(2), x=slice(4))
     guide, lazy = og.invert(velocity, every="30D"), velocity.chunk(mid_date=-1, y=3, x=3)
     other = guide.assign(kappa=guide["kappa"] * 2)
     first = og.invert(lazy, every="30D", guide=guide)
@@ -351,12 +353,12 @@ def test_a_release_of_a_library_locks_no_unfinished_run(
 ) -> None:
     cube, _ = moving()
     path = tmp_path / "v.zarr"
-    interrupted(og.track(cube, og.make_pairs(cube), own(SOURCE), tile=8), path, 4)
+    interrupted(og.track(cube, og.make_pairs(cube), own(SOURCE), tile=17), path, 1)
     before = {p: p.stat().st_mtime_ns for p in path.with_name("v.zarr.ledger").glob("[0-9]*.json")}
     newer = {name: f"{version(name)}.post1" for name in ("numpy", "xarray", "zarr", "numba", "dask")}
     for module in ("ogive.track._provenance", "ogive.store._identity.graph"):
         monkeypatch.setattr(sys.modules[module], "version", lambda name: newer.get(name) or version(name))
-    write(og.track(cube, og.make_pairs(cube), own(SOURCE), tile=8), path)
+    write(og.track(cube, og.make_pairs(cube), own(SOURCE), tile=17), path)
     assert {p: p.stat().st_mtime_ns for p in before} == before
     assert og.verify(path).empty
     assert not [record for record in caplog.records if record.levelno >= logging.WARNING]

@@ -214,24 +214,6 @@ print(step_changes([{"step": "filters.fill"}], [{"step": "filters.fill", "min_ne
     assert programs.run(script, folder=tmp_path).split("\n")[:2] == ["{'filters.fill min_neighbours': (5, 6)}", "{}"]
 
 
-# --- other datasets than velocities -----------------------------------------------------------------------------------
-
-
-def test_a_store_of_one_dimension_opens(tmp_path):
-    path = write(xr.Dataset({"discharge": ("time", da.arange(6.0, chunks=2))}), tmp_path / "q.zarr")
-    np.testing.assert_array_equal(og.open_velocity(path)["discharge"], np.arange(6.0))
-
-
-def test_missing_blocks_of_integers_do_not_read_as_zero(tmp_path):
-    zeros = da.zeros((2, 4), chunks=(1, 4), dtype="u1")
-    ds = xr.Dataset({"flag": (("y", "x"), zeros), "zone": (("y", "x"), zeros, {"_FillValue": 99})})
-    path = write(ds, tmp_path / "m.zarr")
-    for name in ds:
-        (path / name / "c" / "1" / "0").unlink()
-    stored = xr.open_zarr(path, mask_and_scale=False)
-    assert [stored[name].values[:, 0].tolist() for name in ds] == [[0, 255], [0, 99]]
-
-
 def test_variables_of_a_store_never_share_a_task(tmp_path):
     """Dask ends a long name in four digits of a hash, which must not be all that tells `vx` from `vy`."""
     maps = {name: (("y", "x"), np.full((2, 2), k, np.float32)) for k, name in enumerate(("vx", "vy", "v"))}

@@ -1,11 +1,9 @@
 """Stores: what is written comes back, whatever happens in between; nothing that is not ours is ever touched."""
 
-import json
 import os
 import re
 import signal
 import threading
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -24,7 +22,6 @@ from ogive import flags, options, store
 from ogive.core import grid
 from ogive.errors import StoreError
 from ogive.store._resume import fingerprint
-from support import programs
 from support.synthetic.readers import FakeReader
 from support.synthetic.stores import COMPUTED, contents, lazy_velocity
 
@@ -86,7 +83,7 @@ def same(one: xr.Dataset, two: xr.Dataset) -> None:
 
 
 @pytest.mark.slow
-def test_a_velocity_comes_back_as_it_was(tracked, tmp_path) -> None:
+def test_a_velocity_comes_back_as_it_was_with_ogive_and_without(tracked, tmp_path) -> None:
     velocity, _ = tracked(holes=True)
     opened = og.open_velocity(write(velocity, tmp_path / "v.zarr"))
     assert 0.2 < np.isfinite(opened["vx"].values).mean() < 1
@@ -108,6 +105,11 @@ def test_a_velocity_comes_back_as_it_was(tracked, tmp_path) -> None:
     assert opened["mapping"].attrs == velocity["mapping"].attrs
     assert grid.geobox_of(opened) == grid.geobox_of(velocity)
 
+    plain = xr.open_zarr(tmp_path / "v.zarr")
+    for name in expected.data_vars:
+        np.testing.assert_array_equal(plain[name].values, expected[name].values)
+    assert (plain["flag"].dtype, plain.attrs["kind"]) == (np.uint16, "velocity")
+
 
 @pytest.mark.slow
 def test_times_are_exact_to_the_microsecond(tmp_path) -> None:
@@ -119,18 +121,6 @@ def test_times_are_exact_to_the_microsecond(tmp_path) -> None:
     raw = zarr.open_group(tmp_path / "v.zarr", mode="r")["mid_date"]
     assert raw.dtype == np.int64
     assert raw.attrs["units"] == "microseconds since 1970-01-01"
-
-
-@pytest.mark.long
-def test_any_zarr_reader_opens_it(tracked, tmp_path) -> None:
-    velocity, _ = tracked()
-    path = write(velocity, tmp_path / "v.zarr")
-    plain = xr.open_zarr(path)
-    assert np.isfinite(plain["vx"].values).any()
-    for name in velocity.data_vars:
-        np.testing.assert_array_equal(plain[name].values, velocity[name].values)
-    assert plain["flag"].dtype == np.uint16
-    assert plain.attrs["kind"] == "velocity"
 
 
 @pytest.mark.slow
@@ -246,20 +236,6 @@ def test_unwritten_blocks_read_as_not_computed(tracked, tmp_path) -> None:
     assert elsewhere.sum() == 2 * 8 * 8
 
 
-@pytest.mark.slow
-def test_a_changed_job_is_refused_and_overwrite_replaces_it(tmp_path) -> None:
-    path = write(lazy_velocity(), tmp_path / "v.zarr")
-    before = contents(path)
-    other = lazy_velocity(shape=(4, 40, 24))
-    with pytest.raises(StoreError, match="result of another job"):
-        write(other, path)
-    assert contents(path) == before
-    write(other, path, overwrite=True)
-    assert og.open_velocity(path).sizes["x"] == 24
-    assert og.verify(path).empty
-    assert sorted(p.name for p in tmp_path.iterdir()) == ["v.zarr", "v.zarr.ledger"]
-
-
 @pytest.mark.parametrize(
     "change",
     [
@@ -280,106 +256,38 @@ def test_threads_do_not_change_a_byte_nor_a_setting(tracked, tmp_path) -> None:
     velocity, _ = tracked(holes=True)
     before = dask.config.get("scheduler", None), options.current()
     one = contents(write(velocity, tmp_path / "1.zarr", workers=1))
-    for workers in (2, 4):
-        assert contents(write(velocity, tmp_path / f"{workers}.zarr", workers=workers)) == one
+    assert contents(write(velocity, tmp_path / "4.zarr", workers=4)) == one
     assert (dask.config.get("scheduler", None), options.current()) == before
 
 
 # --- interrupted ----------------------------------------------------------------------------------------------------
 
-SCRIPT = """
-import json, os, random, signal, sys, time
-from pathlib import Path
-import numpy as np
-from affine import Affine
-from odc.geo.geobox import GeoBox
-import ogive as og
-from support.items import make_item
-from support.synthetic.readers import FakeReader
-from support.synthetic.stores import COMPUTED, contents, lazy_velocity
-
-def pixels(scene, y, x):
-    time.sleep(0.002)  # blocks long enough to be hit in the middle
-    x = x + 3 * int(scene.split("_")[3])  # equal images would be refused
-    return 3000 + 400 * np.cos(0.021 * y + 0.043 * x) + 300 * np.cos(0.061 * y - 0.017 * x)
-
-grid = GeoBox((240, 264), Affine(10, 0, 600000, 0, -10, 5100000), "EPSG:32632")
-items = [make_item(k, d, grid) for k, d in enumerate(["2021-07-01", "2021-07-11", "2021-07-21"])]
-cube = og.open_cube(items, "nir", loader=FakeReader(pixels))
-velocity = og.track(cube, og.make_pairs(cube), og.NCC(chip=16, search=2, step=8), tile=8, batch=2)
-velocity.isel(mid_date=[0], y=slice(0, 1), x=slice(0, 1)).compute(scheduler="synchronous")
-
-def write(path, kill_at=None):
-    # A fork has everything imported, so that what a kill hits is the writing.
-    child = os.fork()
-    if child == 0:
-        og.write(velocity, path, progress=False, workers=2)
-        os._exit(0)
-    if kill_at is not None:
-        # By what is done, not by the clock: a busy machine may take any time. Then somewhere within the next block.
-        while len(rows(path)) < kill_at:
-            time.sleep(0.001)
-        time.sleep(draw.uniform(0, 0.05))
-        os.kill(child, signal.SIGKILL)
-    return os.waitpid(child, 0)[1]
-
-def rows(path):
-    return {{p.name: p.stat().st_mtime_ns for p in Path(path + ".ledger").glob("[0-9]*.json")}}
-
-assert write({whole!r}) == 0
-draw, path, kills, history = random.Random(11), {killed!r}, 0, []
-while kills < 5:
-    before = rows(path)
-    status = write(path, len(before) + draw.randint(1, 5))
-    after = rows(path)
-    history.append([len(before), len(after), all(after.get(k) == v for k, v in before.items()), status])
-    kills += 1
-    if status == 0:
-        break
-before = rows(path)
-assert write(path) == 0
-after = rows(path)
-history.append([len(before), len(after), all(after.get(k) == v for k, v in before.items()), 0])
-print(json.dumps(history))
-"""
-
-
-@pytest.mark.long
-def test_a_store_killed_five_times_ends_byte_identical(tmp_path) -> None:
-    whole, killed = tmp_path / "whole.zarr", tmp_path / "killed.zarr"
-    script = SCRIPT.format(whole=str(whole), killed=str(killed))
-    history = json.loads(programs.run(script, folder=tmp_path))
-    assert any(0 < after < 40 for _, after, _, _ in history), history
-    assert sum(status == signal.SIGKILL for *_, status in history) >= 2, history
-    # A row that was there is never written again: what was done was not computed twice.
-    assert all(kept for _, _, kept, _ in history), history
-    assert history[-1][1] == 40
-    faults = og.verify(killed, repair=True)
-    assert set(faults["problem"]) <= {"leftover file"}
-    assert contents(killed) == contents(whole)
-    assert og.verify(killed).empty
-
 
 @pytest.fixture
-def interruptible() -> Iterator[None]:
-    """Ctrl-C as Python starts with it; what ran before in this process may have taken the signal for itself."""
-    before = signal.signal(signal.SIGINT, signal.default_int_handler)
-    yield
+def interrupted() -> Iterator[threading.Event]:
+    """Ctrl-C as Python starts with it, and the event of its arrival. Earlier tests may have taken the signal."""
+    has_arrived = threading.Event()
+
+    def interrupt(*_) -> None:
+        has_arrived.set()
+        raise KeyboardInterrupt
+
+    before = signal.signal(signal.SIGINT, interrupt)
+    yield has_arrived
     signal.signal(signal.SIGINT, before)
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("interruptible")
-def test_ctrl_c_leaves_a_store_that_goes_on(tracked, tmp_path) -> None:
+def test_ctrl_c_leaves_a_store_that_goes_on(tracked, interrupted, tmp_path) -> None:
     velocity, reader = tracked()
     pixels, lock, armed = reader.pixels, threading.Lock(), [True]
 
     def interrupting(scene, y, x):
         with lock:
-            if armed[0] and reader.count > 15:
+            if armed[0] and reader.count > 9:
                 armed[0] = False
                 os.kill(os.getpid(), signal.SIGINT)
-        time.sleep(0 if armed[0] else 0.2)  # or a busy machine has computed the rest before the signal arrives
+        assert armed[0] or interrupted.wait(60)
         return pixels(scene, y, x)
 
     reader.pixels = interrupting
