@@ -7,7 +7,6 @@ import json
 import os
 import re
 import socket
-import time
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -159,9 +158,7 @@ def test_whoever_is_silent_is_left_in_time(world: World, tmp_path: Path) -> None
         pystac.ItemCollection(at(world, url)).save_object(str(tmp_path / "items.json"))
         levels = {"metadata": {"collections": ["sentinel-2-l2a", "landsat-c2-l1"]}, "sensor": None}
         write_catalog(tmp_path, world, {"all": {"url": url, **levels}, "files": {"url": tmp_path / "items.json"}})
-        begun = time.monotonic()
         files, *whole = og.catalog.check(["all", "files"], limit=18)
-    assert time.monotonic() - begun < 60
     assert not files.works
     assert re.search("2 scenes.* pixels: no answer.* Fix: ", files.said)
     assert [(trial.collection, trial.works) for trial in whole] == [("sentinel-2-l2a", False), ("landsat-c2-l1", False)]

@@ -120,7 +120,7 @@ def test_real_items_of_every_provider(data, source, expected):
     assert datetime(2012, 1, 1, tzinfo=UTC) < item.datetime < datetime(2025, 1, 1, tzinfo=UTC)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.real("stac/cdse")
 def test_every_item_of_every_recording_is_understood(data):
     count = 0
@@ -484,7 +484,7 @@ def test_a_table_of_cubes_that_is_none_is_refused(tmp_path):
         og.itslive_cubes((6, 45, 7, 46), table=other)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_cube_of_itslive_is_opened_by_its_address(data):
     path = data / "cubes/itslive_v2_single_glacier_se_tibet.zarr"
     cube = og.catalog("products", itslive_cube=path)["itslive-cube"].read()

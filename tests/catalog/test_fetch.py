@@ -19,6 +19,7 @@ from ogive import cli
 from ogive.catalog import _fetch
 from ogive.errors import OgiveError, ParameterError, ReadError, WriteError
 from ogive.scenes._places.inventory import read_downloads
+from support import long
 from support.mirror import ALPS_6, ALPS_7, TUTORIAL, empty_home, make_inventory, mirror, zip_inventory
 from support.rhone import NEEDS_DATA, accepting_stand_in, serve_study
 from support.servers import Faults, Server
@@ -217,7 +218,7 @@ def test_a_file_with_another_checksum_is_not_kept(server: Server, tmp_path: Path
 @pytest.mark.slow
 @pytest.mark.real
 @NEEDS_DATA
-@pytest.mark.parametrize("name", ["tutorial", "rhone"])
+@pytest.mark.parametrize("name", ["tutorial", *long("rhone")])
 def test_a_download_follows_redirects_and_goes_on_after_it_broke(tmp_path, monkeypatch, capsys, name):
     fetch, files = getattr(og, f"fetch_{name}"), sorted(read_downloads(name)["files"])
     with mirror(tmp_path, faults=Faults(0.3, ("short", "reset"))) as server, accepting_stand_in():

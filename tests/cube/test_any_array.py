@@ -17,6 +17,7 @@ from affine import Affine
 import ogive as og
 from ogive.errors import GridError, ParameterError, StoreError
 from ogive.store._identity.graph import identify_computation
+from support import long
 from support.own_scenes import save, sentinel, texture
 
 pytestmark = pytest.mark.filterwarnings("ignore:::zarr", "ignore:::stackstac", "ignore::xarray.SerializationWarning")
@@ -117,7 +118,7 @@ def test_any_array_gives_the_vectors_of_open_cube_in_the_same_places(items, expe
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["stackstac", "odc", "rioxarray, chunks"])
+@pytest.mark.parametrize("name", ["stackstac", *long("odc", "rioxarray, chunks")])
 def test_the_same_script_resumes_without_a_caveat_and_another_is_refused(items, expected, tmp_path, name):
     with dask.config.set(scheduler=refuse_to_compute):
         first, again = (plan(CUBES[name](items, tmp_path)) for _ in range(2))
@@ -152,7 +153,7 @@ def test_pairs_find_their_images_after_a_selection(items, expected):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["stackstac", "stackstac, y ascending", "odc"])
+@pytest.mark.parametrize("name", ["stackstac, y ascending", *long("odc")])
 def test_a_mask_of_outlines_fits_the_array_and_where_makes_gaps(items, tmp_path, name):
     cube, ours = CUBES[name](items, tmp_path), og.open_cube(items)
     found, expected = (plan(each.where(og.masks.ice(ICE, each))) for each in (cube, ours))
@@ -161,7 +162,7 @@ def test_a_mask_of_outlines_fits_the_array_and_where_makes_gaps(items, tmp_path,
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["stackstac", "odc"])
+@pytest.mark.parametrize("name", ["stackstac", *long("odc")])
 def test_other_functions_take_the_array(items, tmp_path, name):
     cube, ours = CUBES[name](items, tmp_path), og.open_cube(items)
     place = {"x": LEFT + 900, "y": TOP - 700, "cells": 4}
@@ -238,7 +239,7 @@ def test_what_is_no_cube_is_refused(items, edit, error_class, rule):
         plan(edit(join_files(items)))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_yahtse_has_the_same_vectors_through_stackstac_and_odc(data):
     items = og.local_items(data / "imagery/yahtse_landsat8_2016")
     ours = og.open_cube(items)

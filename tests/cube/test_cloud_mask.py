@@ -10,6 +10,7 @@ import ogive as og
 from ogive import run
 from ogive.errors import PairError
 from ogive.run.script import script
+from support import long
 
 pytestmark = pytest.mark.slow
 
@@ -43,7 +44,7 @@ def test_the_mask_hides_everything(folder):
     assert track(og.open_cube(og.local_items(folder)))["vx"].isnull().all()
 
 
-@pytest.mark.parametrize("chunked", [False, True])
+@pytest.mark.parametrize("chunked", [False, *long(True)])
 def test_without_the_mask_snow_is_tracked_and_fill_is_not(folder, tmp_path, chunked):
     items = og.local_items(folder)
     cubes = og.open_cube(items, cloud_mask=False), og.open_cube(items).drop_vars("mask")

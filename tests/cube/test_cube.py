@@ -23,6 +23,7 @@ from ogive.core import grid as grids
 from ogive.cube import quality
 from ogive.cube._io.assets import compare_grids
 from ogive.errors import GridError, ItemError, ParameterError, ReadError, SearchError
+from support import long
 from support.servers import range_server
 from support.synthetic.readers import FakeReader
 
@@ -129,8 +130,7 @@ def dn(cube: xr.Dataset, scale: float = 1e4, offset: float = 0.0) -> NDArray[np.
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("spelling", ["epsg", "code"])
-@pytest.mark.parametrize("sensor", ["sentinel", "landsat"])
+@pytest.mark.parametrize(("sensor", "spelling"), [("sentinel", "epsg"), ("landsat", "code")])
 def test_both_loaders_give_the_truth_and_each_other_s_bits(files, sensor, spelling) -> None:
     make, grid = (sentinel, GRID) if sensor == "sentinel" else (landsat, PAN)
     items = [make(files, 16 * k, spelling=spelling) for k in range(2)]
@@ -148,7 +148,7 @@ def test_both_loaders_give_the_truth_and_each_other_s_bits(files, sensor, spelli
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("loader", ["odc", "stackstac"])
+@pytest.mark.parametrize("loader", ["odc", *long("stackstac")])
 def test_every_window_is_the_slice_of_the_whole(files, loader) -> None:
     for make in (sentinel, landsat):
         cube = og.open_cube([make(files)], loader=loader)
@@ -383,7 +383,7 @@ def banded(files, tmp_path) -> Any:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("loader", ["odc", "stackstac"])
+@pytest.mark.parametrize("loader", ["odc", *long("stackstac")])
 def test_a_cube_of_several_bands_holds_each_as_it_is_alone(banded, loader) -> None:
     items = [banded(), banded(5)]
     cube = og.open_cube(items, ["red", "nir"], loader=loader)
@@ -422,7 +422,7 @@ def test_a_pixel_that_one_band_lacks_is_not_usable(banded) -> None:
     assert both == red == pytest.approx(1 - 40 / 150, abs=0.02)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_bands_of_a_real_scene(data) -> None:
     """Two bands of 100 m (overviews, as they are published) and one of 200 m."""
     folder = data / "masks" / "s2_l2a_29RKH_cog"

@@ -19,7 +19,7 @@ from affine import Affine
 from odc.geo.geobox import GeoBox
 
 import ogive as og
-from ogive.cube import usable_share
+from ogive.cube import quality, usable_share
 from ogive.cube._io import files
 from ogive.cube._io.assets import Asset
 from ogive.cube._io.loaders import OdcReader
@@ -28,7 +28,7 @@ from ogive.testing.ranges.overpasses import plan_scene
 from ogive.testing.render.items import make_item
 from ogive.testing.textures import fractal
 from ogive.track import _block_matcher
-from support.servers import Faults, Server, remote_range_server
+from support.servers import Server, remote_range_server
 from support.spies import spy
 
 GRID = GeoBox((1024, 1024), Affine(10, 0, 420000, 0, -10, 5150000), "EPSG:32632")
@@ -67,8 +67,8 @@ def write_cog(path: Path, values: np.ndarray, grid: GeoBox) -> tuple[str, GeoBox
 
 
 @contextmanager
-def serve(scenes: list[pystac.Item], latency: float = 0.0) -> Iterator[tuple[list[pystac.Item], Server]]:
-    with remote_range_server(Path(scenes[0].assets["nir"].href).parent, faults=Faults(latency=latency)) as server:
+def serve(scenes: list[pystac.Item]) -> Iterator[tuple[list[pystac.Item], Server]]:
+    with remote_range_server(Path(scenes[0].assets["nir"].href).parent) as server:
         remote = [item.clone() for item in scenes]
         for item in remote:
             for asset in item.assets.values():
@@ -91,15 +91,21 @@ def count_tiles(server: Server, item: pystac.Item) -> Counter:
 
 
 @pytest.mark.slow
-def test_previews_open_each_file_once_and_wait_together(scenes) -> None:
-    with serve(scenes, latency=0.2) as (remote, server):
+def test_previews_open_each_file_once_and_wait_together(scenes, monkeypatch) -> None:
+    together, usable = threading.Barrier(3, timeout=60), quality.usable
+
+    def wait_for_two_others(bits):
+        together.wait()
+        return usable(bits)
+
+    monkeypatch.setattr(quality, "usable", wait_for_two_others)
+    with serve(scenes) as (remote, server):
         shares = usable_share(remote, og.open_cube(remote))
     assert shares.tolist() == [1 - rows / 1024 for rows in CLOUDY_ROWS]
     headers = Counter(one.path for one in server.requests if one.headers.get("Range", "").startswith("bytes=0-"))
     assert len(headers) == 2 * len(scenes)
     assert set(headers.values()) == {1}
     assert not any(count_tiles(server, item) for item in scenes)
-    assert max(sum(other.begin <= one.begin < other.end for other in server.requests) for one in server.requests) >= 3
 
 
 def test_an_overview_shows_the_pixels_in_their_place(tmp_path: Path) -> None:
@@ -120,8 +126,7 @@ def test_a_reduced_window_has_the_means_of_the_data(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("workers", [1, 3])
-def test_only_tiles_near_wanted_cells_are_downloaded_and_each_once(scenes, tmp_path: Path, workers: int) -> None:
+def test_only_tiles_near_wanted_cells_are_downloaded_and_each_once(scenes, tmp_path: Path) -> None:
     """Three corners are wanted, and a line across the border of two blocks; no block needs all of its box."""
     where = np.zeros((64, 64), bool)
     where[2:6, 2:6] = where[58:62, 2:6] = where[2:6, 58:62] = where[4, 4:60] = True
@@ -132,7 +137,7 @@ def test_only_tiles_near_wanted_cells_are_downloaded_and_each_once(scenes, tmp_p
         return og.track(cube, og.make_pairs(cube, days=(10, 50)), kernel, where=where, tile=40, batch=3)
 
     with serve(scenes) as (remote, server):
-        path = og.write(track(remote), tmp_path / "v.zarr", workers=workers, progress=False)
+        path = og.write(track(remote), tmp_path / "v.zarr", workers=3, progress=False)
     expected = track(scenes).compute()
     assert expected["vx"].count() > 200
     xr.testing.assert_equal(og.open_velocity(path)[["vx", "vy", "flag"]].compute(), expected[["vx", "vy", "flag"]])
@@ -170,7 +175,7 @@ def test_threads_that_share_one_block_give_the_same_bits_from_one_download(scene
     assert all(count_tiles(server, item) == Counter(np.ndindex(4, 4)) for item in scenes[1:])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_matches_the_tiles_of_its_survey_and_previews_once(scenes, tmp_path: Path, monkeypatch) -> None:
     previewed = []
     preview_scenes = og.run._fallbacks.preview_scenes

@@ -70,7 +70,7 @@ def test_a_survey_under_another_id_gives_way_but_not_to_a_speck():
     assert count_ice(table(old, speck, glac_id=["A", "B"], year=[2000, 2016])) == 750
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_neighbours_of_different_dates_stay(data):
     outlines = gpd.read_file(data / "outlines/rgi60_17_exploradores/17_rgi60_glacier_outlines.gpkg").to_crs(32718)
     outlines["BgnDate"] = [f"{1990 + k % 7}9999" for k in range(len(outlines))]
@@ -138,7 +138,7 @@ def test_pins_and_paths_beside_an_outline_are_left_out_but_alone_refused(tmp_pat
         count_ice(path)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_real_inventories_lose_no_glacier(data):
     for path in ("imagery/rhone_as_published/outlines/rgi_copy.shp", "outlines/rgi7_alps_montblanc/Alpes_RGI7.shp"):
         outlines = gpd.read_file(data / path).to_crs(32632)

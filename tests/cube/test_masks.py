@@ -116,7 +116,7 @@ def test_real_rock_on_the_yahtse_scene(data):
     assert float(mask.mean()) == pytest.approx(0.04812, abs=1e-4)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_real_glaciers_around_everest(data):
     box = image_grid(data / "imagery/everest_landsat7_20001030/LE71400412000304SGS00_B4.tif")
     file = data / "outlines/rgi60_15_everest/15_rgi60_glacier_outlines.gpkg"

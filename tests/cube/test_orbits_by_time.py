@@ -7,6 +7,7 @@ import xarray as xr
 
 import ogive as og
 from ogive.cube._any_array import as_cube
+from support import LONG
 
 
 def make_cube(times, pixel=10.0, **coords):
@@ -118,7 +119,7 @@ def test_dates_alone_never_join_two_orbits(orbits, share_paired, coords):
 
 @pytest.mark.slow
 def test_dates_alone_join_no_orbits_under_clouds():
-    for seed in range(30):
+    for seed in range(30 if LONG else 4):
         (first, second), _ = pair_dates([THREE, THREE + 3], 0.3, seed)
         np.testing.assert_array_equal(first, second)
 

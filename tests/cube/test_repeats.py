@@ -34,7 +34,7 @@ def test_smooth_blank_and_tiny_images_are_not_enlarged():
         assert measure_enlargement(image) == 1
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_no_real_image_is_taken_for_enlarged_and_most_enlarged_ones_are_found(data):
     factors = []
     for path in sorted(data.glob("imagery/*/images/*.tif")):
@@ -83,7 +83,7 @@ def test_only_long_pairs_of_monthly_composites_are_matched(times):
     assert og.track(scenes, og.make_pairs(scenes), KERNEL).sizes["mid_date"] == 3
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_run_leaves_out_an_image_under_two_dates(tmp_path):
     for day, shift in ((2, 0), (9, 1), (16, 1), (23, 3)):
         save(tmp_path / "images" / f"199007{day:02}.tif", texture((140, 140), (0, shift)))

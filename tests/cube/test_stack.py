@@ -127,8 +127,9 @@ OTHER_GRIDS = {
 }
 
 
-@pytest.mark.parametrize("resampling", ["bilinear", "cubic"])
-@pytest.mark.parametrize("other", OTHER_GRIDS)
+@pytest.mark.parametrize(
+    ("other", "resampling"), [*zip(OTHER_GRIDS, ["bilinear", "cubic"] * 4, strict=True), ("shifted", "cubic")]
+)
 def test_resampling_invents_no_heights_at_voids_and_edges(tmp_path: Path, other: str, resampling: str) -> None:
     """Half a pixel on this slope is 7 m."""
     grid = OTHER_GRIDS[other]

@@ -15,6 +15,7 @@ from scipy import ndimage
 import ogive as og
 from ogive.cube import quality
 from ogive.errors import ParameterError, StoreError
+from support import long
 from support.synthetic.stores import contents
 
 OUTPUTS = {"relief": ("float32", {"units": "1"}), "unusable": "uint8"}
@@ -85,8 +86,9 @@ FORMS = {
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("form", FORMS)
-@pytest.mark.parametrize("tile", [10, 25, 1024])
+@pytest.mark.parametrize(
+    ("form", "tile"), [("indexed", 10), ("indexed", 1024), ("memory", 25), ("chunked", 10), ("mixed", 25)]
+)
 def test_any_tiling_gives_the_same_bits(cube, expected, form, tile):
     result = og.map_windows(FORMS[form](cube), relief, halo=2, outputs=OUTPUTS, tile=tile).compute()
     assert 0.5 < np.isfinite(expected["relief"]).mean() < 0.8
@@ -144,7 +146,7 @@ def test_explain_counts_without_computing():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("form", ["indexed", "memory"])
+@pytest.mark.parametrize("form", ["indexed", *long("memory")])
 def test_it_resumes_and_refuses_another_job(cube, expected, form, tmp_path, caplog):
     def job(function=relief, halo=2, source=cube, **options):
         return og.map_windows(FORMS[form](source), function, halo=halo, outputs=OUTPUTS, tile=16, **options)

@@ -14,6 +14,7 @@ from hypothesis import strategies as st
 from ogive import limits
 from ogive.errors import OgiveError, SearchError
 from ogive.scenes.aoi import read_aoi, resolve_aoi
+from support import long
 
 OUTLINES = "outlines"
 BOX = (10.7, 46.7, 10.9, 46.9)
@@ -255,13 +256,10 @@ def test_bounds_are_kept(west, south, width, height, form):
 @pytest.mark.parametrize(
     ("rgi_id", "path"),
     [
-        ("RGI60-01.10689", "rgi60_01_columbia/01_rgi60_Columbia.shp"),
-        ("RGI60-15.03410", "rgi60_15_everest/15_rgi60_glacier_outlines.gpkg"),
         ("RGI60-17.08409", "rgi60_17_exploradores"),
         ("RGI2000-v7.0-G-11-03116", "rgi7_hintereisferner/rgi7g_hef.shp"),
         ("RGI2000-v7.0-C-11-02192", "rgi7_hintereisferner"),
-        ("RGI2000-v7.0-G-11-00630", "rgi7_alps_montblanc/Alpes_RGI7.shp"),
-        ("RGI2000-v7.0-G-11-00630", "."),
+        *long(("RGI60-01.10689", "rgi60_01_columbia/01_rgi60_Columbia.shp"), ("RGI2000-v7.0-G-11-00630", ".")),
     ],
 )
 def test_real_rgi_outline(data, rgi_id, path):

@@ -24,7 +24,6 @@ def api():
         yield server
 
 
-@pytest.mark.parametrize("count", [{"numberMatched": 30}, {"context": {"matched": 30}}])
 @pytest.mark.parametrize(
     ("spans", "limit", "path", "n_received"),
     [
@@ -39,7 +38,8 @@ def api():
     ],
     ids=["all", "cut by limit", "no link", "short of limit", "empty page", "overlap", "nothing", "one page as source"],
 )
-def test_missing_items_are_counted(api, caplog, count, spans, limit, path, n_received):
+def test_missing_items_are_counted(api, caplog, spans, limit, path, n_received):
+    count = {"context": {"matched": 30}} if limit else {"numberMatched": 30}
     api.pages = [{"features": FEATURES[start:stop]} | (count if start == 0 else {}) for start, stop in spans]
     api.searches.clear()
     items = []

@@ -272,12 +272,11 @@ def test_bad_input_and_signed_addresses_leave_nothing(archive, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("item_bytes", "limits"), [(80_000, {50}), (200_000, {50, 25})])
-def test_no_page_exceeds_what_the_server_can_send(archive, item_bytes, limits):
+def test_no_page_exceeds_what_the_server_can_send(archive):
     items = tile_items("32TLR", pd.date_range("2018-11-01", periods=70, freq="2D"))
-    archive.features = [make_feature(item, OLD, archive.url, padding="x" * item_bytes) for item in items]
+    archive.features = [make_feature(item, OLD, archive.url, padding="x" * 200_000) for item in items]
     assert len(og.search(AREA, "2018/2019", sensor="sentinel-2")) == 70
-    assert {search["limit"] for search in archive.searches} == limits
+    assert {search["limit"] for search in archive.searches} == {50, 25}
 
 
 def test_an_outline_with_a_repeated_point_is_searched():

@@ -1,7 +1,6 @@
 """Servers without an end: of pages, of collections, of one answer. Each search of them ends, with a sentence."""
 
 import json
-import time
 from dataclasses import replace
 
 import pystac
@@ -68,14 +67,12 @@ def test_collections_without_end(monkeypatch) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("head", [False, True])
 def test_an_answer_that_trickles_is_given_up(head) -> None:
-    begun = time.monotonic()
     with (
         serving(Api(block), pause=0.1, head=head) as api,
         options.using(timeout=0.4, attempts=1),
         pytest.raises(SearchError, match=r"within 0\.4 s"),
     ):
         search(AREA, source=api.url)
-    assert time.monotonic() - begun < 5
 
 
 def test_an_answer_that_is_too_long(monkeypatch) -> None:

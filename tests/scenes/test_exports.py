@@ -17,7 +17,7 @@ from ogive.run import RunConfig, prepare, run, write_matches
 from ogive.scenes import _date_orbits
 from ogive.scenes.local import LEFT_OUT, local_items
 from ogive.scenes.search import scene_table
-from support.runs import plain_report
+from support.runs import answer_only
 
 GRID = Affine(10, 0, 600000, 0, -10, 5200000)
 STEREO = "20121223_0456_1050410000E0AE00_1050410000E8C900-DEM_32m_trans"
@@ -174,7 +174,7 @@ def test_other_dates_reveal_none(days, how, tmp_path):
     assert set(scene_table(local_items(tmp_path))["relative_orbit"]) == {"none"}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("cycle", _date_orbits._list_cycles(), ids=lambda cycle: cycle.sensor)
 def test_random_dates_rarely_pass_for_orbits(cycle):
     random = np.random.default_rng(0)
@@ -194,8 +194,8 @@ def test_days_of_two_orbits_are_left_out_with_their_reason(tmp_path, caplog):
 
 
 @pytest.mark.long
-def test_an_update_keeps_the_pairs_whose_orbit_later_scenes_put_in_doubt(tmp_path, monkeypatch):
-    monkeypatch.setattr("ogive.run.summary.write", plain_report)
+@answer_only()
+def test_an_update_keeps_the_pairs_whose_orbit_later_scenes_put_in_doubt(tmp_path):
     (images := tmp_path / "images").mkdir()
     save_dates(images, (0, 3, 8, 10, 13, 18, 20), start="2025-05-25")
     settings = {"pairs": {"days": [5, 10]}, "kernel": {"name": "ncc", "chip": 16, "search": 4, "step": 16}}
@@ -210,7 +210,7 @@ def test_a_stated_orbit_ends_the_guessing(tmp_path):
     assert len(og.make_pairs(local_items(tmp_path, relative_orbit=1), days=(1, 40))) == 15
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.real("imagery/swiss_s2_rhone", "imagery/swiss_s2_oberaletsch")
 @pytest.mark.parametrize("glacier", ["rhone", "oberaletsch"])
 def test_real_scenes_get_the_same_pairs_without_their_names(glacier, data, tmp_path):
@@ -224,10 +224,8 @@ def test_real_scenes_get_the_same_pairs_without_their_names(glacier, data, tmp_p
 
 @pytest.mark.slow
 @pytest.mark.parametrize("begun_without_orbits", [pytest.param(False, marks=pytest.mark.long), True])
-def test_a_run_says_which_orbits_it_assumed_and_an_older_run_keeps_its_pairs(
-    begun_without_orbits, tmp_path, monkeypatch
-):
-    monkeypatch.setattr("ogive.run.summary.write", plain_report)
+@answer_only()
+def test_a_run_says_which_orbits_it_assumed_and_an_older_run_keeps_its_pairs(begun_without_orbits, tmp_path):
     (images := tmp_path / "images").mkdir()
     save_dates(images, TWO_ORBITS)
     settings = {"pairs": {"days": [5, 10]}, "kernel": {"name": "ncc", "chip": 16, "search": 4, "step": 16}}

@@ -70,8 +70,10 @@ def _rows(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 @pytest.mark.usefixtures("_rows")
 class TestWellKnown:
-    @pytest.mark.parametrize("suffix", ["gpkg", "shp", "geojson"])
-    @pytest.mark.parametrize("columns", [{"rgi_id": [SEVEN + "1", SEVEN + "2"]}, {"GLAC_ID": ["G1", "G2"]}, {}])
+    @pytest.mark.parametrize(
+        ("suffix", "columns"),
+        [("gpkg", {"rgi_id": [SEVEN + "1", SEVEN + "2"]}), ("shp", {"GLAC_ID": ["G1", "G2"]}), ("geojson", {})],
+    )
     def test_a_name_is_the_outline_beneath_its_point(self, tmp_path: Path, suffix: str, columns: Any) -> None:
         outlines = table(square(4, 4), square(4), **columns).to_crs(2193)
         outlines.to_file(tmp_path / f"ice.{suffix}")
@@ -186,16 +188,16 @@ def test_a_run_keeps_the_glacier_of_its_point(cache: Path, tmp_path: Path) -> No
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("suffix", ["gpkg", "shp", "geojson", "parquet"])
 @pytest.mark.parametrize(
-    ("name_column", "id_column", "ids"),
+    ("suffix", "name_column", "id_column", "ids"),
     [
-        ("glac_name", "glac_id", ["G170100E43500S", "G170200E43500S"]),
-        ("name", "sgi-id", ["B36-26", "B36-27"]),
-        ("Name", "SGI", ["B36/26", "B36/27"]),
-        ("NOMBRE", "COD_GLA", ["CL111421022", "CL111421022@"]),
-        ("GLC_NAME", "GLC_ID", ["5O193A0123", "5O193A0124"]),
-        ("name", "rgiid", ["RGI50-11.B4312n-1", "RGI50-11.B4312n-0"]),
+        ("parquet", "glac_name", "glac_id", ["G170100E43500S", "G170200E43500S"]),
+        ("shp", "name", "sgi-id", ["B36-26", "B36-27"]),
+        ("gpkg", "name", "sgi-id", ["B36-26", "B36-27"]),
+        ("geojson", "Name", "SGI", ["B36/26", "B36/27"]),
+        ("gpkg", "NOMBRE", "COD_GLA", ["CL111421022", "CL111421022@"]),
+        ("shp", "GLC_NAME", "GLC_ID", ["5O193A0123", "5O193A0124"]),
+        ("geojson", "name", "rgiid", ["RGI50-11.B4312n-1", "RGI50-11.B4312n-0"]),
     ],
 )
 def test_the_advised_id_is_accepted(tmp_path: Path, suffix: str, name_column: str, id_column: str, ids: Any) -> None:
@@ -285,7 +287,7 @@ DIVIDED = {"Unterer Grindelwaldgletscher", "Vadret da Tschierva"}
 """The Swiss inventory has each of these in pieces, of which none may be taken for the whole."""
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_every_name_finds_its_real_outline(data: Path) -> None:
     wrong, count = [], 0
     for path in list_real_outlines(data):

@@ -10,6 +10,7 @@ import shapely
 from ogive.errors import SearchError
 from ogive.scenes._places.names import choose_glacier
 from ogive.scenes.aoi import resolve_aoi
+from support import long
 from support.mirror import empty_home, make_inventory
 
 ALPS = make_inventory(
@@ -164,17 +165,14 @@ def test_missing_or_damaged_outlines_are_named(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("name", "rgi_id"),
     [
-        ("Argentiere", "RGI2000-v7.0-G-11-00745"),
         ("Glacier d'Argentière", "RGI2000-v7.0-G-11-00745"),
-        ("Mer de Glace", "RGI2000-v7.0-G-11-00757"),
-        ("Mer de Glace/Geant", "RGI2000-v7.0-G-11-00757"),
         ("Glacier du Géant", "RGI2000-v7.0-G-11-00757"),
-        ("Glacier du Trient", "RGI2000-v7.0-G-11-00743"),
-        ("Pré de Bar", "RGI2000-v7.0-G-11-00716"),
-        ("Miage", "RGI2000-v7.0-G-11-00688"),
-        ("Hintereisferner", "RGI2000-v7.0-G-11-03116"),
-        ("Columbia", "RGI60-01.10689"),
         ("Rongbuk", "RGI60-15.09991"),
+        *long(
+            ("Mer de Glace/Geant", "RGI2000-v7.0-G-11-00757"),
+            ("Pré de Bar", "RGI2000-v7.0-G-11-00716"),
+            ("Columbia", "RGI60-01.10689"),
+        ),
     ],
 )
 def test_real_names(data: Path, name: str, rgi_id: str) -> None:

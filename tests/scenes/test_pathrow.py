@@ -10,7 +10,7 @@ import numpy as np
 import pyproj
 import pytest
 import shapely
-from hypothesis import example, given
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from shapely.geometry import Point, shape
 
@@ -68,7 +68,7 @@ def test_centres_of_landsat_8_and_9_agree_with_the_published_orbit(landsat: list
     assert np.abs(across).max() < 5  # the satellites keep their path within 5 km
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_nominal_footprints_cover_real_ones(landsat: list[tuple[str, int, int, Any]]) -> None:
     shares = []
     for platform, path, row, footprint in landsat:
@@ -109,6 +109,7 @@ def test_every_real_sentinel_2_tile_is_found_and_its_grid_is_exact(real: list[di
 
 
 @pytest.mark.slow
+@settings(max_examples=25)
 @given(st.floats(-179.9, 179.9), st.floats(-79, 81.5))
 @example(76.4375, 76.453125)
 def test_every_place_is_covered_and_inside_what_is_said(lon: float, lat: float) -> None:

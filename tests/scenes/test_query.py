@@ -37,7 +37,7 @@ def test_what_is_no_date(wrong) -> None:
         parse_interval(wrong)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_search_in_files_does_not_load_the_client_of_apis() -> None:
     """It takes a second and more."""
     code = "import sys, ogive as og\ntry: og.search(None, '2021', source=[])\nexcept og.OgiveError: pass\n"

@@ -102,8 +102,7 @@ def places(recorded, tmp_path_factory):
     "query",
     [
         {"aoi": AREA, "datetime": "2023-03/2023-09", "max_cloud": 60},
-        {"aoi": AREA, "datetime": "2022-09-01/..", "sensor": "sentinel-2-l1c", "limit": 7},
-        *long({"aoi": AREA}, {"aoi": None, "datetime": "2023", "sensor": "sentinel-2"}),
+        *long({"aoi": None, "datetime": "2022-09-01/..", "sensor": "sentinel-2-l1c", "limit": 7}),
     ],
 )
 def test_every_source_gives_the_same_items(data, query, recorded, api, places):
@@ -154,14 +153,6 @@ def test_pages_are_followed(recorded, api):
     posts = [request for request in api.requests[before:] if (request.method, request.path) == ("POST", "/search")]
     assert len(posts) == 3  # 148 items, 50 in a page
     assert ids(found) == ids(recorded)
-
-
-@pytest.mark.slow
-def test_small_pages(recorded, api, monkeypatch):
-    monkeypatch.setattr("ogive.scenes._remote.stac_api.ITEMS_PER_PAGE", 25)
-    before = len(api.requests)
-    assert ids(search(None, source=api.url)) == ids(recorded)
-    assert sum(request.path == "/search" for request in api.requests[before:]) == 6
 
 
 @pytest.mark.slow

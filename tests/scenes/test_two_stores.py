@@ -120,15 +120,17 @@ def use_profile(folder, config):
 
 
 @pytest.mark.parametrize(
-    "config",
-    ["endpoint_url = {0}", "endpoint_url = {1}\nservices = own\n[services own]\ns3 =\n  endpoint_url = {0}"],
+    ("config", "has_variable"),
+    [
+        ("endpoint_url = {images}", False),
+        ("endpoint_url = {results}\nservices = own\n[services own]\ns3 =\n  endpoint_url = {images}", False),
+        ("endpoint_url = {results}\nservices = own\n[services own]\ns3 =\n  endpoint_url = {results}", True),
+    ],
 )
-def test_the_endpoint_of_a_profile_counts_unless_a_variable_names_another(images, config, tmp_path):
-    use_profile(tmp_path, config.format(images.url, images.results.url))
-    del os.environ["AWS_ENDPOINT_URL"]
-    assert_both_stores_work(tmp_path)
-    use_profile(tmp_path, config.format(images.results.url, images.results.url))
-    os.environ["AWS_ENDPOINT_URL"] = images.url
+def test_the_endpoint_of_a_profile_counts_unless_a_variable_names_another(images, config, has_variable, tmp_path):
+    use_profile(tmp_path, config.format(images=images.url, results=images.results.url))
+    if not has_variable:
+        del os.environ["AWS_ENDPOINT_URL"]
     assert_both_stores_work(tmp_path)
 
 
