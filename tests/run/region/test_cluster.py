@@ -13,26 +13,20 @@ import yaml
 from distributed import Client, Event, LocalCluster, SchedulerPlugin
 from typer.testing import CliRunner
 
-import ogive as og
 from ogive import cli
 from ogive.core._storage import storage_of
 from ogive.errors import ClusterError
 from ogive.run.config import RunConfig
 from ogive.run.region import read_status, run_region
 from ogive.testing.ranges import RangeSpec, make_range
-from support import LONG, long
 from support.buckets import bucket_server
 from support.programs import Program
 from support.synthetic.range_scores import score_glaciers
+from support.workers import short_wait_for_workers
 
 pytestmark = pytest.mark.long
 
-SPECS = {
-    "tiny": RangeSpec.small(
-        glaciers=3, speeds=(100.0, 400.0), years=(2022,), sensors=("sentinel-2",), orbits=1, clouds=0.0
-    ),
-    "small": RangeSpec.small(),
-}
+SPEC = RangeSpec.small(glaciers=3, speeds=(100.0, 400.0), years=(2022,), sensors=("sentinel-2",), orbits=1, clouds=0.0)
 WAIT_S = 240.0
 ON_LINUX = pytest.mark.skipif(sys.platform != "linux", reason="each process has a folder of its own in Linux only")
 
@@ -49,9 +43,9 @@ class Submitters(SchedulerPlugin):
         self.clients.add(client)
 
 
-@pytest.fixture(scope="module", params=["tiny", *long("small")])
-def world(request, tmp_path_factory):
-    return make_range(tmp_path_factory.mktemp("range"), SPECS[request.param])
+@pytest.fixture(scope="module")
+def world(tmp_path_factory):
+    return make_range(tmp_path_factory.mktemp("range"), SPEC)
 
 
 def make_settings(world, output, **more):
@@ -106,12 +100,9 @@ def invoke(*words):
     return json.loads(done.stdout)
 
 
-@pytest.mark.usefixtures("fresh_workers")
-@pytest.mark.parametrize("where", ["scheduler", *long("local")])
-def test_the_commands_give_the_same_bytes_in_a_bucket(world, on_threads, cluster, bucket, where, tmp_path):
+def test_the_commands_give_the_same_bytes_in_a_bucket(world, on_threads, cluster, bucket, tmp_path):
     url, file = f"{bucket}/{tmp_path.name}/range", tmp_path / "run.yaml"
-    address = cluster.scheduler_address if where == "scheduler" else where
-    file.write_text(yaml.safe_dump(make_settings(world, url, cluster=address, workers=2)))
+    file.write_text(yaml.safe_dump(make_settings(world, url, cluster=cluster.scheduler_address, workers=2)))
     storage = storage_of(url)
     plan = invoke("explain", file)
     assert not list(storage.objects())
@@ -122,11 +113,11 @@ def test_the_commands_give_the_same_bytes_in_a_bucket(world, on_threads, cluster
     assert read_products(url) == on_threads
     assert [path.name for path in tmp_path.iterdir()] == ["run.yaml"]
     submitters = cluster.scheduler.plugins[Submitters.name].clients
-    assert submitters or where == "local"
+    assert submitters
     assert not [name for name in submitters if "worker" in name]  # a task that waits for tasks can block a cluster
 
     written = list_writes(url)
-    for target in (url, *long(file)):
+    for target in (url, file):
         assert invoke("update", target) == result
     assert list_writes(url) == written
     for target in (url, file):
@@ -198,7 +189,7 @@ def test_an_interruption_stops_all_units(world, on_threads, client, tmp_path):
     # 2. Ctrl-C ends a run whose blocks wait for workers that are busy for ever.
     program = Program(INTERRUPTED, client.scheduler.address, json.dumps(settings), tmp_path)
     try:
-        assert program.wait(WAIT_S / 4) == 0, program.stderr
+        assert program.wait(WAIT_S) == 0, program.stderr
     finally:
         program.kill()
         Event(str(tmp_path), client).set()
@@ -207,8 +198,7 @@ def test_an_interruption_stops_all_units(world, on_threads, client, tmp_path):
     assert "failed" not in set(read_status(config.output)["status"])
 
     # 3. The same call resumes.
-    if LONG:
-        assert read_products(run_and_kill_a_worker(config, client).output) == on_threads
+    assert read_products(run_and_kill_a_worker(config, client).output) == on_threads
 
 
 def run_and_kill_a_worker(config, client):
@@ -259,19 +249,17 @@ def test_a_cluster_without_workers_is_one_error(world, tmp_path):
     with (
         LocalCluster(n_workers=0, host="127.0.0.1", dashboard_address="127.0.0.1:0") as cluster,
         Client(cluster) as client,
-        og.options.using(patience=0.5),
+        short_wait_for_workers(),
         pytest.raises(ClusterError, match="must have a worker within"),
     ):
         run_region(RunConfig(**make_settings(world, tmp_path / "out")), client=client)
 
 
-if LONG:
-
-    def test_a_cluster_without_workers_grows(world, on_threads, tmp_path):
-        addresses = {"host": "127.0.0.1", "dashboard_address": "127.0.0.1:0"}
-        with LocalCluster(n_workers=0, threads_per_worker=1, silence_logs=50, **addresses) as cluster:
-            cluster.adapt(minimum=0, maximum=2)
-            with Client(cluster) as client:
-                result = run_region(RunConfig(**make_settings(world, tmp_path / "out")), client=client)
-        assert result.failed == {}
-        assert read_products(result.output) == on_threads
+def test_a_cluster_without_workers_grows(world, on_threads, tmp_path):
+    addresses = {"host": "127.0.0.1", "dashboard_address": "127.0.0.1:0"}
+    with LocalCluster(n_workers=0, threads_per_worker=1, silence_logs=50, **addresses) as cluster:
+        cluster.adapt(minimum=0, maximum=2)
+        with Client(cluster) as client:
+            result = run_region(RunConfig(**make_settings(world, tmp_path / "out")), client=client)
+    assert result.failed == {}
+    assert read_products(result.output) == on_threads

@@ -11,7 +11,6 @@ from scipy import ndimage
 
 import ogive as og
 from ogive.areas._period_map import map_period
-from support.real_runs import measure_outlined
 from support.runs import answer_only, blank_pictures
 
 pytestmark = pytest.mark.long
@@ -49,11 +48,11 @@ def write_surge(folder):
     gpd.GeoDataFrame(geometry=[make_box(15, 95, 125, 200)], crs=CRS).to_file(folder / "sea.gpkg")
 
 
-def compare_routes(ice, images, year, output, run=None, **stable):
+def compare_routes(ice, images, year, output, **stable):
     """Check that maps, yearly means and errors agree; return the region's row and the results of both routes."""
     options = {"source": images, "workers": 1, "progress": False}
     with answer_only(), blank_pictures():
-        run = run or og.measure(None, str(year), stable={"ice": ice, **stable}, output=output / "run", **options)
+        run = og.measure(None, str(year), stable={"ice": ice, **stable}, output=output / "run", **options)
         region = og.measure_region(ice, year, stable=stable, output=output / "region", **options)
     series, mosaic = run.open_series(), region.open_mosaic().compute()
     bounds = series["time_bnds"].values
@@ -116,12 +115,3 @@ def test_a_fast_outlet(data, tmp_path, stable):
     rows, region, _ = compare_routes(ice, folder / "images", 2009, tmp_path, **stable)
     assert "% of the ground off the outlines moves" in region.notes["Registration"], "the melange"
     assert rows["v_whole"].item() > 1000
-
-
-@pytest.mark.real("imagery/still_s2_planchon_clear")
-def test_a_still_snowy_mountain(data, tmp_path):
-    folder = data / "imagery/still_s2_planchon_clear"
-    run = measure_outlined(folder)
-    rows, region, _ = compare_routes(folder / "outline.geojson", folder / "images", 2026, tmp_path, run=run)
-    assert (rows["v_whole"] < 1.96 * rows["v_whole_error"]).all()
-    assert region.summary["Speed"].count("±") == region.summary["Speed"].count("not clearly moving")

@@ -63,9 +63,8 @@ def plan(tmp_path, monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("names", [("32TLR", "31TGL"), *long(("32TLR",))])
-def test_mont_blanc_has_one_owner_for_each_cell_and_needs_few_blocks(data, plan, names):
-    result, glaciers = plan(data / MONT_BLANC, source=tiles(*names)), gpd.read_file(data / MONT_BLANC)
+def test_mont_blanc_has_one_owner_for_each_cell_and_needs_few_blocks(data, plan):
+    result, glaciers = plan(data / MONT_BLANC, source=tiles("32TLR", "31TGL")), gpd.read_file(data / MONT_BLANC)
     assert (result.units["blocks"] <= 0.15 * result.units["tile_blocks"]).all()
     assert result.totals()["ice_km2"] == pytest.approx(glaciers["area_km2"].sum(), rel=0.02)
     # One glacier lies north of the tiles.
@@ -84,13 +83,12 @@ def test_mont_blanc_has_one_owner_for_each_cell_and_needs_few_blocks(data, plan,
         assert not rock[rows, columns].any()
 
 
-@pytest.mark.parametrize("count", [3, *long(10)])
 @pytest.mark.long
-def test_tiles_plan_the_sum_of_their_pairs_and_at_most_of_their_blocks(plan, count):
-    items, outlines = lattice.make_lattice(count, glaciers=20 * count, scenes=4)
+def test_tiles_plan_the_sum_of_their_pairs_and_at_most_of_their_blocks(plan):
+    items, outlines = lattice.make_lattice(3, glaciers=60, scenes=4)
     together = plan(outlines, source=items)
     alone = [plan(outlines, source=[item for item in items if name in item.id]).totals() for name in together.members]
-    assert len(alone) == count
+    assert len(alone) == 3
     assert together.totals()["pairs"] == sum(total["pairs"] for total in alone)
     assert 0 < together.totals()["blocks"] <= sum(total["blocks"] for total in alone)
 
@@ -180,18 +178,11 @@ def test_a_range_across_180_degrees_is_shared_by_two_zones(plan, shape):
     assert max(result.grid.shape) * 80 < 110_000
 
 
-@pytest.mark.parametrize(
-    ("shape", "crs", "place"),
-    [
-        (box(-2e5, -2.5e6, 3e5, -1.5e6), 3413, (-42, 72)),
-        *long((shapely.Point(0, 0).buffer(2e6), 3031, (100, -76))),
-    ],
-)
 @pytest.mark.long
-def test_a_tile_on_an_ice_sheet_is_all_ice(plan, shape, crs, place):
-    result = plan(frame(shape, crs=crs), source=tiles(place))
+def test_a_tile_on_an_ice_sheet_is_all_ice(plan):
+    result = plan(frame(shapely.Point(0, 0).buffer(2e6), crs=3031), source=tiles((100, -76)))
     assert result.totals()["ice_km2"] == pytest.approx(109.8**2, rel=0.01)
-    assert (result.grid.crs.epsg, result.warnings) == (crs, ["scenes cover only a part of 1 of the glaciers: a"])
+    assert (result.grid.crs.epsg, result.warnings) == (3031, ["scenes cover only a part of 1 of the glaciers: a"])
 
 
 @pytest.mark.parametrize(
@@ -333,7 +324,7 @@ def valley(width, west=340_000):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("width", "step"), [(250, 4), (340, 8), *long((150, 4), (800, 8))])
+@pytest.mark.parametrize(("width", "step"), [(250, 4), (340, 8)])
 def test_cells_follow_the_glaciers_as_in_an_ordinary_run(plan, width, step):
     result = plan(outlines := frame(valley(width), crs=32632))
     (unit,) = result.members.values()

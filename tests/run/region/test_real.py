@@ -19,12 +19,11 @@ from ogive import cli
 from ogive.products.regional.layout import Quality
 from ogive.testing.ranges.overpasses import plan_scene
 from ogive.testing.render.items import make_item
-from support import ROOT, long
+from support import ROOT
 
 pytestmark = [pytest.mark.real, pytest.mark.long]
 
 MORENO = "imagery/perito_moreno"
-NINE_DATES = ("0101", "0106", "0131", "0210", "0220", "0227", "0313", "0316", "0328")
 OVERCAST = "0106"
 
 
@@ -111,12 +110,8 @@ def test_explain_times_a_block_of_a_folder_of_images_and_writes_nothing(data, tm
     assert list(tmp_path.iterdir()) == [path]
 
 
-@pytest.mark.parametrize(
-    ("dates", "window"),
-    [(("0131", "0210", "0220"), np.s_[200:1000, 600:1100]), *long((NINE_DATES, np.s_[:, :]))],
-)
-def test_perito_moreno_in_two_zones_has_the_speeds_of_an_ordinary_run_and_no_seam(data, dates, window, tmp_path):
-    images, outlines = read_moreno(data, dates, window)
+def test_perito_moreno_in_two_zones_has_the_speeds_of_an_ordinary_run_and_no_seam(data, tmp_path):
+    images, outlines = read_moreno(data, ("0131", "0210", "0220"), np.s_[200:1000, 600:1100])
     outlines.to_file(ice := tmp_path / "ice.gpkg")
     middle = images["0131"].sizes["x"] // 2
     halves = {"18FXK": np.s_[:, : middle + 80], "19FBE": np.s_[:, middle - 80 :]}

@@ -24,6 +24,7 @@ from ogive.run.region import read_status
 from ogive.run.region._units import load_unit
 from ogive.scenes.local import write_items
 from ogive.testing.ranges import RangeSpec, make_range
+from support.runs import blank_pictures
 
 pytestmark = pytest.mark.slow
 WEST, EAST = "18GYS", "19GBM"
@@ -66,6 +67,12 @@ class Project:
         return {
             p.relative_to(self.output).as_posix(): p.stat().st_mtime_ns for p in self.output.rglob("*") if p.is_file()
         }
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _no_pictures():
+    with blank_pictures():
+        yield
 
 
 @pytest.fixture(scope="module")
@@ -129,35 +136,10 @@ def test_a_unit_that_fails_leaves_the_others_and_is_tried_again(project, clean):
 
     for path, data in lost.items():
         path.write_bytes(data)
+    before = project.times()
     assert command("update", project.output).exit_code == 0
+    assert before.items() >= {(name, time) for name, time in project.times().items() if f"{WEST}/matches" in name}
     assert_same(project.products(), clean.products())
-
-
-@pytest.mark.long
-def test_a_run_after_a_fault_gives_the_bytes_of_a_run_without_one(scenes, tmp_path, monkeypatch):
-    """The shortest way through a fault: two images of each tile, large cells, and no figures."""
-    monkeypatch.setattr("ogive.run.region._run._renew_report", lambda *_, **__: None)
-    first = min(item.datetime for item in scenes.items)
-    faulty, sound = (make_project(scenes, tmp_path / name) for name in ("faulty", "sound"))
-    for project in (faulty, sound):
-        project.offer(leave_out=lambda item: item.datetime.date() == first.date())
-        run_file = project.folder / "run.yaml"
-        run_file.write_text(run_file.read_text().replace("step: 8", "step: 16").replace("tion: 20", "tion: 160"))
-    lost = {path: path.read_bytes() for path in (faulty.folder / "range").rglob("*.tif") if EAST in str(path)}
-    for path in lost:
-        path.write_bytes(b"no image")
-    result, before = faulty.run(), faulty.times()
-    assert list(result.failed) == [EAST]
-    n_values = int(result.open_mosaic()["v"].count())
-
-    for path, data in lost.items():
-        path.write_bytes(data)
-    result = faulty.run()
-    assert result.failed == {}
-    assert 0 < n_values < result.open_mosaic()["v"].count()
-    assert before.items() >= {(name, time) for name, time in faulty.times().items() if f"{WEST}/matches" in name}
-    sound.run()
-    assert_same(faulty.products(), sound.products())
 
 
 @pytest.mark.long

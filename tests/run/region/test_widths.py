@@ -13,10 +13,9 @@ from ogive.testing.ranges import RangeSpec, make_range
 from support.runs import blank_pictures
 from support.synthetic import range_scores as scores
 
-pytestmark = [pytest.mark.real, pytest.mark.slow]
+pytestmark = [pytest.mark.real, pytest.mark.long]
 
 
-@pytest.mark.long
 def test_small_glaciers_have_the_right_mean_or_a_reason(data, tmp_path):
     inventory = gpd.read_file(data / "outlines/rgi7_alps_montblanc/Alpes_RGI7.shp")
     truth = make_range(tmp_path / "range", RangeSpec.mont_blanc(tile_size=4800.0), inventory=inventory)
