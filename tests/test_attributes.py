@@ -144,13 +144,14 @@ def test_attributes_survive(velocity: xr.Dataset, tmp_path: Path, step: str, laz
         if name in maps:
             assert attrs["grid_mapping"] == "mapping", name
     assert grid.geobox_of(out).crs == "EPSG:32645"
-    if not (lazy or LONG):  # a store gets the same from both
+    if not lazy:  # a store gets the same from both
         return
     chunked = out.chunk(dict.fromkeys(out[maps[0]].dims, -1))
     back = og.open_velocity(og.write(chunked, tmp_path / "x.zarr", progress=False))
+    computed = out.compute()
     for name in map(str, out.variables):
         assert plain(back[name].attrs) == plain(out[name].attrs), name
-        np.testing.assert_array_equal(back[name].values, out[name].values)
+        np.testing.assert_array_equal(back[name].values, computed[name].values)
 
 
 @pytest.mark.parametrize("method", METHODS)

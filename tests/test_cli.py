@@ -32,6 +32,7 @@ from ogive.testing.plan import WorldSpec
 from ogive.testing.scenes import World, make_world
 from ogive.testing.velocity_cubes import velocity_cube
 from support import long
+from support.runs import answer_only, blank_pictures
 from support.synthetic.stores import contents
 
 SCRIPT = Path(sys.executable).with_name("ogive")
@@ -70,7 +71,8 @@ def run_file(world: World, tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def finished(run_file: Path) -> Path:
-    result = invoke("run", run_file)
+    with answer_only():
+        result = invoke("run", run_file)
     assert "report" in result.stdout
     return run_file.parent / "result"
 
@@ -270,7 +272,8 @@ def test_explain(run_file: Path, finished: Path, world: World) -> None:
 @pytest.mark.long
 def test_run_tells_machines_where_things_are(run_file: Path, finished: Path) -> None:
     before = contents(finished / "matches.zarr")
-    result = told("run", run_file)
+    with blank_pictures():
+        result = told("run", run_file)
     assert {Path(result[k]).name for k in ("matches", "velocity", "series", "report")} == {
         "matches.zarr",
         "velocity.zarr",
@@ -288,7 +291,10 @@ def test_run_tells_machines_where_things_are(run_file: Path, finished: Path) -> 
 def test_report(finished: Path, tmp_path: Path) -> None:
     shutil.copytree(finished, tmp_path / "copy")
     (tmp_path / "copy" / "report.html").unlink()
-    assert "Stable ground" in invoke("report", tmp_path / "copy", "--verbose").stdout
+    with blank_pictures():
+        said = invoke("report", tmp_path / "copy", "--verbose").stdout
+    assert "Stable ground" in said
+    assert re.search(r"\d+ of \d+ cells .* \d+ valid pairs", said)
     page = (tmp_path / "copy" / "report.html").read_text()
     assert "<html" in page
     assert re.search(r"\d+ of \d+ cells", page)
@@ -329,7 +335,8 @@ def test_repaired_matches_are_computed_again(run_file: Path, finished: Path, tmp
     matches = folder / "result" / "matches.zarr"
     next(p for p in sorted((matches / "corr" / "c").rglob("*")) if p.is_file()).unlink()
     assert told("verify", matches, "--repair")[0]["problem"] == "missing"
-    invoke("run", folder / "run.yaml", "--json")
+    with answer_only():
+        invoke("run", folder / "run.yaml", "--json")
     assert contents(matches) == contents(finished / "matches.zarr")
 
 
@@ -347,9 +354,8 @@ def test_invert(finished: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_it_says_where_a_series_has_no_value_and_why(finished: Path, tmp_path: Path) -> None:
+def test_it_says_where_a_series_has_no_value_and_why(tmp_path: Path) -> None:
     """A store may be whole and yet hold nothing: after three cloudy images the exit code is 0."""
-    assert re.search(r"\d+ of \d+ cells .* \d+ valid pairs", invoke("report", finished, "--verbose").stdout)
     cube, _ = velocity_cube("100")
     cube = cube.drop_vars(["outlier", "satellite_img1", "satellite_img2"]).isel(y=slice(0, 2), x=slice(0, 2))
     cube["vx"][:] = np.nan
@@ -502,8 +508,8 @@ def test_an_unknown_option_is_named() -> None:
         (("items", "."), 2, "must hold images"),
         (("search", "1,2,3,x", "--source", "broken.yaml"), 2, "1,2,3,x"),
         (("search", "7.9,46.4,8.1,46.5", "--source", "nothing.json"), 2, "nothing.json"),
-        (("search", "7.9,46.4,8.1,46.5", "--max-cloud", "200"), 2, "max_cloud"),
-        (("search", "7.9,46.4,8.1,46.5", "--sensor", "radar"), 2, "sensor"),
+        (("search", "7.9,46.4,8.1,46.5", "--source", ".", "--max-cloud", "200"), 2, "max_cloud"),
+        (("search", "7.9,46.4,8.1,46.5", "--source", ".", "--sensor", "radar"), 2, "sensor"),
         (("init", "no/such/folder/run.yaml"), 1, "no/such/folder/run.yaml"),
     ],
 )

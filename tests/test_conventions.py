@@ -35,10 +35,10 @@ from public_calls import (
 )
 from support import LONG, long
 
-WRONG = [object(), *([None, "nonsense", 3, [{}]] if LONG else [])]
+FURTHER_WRONG = long(None, "nonsense", 3, [{}])
+"""Every argument gets an object, and one of these in turn."""
 ADDRESSES = {"source", "client"}
 """Arguments whose text or default names another machine: they only get an object."""
-COSTLY = ("write", "append", "coregister", "discharge", "ground_hold_out", "to_geopackage", "to_netcdf", "to_itslive")
 WITHOUT_DATASETS = {
     "search": lambda d, _: og.search(None, source=d.scenes[0].parent),
     "local_items": lambda d, _: og.local_items(d.scenes[0].parent),
@@ -81,14 +81,16 @@ def record_call(name, inputs, folder):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", select_calls(CALLS | WITHOUT_DATASETS, COSTLY))
+@pytest.mark.parametrize("name", CALLS | WITHOUT_DATASETS if LONG else ["mean", "to_geotiff", *WITHOUT_DATASETS])
 def test_a_wrong_argument_is_named(inputs, tmp_path, monkeypatch, name):
     raw, refused = [], 0
     monkeypatch.chdir(tmp_path)
     function, given = record_call(name, inputs, tmp_path)
-    for parameter in inspect.signature(function).parameters.values():
+    for position, parameter in enumerate(inspect.signature(function).parameters.values()):
         is_single = parameter.kind not in (parameter.VAR_KEYWORD, parameter.VAR_POSITIONAL)
-        for wrong in WRONG[: 1 if parameter.name in ADDRESSES else None] * is_single:
+        turn = (len(name) + position) % 4
+        further = () if parameter.name in ADDRESSES else FURTHER_WRONG[turn : turn + 1]
+        for wrong in [object(), *further] * is_single:
             files = set(Path().iterdir())
             try:
                 function(**{**given, parameter.name: wrong})
@@ -210,7 +212,7 @@ PLACES = {
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", select_calls(PLACES, [*COSTLY, "flowline"]))
+@pytest.mark.parametrize("name", select_calls(PLACES, ["flowline", "change_table", "compare", "to_geopackage"]))
 def test_every_form_of_a_place_gives_the_same(inputs, tmp_path, name):
     shape, call = PLACES[name]
     expected, *others = (

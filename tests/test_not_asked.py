@@ -19,7 +19,7 @@ from ogive import elevation, flags, view
 from ogive.core import provenance
 from ogive.core._velocity import not_asked
 from public_calls import CALLS, GATE, LEFT, LINE, SPEED, SUMMER, TOP, X, Y, content, make_inputs
-from support import LONG
+from support import long
 from support.series import invert_by_cell
 from support.wording import read_numbers
 
@@ -65,11 +65,10 @@ WITHOUT_VELOCITY = {
     *("dhdt_map", "thickness_map", "plot_shifts", "tile_map", "fractures", "find_fronts", "draw_outlines"),
     *("fracture_map", "front_map", "plot_fronts", "plot_rift"),
 }
-COSTLY = (
-    set()
-    if LONG
-    else {"write", "images_hold_out", "track_rift", "to_netcdf", "to_ticoi", "crevassing_map", "ice_cover_map"}
-)
+COSTLY = {
+    *("write", "images_hold_out", "track_rift", "to_netcdf", "to_ticoi", "crevassing_map", "ice_cover_map"),
+    *("classify_motion", "compare"),
+}
 
 
 def is_other(data):
@@ -134,7 +133,7 @@ def assert_empty(maps, names):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", sorted((KEEP_FLAG | NAME_THE_CAUSE | LEAVE_EMPTY) - COSTLY))
+@pytest.mark.parametrize("name", [*sorted((KEEP_FLAG | NAME_THE_CAUSE | LEAVE_EMPTY) - COSTLY), *long(*sorted(COSTLY))])
 def test_cells_that_were_not_asked_for_are_no_gaps(inputs, tmp_path, caplog, name):
     if name in NAME_THE_CAUSE:
         try:

@@ -8,9 +8,8 @@ import pytest
 import ogive as og
 from ogive import run
 from ogive.errors import OgiveError
-from ogive.run import summary
 from ogive.scenes._query import parse_interval
-from support.runs import plain_report
+from support.runs import answer_only
 from support.valley import Valley
 
 
@@ -42,10 +41,10 @@ def test_a_web_page_saved_as_an_image_is_named_without_nesting(tmp_path):
 
 
 @pytest.mark.slow
-def test_start_and_end_and_the_folder_of_a_run_and_its_methods(tmp_path, monkeypatch):
-    monkeypatch.setattr(summary, "write", plain_report)
+def test_start_and_end_and_the_folder_of_a_run_and_its_methods(tmp_path):
     images = Valley(tmp_path, [(90, 60, 400.0)], (160, 240), power=200).images(0, 30, 60)
-    result = og.measure(source=images, start="2022-06-15", end="2022-08", output=tmp_path / "out", progress=False)
+    with answer_only():
+        result = og.measure(source=images, start="2022-06-15", end="2022-08", output=tmp_path / "out", progress=False)
     velocity = og.open_velocity(tmp_path / "out")
     assert [str(date)[:10] for date in velocity["acquisition_date_img1"].values] == ["2022-07-01"]
     assert velocity.encoding["source"] == str(result.velocity)

@@ -6,9 +6,9 @@ import os
 import subprocess
 import sys
 import tempfile
-import threading
 from datetime import UTC, datetime
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pystac
@@ -211,10 +211,10 @@ def test_a_writer_waits_for_a_reader(tmp_path, monkeypatch, open_files_are_busy,
             write(path, b"new")
         assert isinstance(caught.value, WriteError) == (write is _files.write_file)
         assert (list(tmp_path.iterdir()), reader.read()) == ([path], b"old")
-        closing = threading.Timer(0.1, reader.close)
-        closing.start()
+        # The reader closes the file during the writer's first wait.
+        monkeypatch.setattr(_files, "time", SimpleNamespace(monotonic=lambda: 0, sleep=lambda _: reader.close()))
         write(path, b"new")
-        closing.join()
+        assert reader.closed
     assert path.read_bytes() == b"new"
 
 

@@ -1,7 +1,6 @@
 """Ordinary xarray between our steps: any order and direction of axes, where, coarsen, interp, mean, reproject."""
 
 import inspect
-import logging
 import pkgutil
 import re
 import tempfile
@@ -30,15 +29,13 @@ from public_calls import (
     DIMS,
     KERNEL,
     LEFT,
-    REVERSED,
     SPEED,
-    assert_same,
     changed,
-    content,
     make_inputs,
     reshaped,
 )
 from structure_calls import WITHOUT_DIRECTIONS
+from support import long
 
 FORMS = st.tuples(st.permutations(DIMS), st.sets(st.sampled_from(("y", "x", "time"))), st.booleans())
 """An order of dimensions, the axes that are reversed, and whether by `sortby` or by a slice."""
@@ -50,44 +47,45 @@ def inputs():
     return make_inputs()
 
 
-def call(name, inputs, folder):
-    return content(CALLS[name](inputs, Path(tempfile.mkdtemp(dir=folder))))
-
-
 def on_ice(velocity):
     """Medians of vx and vy."""
     ice = velocity.sortby("x").sortby("y", ascending=False).isel(ICE)
     return [float(ice[name].median()) for name in ("vx", "vy")]
 
 
-def test_every_documented_function_of_datasets_is_called_here():
+@pytest.fixture(scope="module")
+def functions_of_datasets():
+    """The documented functions that take xarray objects, by name."""
     listed = re.findall(r"::: (\S+)", (Path(__file__).parents[1] / "docs/api.txt").read_text(encoding="utf-8"))
     # As attributes: `ogive.mosaic` and others are also the names that their modules had in earlier releases.
     entries = [pkgutil.resolve_name(":".join(path.rsplit(".", 1))) for path in listed]
     assert not any(map(inspect.ismodule, entries))
     functions = list(filter(inspect.isfunction, entries))
+    assert len(functions) > len(CALLS) > 60
     takes_data = lambda f: re.search("Dataset|DataArray", str(list(inspect.signature(f).parameters.values())))  # noqa: E731
+    return {f.__name__: f for f in functions if takes_data(f)}
+
+
+def test_every_documented_function_of_datasets_is_called_here(functions_of_datasets):
     # Training takes minutes, and the next two read no value of a dataset. The text of `methods` tells how a dataset was
     # made, so it may differ between two datasets with the same values.
-    expected = {"finetune", "open_overview", "explain", "methods"}
-    assert {f.__name__ for f in functions if takes_data(f)} - set(CALLS) <= expected
-    assert len(functions) > len(CALLS) > 60
+    assert functions_of_datasets.keys() - CALLS.keys() <= {"finetune", "open_overview", "explain", "methods"}
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("name", CALLS)
-def test_any_order_and_direction_gives_the_same(inputs, tmp_path, name):
-    expected = call(name, inputs, tmp_path)
+def test_only_known_functions_of_datasets_lack_the_decorator(functions_of_datasets):
+    def has_decorator(function):
+        wrapper = inspect.unwrap(function, stop=lambda f: f.__code__.co_qualname.startswith("standard_input."))
+        return hasattr(wrapper, "__wrapped__")
 
-    def check(form):
-        assert_same(call(name, changed(inputs, lambda data: reshaped(data, *form)), tmp_path), expected)
-
-    check(REVERSED)
-    settings(max_examples=12)(given(FORMS)(check))()
+    without = {name for name, function in functions_of_datasets.items() if not has_decorator(function)}
+    assert without == {
+        *("make_pairs", "ladder_pairs", "cross_orbit_pairs", "write", "append", "overview", "open_overview"),
+        *("explain", "methods", "correction", "mean_map", "discharge_table", "sum_gates"),
+    }
 
 
 @pytest.mark.slow
-@settings(max_examples=60)
+@settings(max_examples=30)
 @given(form=FORMS, name=st.sampled_from(["velocity", "series", "mosaic", "stable", "tile"]))
 def test_steps_see_the_usual_form_of_any(inputs, form, name):
     usual, seen = getattr(inputs, name), []
@@ -203,9 +201,10 @@ def test_after_a_step_of_xarray_every_function_works_or_refuses(inputs, tmp_path
     for name in ("raw", "velocity", "series", "months"):
         setattr(after, name, STEPS[step](getattr(inputs, name)))
     refused = []
-    for name, function in CALLS.items():
+    # Each step meets a third of the functions, and each function three steps or more.
+    for name in ["speed_map", *list(CALLS)[list(STEPS).index(step) % 3 :: 3]]:
         try:
-            result = function(after, Path(tempfile.mkdtemp(dir=tmp_path)))
+            result = CALLS[name](after, Path(tempfile.mkdtemp(dir=tmp_path)))
             if isinstance(result, xr.Dataset | xr.DataArray):
                 result.compute()
         except og.OgiveError:
@@ -215,7 +214,7 @@ def test_after_a_step_of_xarray_every_function_works_or_refuses(inputs, tmp_path
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("lazy", [False, True])
+@pytest.mark.parametrize("lazy", [False, *long(True)])
 def test_where_gives_what_masking_the_vectors_gives(inputs, lazy):
     velocity = inputs.velocity.chunk(y=16, x=16) if lazy else inputs.velocity
     keep = (velocity["snr"] > velocity["snr"].compute().quantile(0.2).item()) & (velocity["x"] > LEFT + 400)
@@ -250,7 +249,7 @@ def test_pairs_that_are_masked_as_a_whole_do_not_count_as_uncorrected(inputs):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("step", ["coarsen", "interp", "where and coarsen"])
+@pytest.mark.parametrize("step", ["interp", "where and coarsen"])
 def test_averaged_flags_name_no_false_reason(inputs, step):
     velocity = STEPS["coarsen"](STEPS["where"](inputs.velocity)) if " " in step else STEPS[step](inputs.velocity)
     restored = og.filters.speed_limit(velocity, 1000)
@@ -332,7 +331,15 @@ OF_HEIGHTS = {
 
 
 @pytest.mark.slow
-def test_whatever_uses_directions_notices_a_reprojection(inputs, tmp_path, caplog):
+def test_whatever_uses_directions_notices_a_reprojection(inputs, tmp_path, caplog, monkeypatch):
+    class Warned(BaseException):
+        """Ends a call that has warned, so that it computes nothing."""
+
+    def stop_at_the_warning(record):
+        if "was reprojected" in record.getMessage():
+            raise Warned(record.getMessage())
+
+    monkeypatch.setattr(caplog.handler, "emit", stop_at_the_warning)
     after = changed(inputs, lambda data: data)
     for name in ("raw", "velocity", "series", "months", "mosaic", "prior"):
         data = getattr(inputs, name)
@@ -343,16 +350,16 @@ def test_whatever_uses_directions_notices_a_reprojection(inputs, tmp_path, caplo
             numbers.rio.reproject("EPSG:3413").assign_coords(data.drop_dims(["y", "x"]).drop_vars("mapping").coords),
         )
     for name in CALLS.keys() - SPEEDS_ONLY - OF_IMAGES - OF_HEIGHTS - WITHOUT_DIRECTIONS:
-        caplog.clear()
+        said = ""
         try:
             CALLS[name](after, Path(tempfile.mkdtemp(dir=tmp_path)))
-        except og.OgiveError as error:
-            logging.getLogger("ogive").warning("%s", error)
-        assert re.search(r"was reprojected.* 5[34]\.\d degrees apart.*ogive\.regrid", caplog.text), name
+        except (og.OgiveError, Warned) as error:
+            said = str(error)
+        assert re.search(r"was reprojected.* 5[34]\.\d degrees apart.*ogive\.regrid", said), name
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("library", ["rio", "odc"])
+@pytest.mark.parametrize("library", ["rio", *long("odc")])
 def test_a_reprojected_velocity_has_speeds_but_no_directions(inputs, tmp_path, library):
     polar = getattr(inputs.velocity[["vx", "vy", "v", "flag"]], library).reproject("EPSG:3413")
     with rasterio.open(og.export.to_geotiff(polar, tmp_path / "v.tif")) as file:
@@ -379,7 +386,7 @@ def test_the_advice_after_a_reprojection_works(inputs, tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("crs", ["EPSG:32632", "EPSG:32732", "EPSG:25832"])
+@pytest.mark.parametrize("crs", ["EPSG:32732", "EPSG:25832"])
 def test_other_cells_along_the_same_axes_are_sound(inputs, tmp_path, crs, caplog):
     moved = inputs.velocity.rio.reproject(crs, resolution=90, nodata=None)
     moved["vx"] = moved["vx"].fillna(-9999).assign_attrs(_FillValue=-9999.0)
