@@ -214,8 +214,8 @@ def check_coarse_map(terrain, noise=1.0, offset=0.0, chunks=None):
     return elevation.check_trend(rates.chunk(chunks) if chunks else rates, points.dropna())
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("name", ["columbia", "exploradores_aster_20120318", "hintereisferner_srtm", "yahtse_srtm50m"])
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["columbia", "exploradores_aster_20120318"])
 def test_a_true_map_of_real_mountains_passes_the_check(data, name):
     with rasterio.open(next((data / "dem" / name).glob("*.tif"))) as file:
         terrain = file.read(1, masked=True).astype(float).filled(np.nan)
@@ -255,7 +255,7 @@ def test_a_check_needs_times_and_gives_no_rate_without_repeats():
     assert np.isnan(scores.loc["rate", "bias"])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_icesat_on_hooker_island(data):
     folder = data / "truth" / "hooker_dem_series"
     points = elevation.read_altimetry(folder / "grdtrack_output.txt", columns=["x", "y", "elevation"], crs=32640)

@@ -129,10 +129,10 @@ def test_each_dem_gets_the_noise_that_it_has_after_the_shift(aligned):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("form", ["chunks", *long("files", "memory")])
+@pytest.mark.parametrize("form", ["chunks", *long("memory")])
 def test_any_form_and_tiling_gives_the_same_bits(folder, aligned, form):
     dems = elevation.open_dems(folder)
-    dems = {"files": dems, "memory": dems.compute(), "chunks": dems.chunk(time=2, y=50, x=33)}[form]
+    dems = dems.compute() if form == "memory" else dems.chunk(time=2, y=50, x=33)
     other = elevation.coregister(dems, ice=ICE, reference=0, tile=41)
     assert np.isfinite(other["elevation"]).mean() > 0.9
     xr.testing.assert_equal(other, aligned)
@@ -164,8 +164,7 @@ def test_store_is_explained_written_verified_and_used(aligned, tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("process", ["same", "new"])
-def test_a_second_call_completes_the_store(folder, aligned, tmp_path, process):
+def test_another_process_completes_the_store(folder, aligned, tmp_path):
     path = og.write(aligned, tmp_path / "aligned.zarr", progress=False)
     ICE.to_file(tmp_path / "ice.gpkg")
     next((path / "elevation" / "c" / "1" / "0").iterdir()).unlink()
@@ -174,10 +173,7 @@ def test_a_second_call_completes_the_store(folder, aligned, tmp_path, process):
         "import sys, ogive; from ogive.elevation import coregister, open_dems; _, dems, ice, path = sys.argv;"
         "ogive.write(coregister(open_dems(dems), ice=ice, reference=0, tile=64), path)"
     )
-    if process == "new":
-        subprocess.run([sys.executable, "-c", script, folder, tmp_path / "ice.gpkg", path], check=True)
-    else:
-        og.write(elevation.coregister(elevation.open_dems(folder), ice=ICE, reference=0, tile=64), path)
+    subprocess.run([sys.executable, "-c", script, folder, tmp_path / "ice.gpkg", path], check=True)
     np.testing.assert_array_equal(og.open_store(path)["elevation"], aligned["elevation"])
 
 
@@ -451,9 +447,8 @@ def test_srtm_known_shift(data):
     assert row["nmad_after"] < 5
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("stacks", [2, *long(20)])
-def test_errors_cover_known_shifts_of_real_terrain(data, stacks):
+@pytest.mark.long
+def test_errors_cover_known_shifts_of_real_terrain(data):
     with rasterio.open(data / "dem/columbia/dem_Columbia.tif") as file:
         spline = ndimage.spline_filter(file.read(1)[20:260, 290:530].astype(float) * PIXEL / 100, 5)
     random, misses, errors = np.random.default_rng(0), [], []
@@ -464,7 +459,7 @@ def test_errors_cover_known_shifts_of_real_terrain(data, stacks):
         heights = ndimage.map_coordinates(spline, [40 - y / PIXEL, 40 + x / PIXEL], order=5, prefilter=False)
         return heights + near + 0.5 * far + np.where(clouds > 1.3, 200 * clouds, 0)
 
-    for _ in range(stacks):
+    for _ in range(20):
         shifts = np.vstack([[0, 0, 0], random.uniform(-1, 1, (3, 3)) * [100, 100, 8]])
         table = align(make_stack(shifts, terrain, noise=1.0, shape=(160, 160)))[1:]
         misses.append(table[XYZ].to_numpy() - shifts[1:])

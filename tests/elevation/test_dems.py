@@ -356,7 +356,7 @@ def test_recorded_items(data, name, day, datum):
     assert np.isnan(dems["dem_error"]).all()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_real_folders(data):
     hooker = elevation.open_dems(data / "truth" / "hooker_dem_series")
     assert days(hooker) == ["2011-08-16", "2012-07-20", "2013-04-18", "2013-04-19", "2014-04-02"]

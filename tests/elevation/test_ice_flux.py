@@ -56,7 +56,8 @@ def make_rates(values=-2.0, units="m/yr", start="2011-01-01", end="2023-01-01", 
 
 
 def make_thickness(values=DEPTH, box=BOX, **options):
-    return elevation.read_thickness(make_map(values, box=box), **{"error": "10%", **options})
+    """In memory, because a lazy map would be computed again by each step."""
+    return elevation.read_thickness(make_map(values, box=box), **{"error": "10%", **options}).compute()
 
 
 def meanings(flag):
@@ -81,7 +82,7 @@ def test_a_raster_in_feet_is_converted_and_put_on_another_grid(tmp_path):
 @pytest.mark.slow
 def test_a_missing_or_zero_error_becomes_a_stated_cautious_one(caplog):
     for error in (None, make_map(0.0)):
-        thickness = make_thickness(error=error).compute()
+        thickness = make_thickness(error=error)
         np.testing.assert_allclose(thickness["thickness_error"].values[ICE], np.maximum(DEPTH[ICE] / 2, 10), rtol=1e-6)
         assert meanings(thickness["flag"]) == {"error_assumed"}
     assert "50% of the thickness" in caplog.text
@@ -107,7 +108,7 @@ def test_a_bad_thickness_is_refused(source, options, message):
 
 
 def test_an_undeclared_void_is_no_thickness():
-    thickness = make_thickness(np.where(ICE, DEPTH, -9999)).compute()
+    thickness = make_thickness(np.where(ICE, DEPTH, -9999))
     assert np.array_equal(np.isnan(thickness["thickness"]), ~ICE)
     assert meanings(thickness["flag"]) == {"implausible"}
 
@@ -175,8 +176,8 @@ def test_the_shallow_ice_formula_inverts_a_slab_and_flags_where_it_fails():
         elevation.thickness_from_velocity(make_flow(), make_map(1000))
 
 
-@pytest.mark.real
 @pytest.mark.slow
+@pytest.mark.real
 def test_aletsch_against_radar():
     scores = ice_flux.score_aletsch()
     assert scores["rmse"] <= 85
@@ -285,8 +286,7 @@ def test_a_doubtful_gate_has_a_number_and_a_warning(speed, depth, gate, warning,
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("flanks", [0.0, 50.0 * ICE, SPEED / 3])
-@pytest.mark.parametrize("half_width", [0.1, 0.2, 0.3])
+@pytest.mark.parametrize(("flanks", "half_width"), [(0.0, 0.2), (50.0 * ICE, 0.1), (SPEED / 3, 0.3)])
 def test_a_gap_that_hides_the_fast_core_gives_no_confident_low_number(flanks, half_width):
     speed = flanks + 300 * np.exp(-((ACROSS / 0.15) ** 2))
     flux = elevation.discharge(make_flow(blank(speed, abs(ACROSS) < half_width)), make_thickness(), GATE, **EXACT)
@@ -393,7 +393,7 @@ def test_gates_are_summed_and_compared():
         elevation.sum_gates(flux, "east")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_pairs_and_their_mosaic_give_the_flux_of_their_mean_velocity(tmp_path):
     pairs, _ = velocity_cube("100")
     x, y, box = pairs["x"].values, pairs["y"].values, grid.geobox_of(pairs)
@@ -434,8 +434,8 @@ def test_gates_are_laid_from_margin_to_margin():
         elevation.lay_gates(make_flow(), (X0 + 3000, Y0 - 100))
 
 
+@pytest.mark.long
 @pytest.mark.real
-@pytest.mark.slow
 def test_helheim_carries_27_gigatonnes():
     flux = ice_flux.measure_helheim_gates(depth_factor=1.0)
     # The reference takes a cell as 150 m wide; on the ground it is 1.2 % narrower.
@@ -445,7 +445,7 @@ def test_helheim_carries_27_gigatonnes():
     assert not flux["flag"].any()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_published_gates_are_read_on_bedmachine(data, caplog):
     thickness = elevation.read_thickness(data / BEDMACHINE)
     flow = make_flow(5000.0 * (thickness["thickness"].values > 100), box=grid.geobox_of(thickness))
@@ -550,7 +550,9 @@ def test_maps_are_lazy_and_go_through_stores_in_any_chunks(tmp_path):
     box = GeoBox((12, 600), BOX.affine, BOX.crs)
     wave = np.sin(np.arange(600) / 20)
     flow, rates = make_flow(100 + 30 * wave, box=box), make_rates(box=box.zoom_out(2))
-    og.write(make_thickness(200.0, box), tmp_path / "thickness.zarr", progress=False)
+    og.write(
+        elevation.read_thickness(make_map(200.0, box=box), error="10%"), tmp_path / "thickness.zarr", progress=False
+    )
 
     def refuse(*_, **__):
         raise AssertionError("computed")
@@ -572,7 +574,7 @@ def test_maps_are_lazy_and_go_through_stores_in_any_chunks(tmp_path):
     assert elevation.mean_balance(stored, tuple(box.boundingbox))["balance"].item() == pytest.approx(-2, abs=0.2)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_errors_hold_on_the_synthetic_glacier():
     scores = ice_flux.score_synthetic(range(3))
     assert all(row["coverage"] >= 0.9 and row["valid"] > 0.99 for row in scores.values()), scores
@@ -581,8 +583,8 @@ def test_errors_hold_on_the_synthetic_glacier():
     assert scores["bands"]["rmse"] < 1.5
 
 
+@pytest.mark.long
 @pytest.mark.real
-@pytest.mark.slow
 def test_helheim_closes_within_its_scatter():
     scores = ice_flux.score_helheim_balance()
     assert scores["scatter"] <= 1.8

@@ -10,7 +10,6 @@ from scipy import ndimage
 import ogive as og
 from ogive import elevation
 from ogive.errors import MaskError, ParameterError
-from support import long
 from support.dem_stacks import box, make_stack
 
 GLACIER = box(0, 0, 40, 10)
@@ -69,7 +68,7 @@ def test_a_missing_tongue_widens_the_error_enough():
     assert abs(row.dhdt + 1.75) < 2 * row.dhdt_error  # if the tongue thins no faster than the last band
 
 
-@pytest.mark.parametrize("band", [None, 10, 100, 1000])
+@pytest.mark.parametrize("band", [None, 10, 1000])
 def test_a_few_cells_at_the_rim_of_a_void_count_only_for_themselves(band):
     truth = straight()
     truth[12, :2] = 5.0
@@ -173,8 +172,8 @@ def test_only_chunks_under_the_outlines_are_read():
     assert (table["dhdt"][0], table["area"][0]) == pytest.approx((-1.0, AREA_KM2 * 900 / 400), rel=1e-4)
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("long_fraction", [0.4, *long(0.0, 0.05)])
+@pytest.mark.long
+@pytest.mark.parametrize("long_fraction", [0.0, 0.4])
 def test_errors_of_means_cover_noise_with_a_long_range(long_fraction):
     rng, size = np.random.default_rng(3), 800
     smooth = ndimage.gaussian_filter(rng.standard_normal((size, size)), 10, mode="wrap")

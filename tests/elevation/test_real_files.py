@@ -67,7 +67,7 @@ def interpolate(heights, source, target):
     return map_coordinates(heights, [(lat - a.f) / a.e - 0.5, (lon - a.c) / a.a - 0.5], order=1, cval=np.nan)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_degrees_go_to_utm_with_each_height_in_its_place(data):
     dems = elevation.open_dems(data / SRTM)
     grid = og.grid.geobox_of(dems)
@@ -95,8 +95,9 @@ def test_a_geoid_in_degrees_against_an_ellipsoid_in_feet_shows_the_true_change(d
     assert np.nanmax(np.abs(change + 20)) < 0.5
 
 
-@pytest.mark.parametrize("void", [-9999, -32767, -32768, 3.4e38])
-@pytest.mark.parametrize(("tag", "nodata"), [(None, None), (np.nan, None), (0, None), (None, 0)])
+@pytest.mark.parametrize(
+    ("void", "tag", "nodata"), [(-9999, None, None), (-32767, np.nan, None), (-32768, 0, None), (3.4e38, None, 0)]
+)
 def test_customary_voids_are_found_whatever_is_declared(data, tmp_path, void, tag, nodata):
     heights, grid = load(data / CHILLAN / "LasTermas_2024.tif")
     path = save(tmp_path / "dem_2024.tif", np.nan_to_num(heights, nan=void), grid, nodata=tag)

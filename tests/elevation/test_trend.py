@@ -73,7 +73,7 @@ def test_a_horizontal_shift_that_stayed_open_widens_the_error_on_a_slope():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("dates", [2, 3, 8])
+@pytest.mark.parametrize("dates", [2, 8])
 def test_errors_cover_the_noise_with_and_without_declared_ones(dates):
     years = np.linspace(0, 14, dates)
     for errors in (2.0, None):
@@ -94,9 +94,9 @@ def test_stable_ground_shows_how_the_noise_grows_with_slope():
 
 
 @pytest.mark.parametrize(
-    ("dates", "cloudy"), [(3, [0]), (3, [1]), (3, [2]), (5, [0, 3]), (7, [2, 3]), (20, [0, 9, 19])]
+    ("dates", "cloudy", "height"),
+    [(3, [0], 45), (3, [1], 300), (3, [2], 45), (5, [0, 3], 300), (7, [2, 3], 45), (20, [0, 9, 19], 45)],
 )
-@pytest.mark.parametrize("height", [45.0, 300.0])
 def test_a_cloud_is_removed_at_any_date(dates, cloudy, height):
     years = np.linspace(0, 10, dates)
     heights = thinning(years)

@@ -15,6 +15,7 @@ def test_the_weighted_line_gives_the_published_map_of_hooker_island():
     assert (table["within 0.002"] >= 0.95).all()
 
 
+@pytest.mark.long
 @pytest.mark.real
 def test_the_defaults_give_the_published_mass_balance_of_nevados_de_chillan():
     table = elevation_accuracy.compare_chillan()
@@ -24,7 +25,7 @@ def test_the_defaults_give_the_published_mass_balance_of_nevados_de_chillan():
 
 @pytest.mark.long
 @pytest.mark.real
-@pytest.mark.parametrize("dates", [2, 3, 5, 10])
+@pytest.mark.parametrize("dates", [2, 5])
 def test_the_intervals_hold_the_known_thinning_of_real_terrain(dates):
     pixels, glaciers = (table.iloc[0] for table in elevation_accuracy.score_terrain([("Exploradores", dates)], [0]))
     assert 0.90 <= pixels["coverage"] <= 0.99

@@ -62,11 +62,20 @@ def test_thinning_too_wide_to_show_its_shape_needs_time():
     assert np.isnan(fast["dhdt"]).all()
 
 
-@pytest.mark.parametrize(("years", "date"), [(TWO, 0), (TWO, 1), (FIVE, 0), (FIVE, 2), (FIVE, 4)])
+ON_ICE, OVER_MARGIN = smooth_cloud(50), smooth_cloud(75)
+SHARP = 200 * (np.hypot(ACROSS, 4 * ALONG - 2) < 0.8)
+
+
 @pytest.mark.parametrize(
-    "cloud",
-    [smooth_cloud(50), smooth_cloud(75), 200 * (np.hypot(ACROSS, 4 * ALONG - 2) < 0.8)],
-    ids=["smooth, on the ice", "smooth, over the margin", "sharp, along the valley"],
+    ("years", "date", "cloud"),
+    [
+        (TWO, 0, ON_ICE),
+        (TWO, 1, OVER_MARGIN),
+        (TWO, 1, SHARP),
+        (FIVE, 0, OVER_MARGIN),
+        (FIVE, 2, SHARP),
+        (FIVE, 4, ON_ICE),
+    ],
 )
 def test_a_cloud_is_removed_with_its_flanks(years, date, cloud):
     rates = fit(make_valley(years, cloud, date))

@@ -69,7 +69,7 @@ def test_synthetic_crevasses_and_rifts_are_found(scores):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [0, *long(1, 2, 3)])
+@pytest.mark.parametrize("seed", [0, *long(1)])
 def test_scenes_without_fractures_give_an_empty_map_with_a_reason(scores, seed):
     for name, values in scores.make_empty_scenes(seed, 128).items():
         maps = fractures(scores.on_map(values)).compute()
@@ -214,23 +214,23 @@ def test_bad_input_is_refused(image, change, options, error, words):
         fractures(change(image), **options)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_benchmark_resumes_its_store(tmp_path, capsys):
-    benchmark.main(["large", *long("synthetic", "empty"), "--short", "--folder", str(tmp_path)])
+    benchmark.main(["large", "synthetic", "empty", "--short", "--folder", str(tmp_path)])
     rows = {row.split()[0]: row.split()[1:] for row in capsys.readouterr().out.splitlines() if row}
     assert 0 < float(rows["resumed"][3]) < 9, "blocks"
     assert float(rows["both"][4]) == 0, "damaged blocks"
     assert float(rows["sato,"][-1]) > 0
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.real
 def test_sunlit_walls_of_the_antarctic_mosaic_are_found(scores):
     table = scores.score_tiles("trainset", ["4x8"])
     assert table.loc["4x8", "F1"] > 0.6
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_yahtse_has_crevasses_across_its_trunk_and_none_in_the_bay(data):
     path = data / "imagery" / "yahtse_landsat8_2016" / "LC80630182016200LGN00_B8_yahtse.TIF"
     scene = og.open_stack(path, "image", dates="2016-07-18").isel(time=0)

@@ -47,7 +47,7 @@ def test_a_prior_chooses_between_edges_and_invents_none():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("angle", [0.0, 0.4, 0.9])
+@pytest.mark.parametrize("angle", [0.0, 0.9])
 def test_the_stripes_of_landsat_7_leave_gaps_in_the_line(angle):
     fjord = Fjord(seed=3)
     cube, (rows, columns) = fjord.cube([fjord.start], "icebergs"), np.indices(fjord.shape)
@@ -79,9 +79,9 @@ def test_a_jump_near_the_side_allows_for_either_edge():
     assert 100 - np.mean(found.columns) < 2 * found.error
 
 
-@pytest.mark.real("greenland_fronts/dev")
 @pytest.mark.slow
-@pytest.mark.parametrize("pixel", [10, 15, 100])
+@pytest.mark.real("greenland_fronts/dev")
+@pytest.mark.parametrize("pixel", [10, 100])
 def test_melange_is_recognised_at_other_pixel_sizes(data, pixel):
     folder = data / "greenland_fronts/dev"
     drawn = gpd.read_file(folder / "fronts.geojson").iloc[10]

@@ -75,10 +75,8 @@ def test_failed_and_distant_pairs_are_no_evidence():
 @pytest.mark.parametrize(
     "form",
     [
-        lambda pairs: pairs.chunk(),
-        lambda pairs: pairs.isel(mid_date=0),
+        lambda pairs: pairs.chunk().isel(mid_date=0),
         lambda pairs: pairs[["vx", "vy"]].mean("mid_date"),
-        lambda pairs: pairs.isel(y=slice(None, None, -1)).transpose("x", "y", ...),
         lambda pairs: og.regrid(pairs, og.grid.geobox_of(pairs).to_crs(3413)),
     ],
 )

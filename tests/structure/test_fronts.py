@@ -18,6 +18,7 @@ from ogive.errors import ParameterError
 from ogive.structure import find_fronts, flag_beyond_front, front_positions
 from ogive.validate._why import coverage
 from ogive.view.maps import reason_entries, reasons
+from support import long
 from support.synthetic.calving import Fjord
 
 FJORD = Fjord(seed=7, retreat=1500)
@@ -70,14 +71,14 @@ def test_a_clear_front_is_found_to_a_fraction_of_a_pixel(found):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("condition", ["icebergs", "brash", "haze", "moraine"])
+@pytest.mark.parametrize("condition", ["icebergs", *long("brash", "haze", "moraine")])
 def test_the_front_is_found_despite(condition):
     series = front_positions(find_fronts(FJORD.cube(DATES[:2], condition), LINE), LINE)
     np.testing.assert_allclose(series["position"], [FJORD.position(date) for date in DATES[:2]], atol=15)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("condition", ["tabular", "melange", "sea_ice", "shadow", "cloud"])
+@pytest.mark.parametrize("condition", ["melange", *long("tabular", "sea_ice", "shadow", "cloud")])
 def test_a_hidden_front_is_right_or_missing_with_a_reason(condition):
     series = front_positions(find_fronts(FJORD.cube(DATES[:2], condition), LINE), LINE)
     for date, row in zip(DATES, series.itertuples(), strict=False):
@@ -85,7 +86,9 @@ def test_a_hidden_front_is_right_or_missing_with_a_reason(condition):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("surface", ["water", "ice", "constant", "void", "ice and black margin", "ice and shadow"])
+@pytest.mark.parametrize(
+    "surface", ["constant", "void", "ice and black margin", *long("water", "ice", "ice and shadow")]
+)
 def test_one_surface_alone_has_no_front(surface):
     start = {"water": "1990-01-01"}.get(surface, "2050-01-01")
     image = Fjord(start=start).cube(DATES[:1])["image"].isel(time=0)
@@ -316,7 +319,7 @@ def on_pixels(cube, *pixels):
     return [(float(cube["x"][column]), float(cube["y"][row])) for column, row in pixels]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_front_of_yahtse_lies_behind_its_brash(data):
     cube = og.open_cube(og.local_items(data / "imagery/yahtse_landsat8_2016"))
     fronts = find_fronts(cube, on_pixels(cube, (950, 790), (890, 890), (840, 1010)))
@@ -325,7 +328,7 @@ def test_the_front_of_yahtse_lies_behind_its_brash(data):
     assert (shapely.distance(fronts.geometry.to_numpy(), points) < 60).all()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_perito_moreno_has_a_steady_front_and_none_under_cloud(data):
     cube = og.open_cube(og.local_items(data / "imagery/perito_moreno", pixel_size=10))
     line = on_pixels(cube, (1420, 270), (1545, 45))

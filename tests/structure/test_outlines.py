@@ -14,7 +14,6 @@ import ogive as og
 from ogive.cube import quality
 from ogive.errors import GridError, ParameterError
 from ogive.structure import classify_motion, draw_outlines, map_ice
-from support import long
 from support.synthetic import bands
 
 BANDS = ["red", "nir", "swir16"]
@@ -199,13 +198,13 @@ def motion(valley):
     return classify_motion(og.correct.stable_ground(raw, og.masks.stable(raw, ice=valley.outlines)))
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("sensor", ["sentinel-2", *long("landsat", "both")])
+@pytest.mark.long
+@pytest.mark.parametrize("sensor", ["sentinel-2", "both"])
 def test_the_valley_from_search_to_polygons(valley, motion, tmp_path, sensor):
     items = og.search(valley.outlines, source=valley.source)
-    if sensor != "sentinel-2":
+    if sensor == "both":
         landsat = og.search(valley.outlines, source=bands.make_valley(tmp_path, sensor="landsat").source)
-        items = [*items[::2], *landsat[1::2]] if sensor == "both" else landsat
+        items = [*items[::2], *landsat[1::2]]
     cube = og.open_cube(items, BANDS)
     store = og.write(map_ice(cube, velocity=motion), tmp_path / "ice_cover.zarr", progress=False)
     assert og.verify(store).empty

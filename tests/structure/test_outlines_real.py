@@ -9,7 +9,7 @@ from scipy import ndimage
 import ogive as og
 from ogive.structure import draw_outlines, map_ice
 
-pytestmark = [pytest.mark.slow, pytest.mark.real(labelled_ice.HUASCARAN, labelled_ice.POINTS)]
+pytestmark = [pytest.mark.long, pytest.mark.real(labelled_ice.HUASCARAN, labelled_ice.POINTS)]
 
 
 @pytest.fixture(scope="module")

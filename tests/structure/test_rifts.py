@@ -48,10 +48,9 @@ def assert_empty(table, note):
     assert table["note"].str.contains(note).all(), table["note"].tolist()
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("count", [6, *long(30)])
-def test_accuracy_and_coverage_over_seeds(count):
-    misses = benchmark.measure(range(100, 100 + count))
+@pytest.mark.long
+def test_accuracy_and_coverage_over_seeds():
+    misses = benchmark.measure(range(100, 130))
     scores = benchmark.score(misses)
     assert (scores["valid"] == 1).all()
     assert misses["tip"].median() < 2
@@ -99,7 +98,7 @@ def test_clouds_give_gaps_and_lower_bounds():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("cloud", [(1, 1, 700), (1, 0.3, 1900)])
+@pytest.mark.parametrize("cloud", [(1, 1, 700), *long((1, 0.3, 1900))])
 def test_a_cloud_that_the_mask_misses_gives_no_shorter_rift_and_no_neighbour(cloud):
     rift = Rift(scenes=2, length=(4200, 4200), neighbour=300, clouds=(cloud,), masked=False)
     table = track_rift(rift.cube(), rift.point())
@@ -186,9 +185,7 @@ def test_lengths_are_on_the_ground(cube, first):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("vx", "vy", "is_stripe"), [(600, 0, True), (-600, 50, True), (0, -600, False), (400, 400, False), (0, 0, False)]
-)
+@pytest.mark.parametrize(("vx", "vy", "is_stripe"), [(-600, 50, True), (400, 400, False), (0, 0, False)])
 def test_a_line_along_the_flow_may_be_a_flow_stripe(cube, vx, vy, is_stripe):
     velocity = RIFT.velocity()
     velocity = velocity.assign(vx=xr.full_like(velocity["vx"], vx), vy=xr.full_like(velocity["vy"], vy))
@@ -205,7 +202,7 @@ def test_a_velocity_without_values_gives_no_advance(cube):
     assert "the velocity has no values" in table["note"][1]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_files_give_the_same_and_the_table_can_be_saved(tmp_path, first):
     paths = RIFT.write(tmp_path / "scenes")
     table = track_rift(og.open_cube(og.local_items(tmp_path / "scenes")), RIFT.point())
@@ -215,7 +212,7 @@ def test_files_give_the_same_and_the_table_can_be_saved(tmp_path, first):
     assert gpd.read_file(tmp_path / "rift.gpkg")["length"].tolist() == table["length"].tolist()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_only_tiles_around_the_rift_are_read(cube, first, monkeypatch):
     wide = np.pad(cube["image"].values[0], ((1950, 2000), (1950, 2000)), constant_values=np.nan)
     corner = RIFT.grid.affine

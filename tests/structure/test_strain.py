@@ -10,6 +10,7 @@ from ogive.clean._correlation import Correlation
 from ogive.errors import GridError, MaskError, ParameterError, StoreError
 from ogive.structure import crevassing, strain_rates
 from ogive.testing.correlated import Bend
+from support import long
 from support.flows import flow
 
 STATED = Correlation(400.0, 0.0, 400.0).attributes()
@@ -127,7 +128,7 @@ def test_three_by_three_cells_are_enough_and_without_errors_a_note_says_so():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("cells", [1, 4, 8])
+@pytest.mark.parametrize("cells", [4, *long(1, 8)])
 def test_errors_match_the_scatter_if_the_overlap_is_stated_and_cover_it_if_not(cells):
     velocity = overlapping_noise(cells=cells)
     stated = strain_rates(velocity.assign_attrs(Correlation(100.0 * cells, 0.0, 100.0).attributes()), width=800)
@@ -181,7 +182,8 @@ def test_any_tiling_and_a_store_give_the_same_bits(pairs, function, name, tmp_pa
     lazy = function(pairs.chunk(mid_date=2, y=11), tile=19, **options)
     xr.testing.assert_identical(lazy.compute(), whole)
     source = og.write(pairs.chunk(mid_date=2), tmp_path / "pairs.zarr", progress=False)
-    xr.testing.assert_equal(function(source, tile=10, **options).compute()[name].variable, whole[name].variable)
+    for tile in long(10):
+        xr.testing.assert_equal(function(source, tile=tile, **options).compute()[name].variable, whole[name].variable)
     from_store = function(source, tile=20, **options)
     assert og.explain(from_store).blocks == 8
     path = og.write(from_store, tmp_path / "maps.zarr", progress=False)

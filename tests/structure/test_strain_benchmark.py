@@ -5,7 +5,7 @@ import sys
 import pytest
 from benchmarks.structure import strain, strain_accuracy
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 
 def test_store_glacier_has_the_published_rates_and_crevasses(data):
@@ -29,7 +29,6 @@ def test_the_errors_cover_simulated_overlapping_chips():
     assert (table["valid"] > 0.6).all()
 
 
-@pytest.mark.long
 def test_the_errors_cover_matched_scenes(tmp_path):
     table = strain_accuracy.score_matched(*strain_accuracy.match_world(tmp_path, (5.0, 6.0), 6))
     assert table.loc["pairs", "coverage"].between(0.9, 0.995).all()
