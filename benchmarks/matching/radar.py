@@ -3,7 +3,7 @@
 python -m benchmarks.matching.radar
 
 No filter is applied. Looks are the independent echoes that are averaged in a pixel; Sentinel-1 RTC has 4.4.
-`pytest -s tests/formats/test_radar_offsets.py` scores synthetic NISAR offsets.
+`OGIVE_LONG=1 pytest -s tests/formats/test_radar_offsets.py` scores synthetic NISAR offsets.
 """
 
 import time

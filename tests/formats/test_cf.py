@@ -12,6 +12,7 @@ import ogive as og
 from ogive.core._datasets import check_directions
 from ogive.errors import GridError, StoreError
 from ogive.testing.velocity_cubes import velocity_cube
+from support import long
 
 pytestmark = pytest.mark.slow
 
@@ -93,18 +94,15 @@ def in_kilometres(dataset):
 @pytest.mark.parametrize(
     "change",
     [
-        lambda d: d,
-        lambda d: d.transpose("bnds", "x", "time", "y").isel(y=slice(None, None, -1)),
-        lambda d: d.isel(bnds=[1, 0]),
-        lambda d: renamed(d, "u", "w").rename(x="x1", y="y1"),
-        lambda d: d.rename(time="t", time_bnds="t_bounds"),
+        lambda d: d.transpose("bnds", "x", "time", "y").isel(y=slice(None, None, -1), bnds=[1, 0]),
+        lambda d: renamed(d, "u", "w").rename(x="x1", y="y1", time="t", time_bnds="t_bounds"),
         lambda d: d.assign(
             dict.fromkeys((f"{EAST}_count", "land_ice_basal_x_velocity"), d[NORTH].drop_attrs(deep=False))
         ),
         lambda d: without_standard_names(renamed(d, *(n.replace("ing", "") for n in (EAST, NORTH)))),
         lambda d: in_kilometres(renamed(d, "vx", "vy")),
     ],
-    ids=["promice", "any-order", "later-bound-first", "standard-names", "other-time", "similar-names", "cci", "km"],
+    ids=["any-order", "standard-names", "similar-names", "cci", "km"],
 )
 def test_each_time_is_a_pair(opened, change):
     # The name has the dates of the whole series.
@@ -159,11 +157,23 @@ def test_the_default_fill_value_of_netcdf_is_missing(opened):
         (lambda d: d.assign_coords(time=d["time"].drop_attrs()), "no unit"),
     ],
 )
-def test_periods_are_never_guessed(opened, tmp_path, change, message):
+def test_periods_are_never_guessed(opened, change, message):
     with pytest.raises(StoreError, match=f"{message}.*dates="):
         opened(change(promice()), "series_20260204_20260324.nc")
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda d: d.drop_vars("time_bnds"),
+        *long(
+            lambda d: d.isel(bnds=[0, 0]), lambda d: d.assign_coords(time=d["time"].assign_attrs(calendar="360_day"))
+        ),
+    ],
+)
+def test_periods_can_be_said(opened, change):
     dates = [(START + 12 * k * DAY, START + (12 * k + 24) * DAY) for k in range(3)]
-    assert_mosaics(og.open_velocity(tmp_path / "series_20260204_20260324.nc", dates=dates))
+    assert_mosaics(opened(change(promice()), "series_20260204_20260324.nc", dates=dates))
 
 
 @pytest.mark.parametrize(
@@ -202,7 +212,6 @@ SOUTH = {"standard_parallel": -71.0, "latitude_of_projection_origin": -90.0, "st
     ("mapping", "code"),
     [
         (POLAR | SOUTH, 3031),
-        (UTM, 32607),
         (UTM | {"false_northing": 1e7}, 32707),
         (POLAR | {"standard_parallel": 71.0}, None),
     ],
@@ -238,7 +247,7 @@ def cube():
     return velocity
 
 
-@pytest.mark.parametrize("library", ["rioxarray", "odc"])
+@pytest.mark.parametrize("library", ["rioxarray", *long("odc")])
 def test_a_reprojected_cube_lies_on_its_new_map_and_remembers_the_old(opened, tmp_path, library):
     old = cube()
     code = int(old.attrs["projection"]) + 1

@@ -8,6 +8,7 @@ import xarray as xr
 import ogive as og
 from ogive.errors import GridError
 from ogive.formats import _grids
+from support import long
 
 DATES = ("2018-03-04", "2018-04-05")
 
@@ -44,7 +45,9 @@ def measure_misfit(velocity, corner):
 
 
 @pytest.mark.parametrize(
-    "corner", [(6.01, 46.5), (-48.2, 79.0), (-72.2, -50.0), (310.0, 69.0), (179.95, -78.0), (150.0, -83.0)], ids=str
+    "corner",
+    [(-72.2, -50.0), (310.0, 69.0), (179.95, -78.0), *long((6.01, 46.5), (-48.2, 79.0), (150.0, -83.0))],
+    ids=str,
 )
 def test_each_vector_keeps_its_place_and_direction(tmp_path, corner):
     velocity = open_flow(tmp_path, corner)

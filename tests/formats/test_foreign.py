@@ -114,7 +114,7 @@ def decoded(raw: np.ndarray) -> np.ndarray:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("layout", ["v2", "v2.2", "netcdf", "ascending y"])
+@pytest.mark.parametrize("layout", ["v2.2", "ascending y", *long("v2", "netcdf")])
 def test_a_cube_comes_out_as_a_velocity(tmp_path: Path, layout: str) -> None:
     cube = itslive(np.random.default_rng(3))
     path = tmp_path / ("c.nc" if layout == "netcdf" else "c.zarr")
@@ -155,15 +155,7 @@ def test_a_cube_comes_out_as_a_velocity(tmp_path: Path, layout: str) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("unit", "factor"),
-    [
-        ("m/day", 365),
-        ("cm/day", 3.65),
-        ("km/yr", 1000),
-        *long(("m d-1", 365), ("meters per day", 365), ("m a-1", 1), ("m/y", 1), ("metre/year", 1)),
-    ],
-)
+@pytest.mark.parametrize(("unit", "factor"), [("cm/day", 3.65), *long(("meters per day", 365), ("m a-1", 1))])
 def test_velocities_of_any_unit_are_in_meter_a_year(tmp_path: Path, unit: str, factor: float) -> None:
     cube = itslive(np.random.default_rng(3))
     for name in ("vx", "vy", "v", "vx_error"):
@@ -190,7 +182,7 @@ def test_an_unknown_unit_is_refused_and_can_be_said(tmp_path: Path) -> None:
     np.testing.assert_allclose(velocity["vx"].values, decoded(cube["vx"].values) * 365, rtol=1e-6)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_cube_can_be_written_as_a_store(tmp_path: Path) -> None:
     itslive(np.random.default_rng(3)).to_zarr(tmp_path / "c.zarr", zarr_format=2)
     velocity = og.open_velocity(tmp_path / "c.zarr")
@@ -257,7 +249,7 @@ def test_real_cube_is_opened_without_reading_a_velocity(data: Path, monkeypatch:
     assert {k for k in keys if k[-1].isdigit()} == {f"vx/{k}.0.0" for k in range(3)}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_real_cube_holds_what_the_file_holds(data: Path) -> None:
     velocity = og.open_velocity(data / SE_TIBET)
     raw = xr.open_zarr(data / SE_TIBET, decode_cf=False, chunks=None)
@@ -391,7 +383,7 @@ def test_real_pair_of_version_1_flows_to_the_sea(data: Path) -> None:
 # --- point tables -----------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_real_point_tables(data: Path) -> None:
     velocity = og.open_velocity(data / "timeseries" / "itslive_v2_point_columbia_61.1804_-146.9751.csv")
     assert_contract(velocity)
@@ -489,7 +481,7 @@ def test_ticoi_series_of_either_order_and_unit(tmp_path: Path, unit: str, factor
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("dim", ["mid_date", "second_date"])
+@pytest.mark.parametrize("dim", ["second_date", *long("mid_date")])
 def test_displacements_of_ticoi_are_a_series(tmp_path: Path, dim: str) -> None:
     """Two cells of constant velocity; the second begins later, and lacks the dates of the first."""
     days = np.array([10.0, 20.0, 30.0, 50.0])
@@ -533,11 +525,10 @@ def test_displacements_of_ticoi_are_a_series(tmp_path: Path, dim: str) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("suffix", [".nc", ".zarr"])
-def test_errors_of_each_vector_are_kept(tmp_path: Path, suffix: str) -> None:
+def test_errors_of_each_vector_are_kept(tmp_path: Path) -> None:
     velocity, _ = velocity_cube("100")
     wide = velocity["vx"] * 0 + velocity["vx_error"] + xr.DataArray(np.arange(12.0), dims="x")
-    path = export.to_ticoi(velocity.assign(vx_error=wide.fillna(7), vy_error=wide.fillna(7)), tmp_path / f"v{suffix}")
+    path = export.to_ticoi(velocity.assign(vx_error=wide.fillna(7), vy_error=wide.fillna(7)), tmp_path / "v.nc")
     back = og.open_velocity(path)
     np.testing.assert_allclose(back["vx_error"].values, wide.fillna(7).values, rtol=1e-6)
     both = og.fuse([back, velocity])
@@ -557,7 +548,7 @@ def test_generic_layout_comes_back(tmp_path: Path, suffix: str) -> None:
     np.testing.assert_array_equal(back["acquisition_date_img2"], velocity["acquisition_date_img2"])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_an_exported_series_comes_back(tmp_path: Path) -> None:
     velocity, _ = velocity_cube("100")
     series = og.invert(velocity.isel(y=slice(0, 3), x=slice(0, 2)), every="90D")

@@ -27,7 +27,7 @@ def test_with_factors_of_one_it_is_the_motion_of_the_glacier() -> None:
         np.testing.assert_allclose(GLACIER.advance(tau, y, x), GLACIER.displacement(a, b, y, x), rtol=1e-12)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_short_pairs_scatter_round_the_exact_mean_of_their_interval(cube: xr.Dataset) -> None:
     short = cube.isel(mid_date=cube["date_dt"].values <= 30)
     tau = years_of_motion(*(short[f"acquisition_date_img{k}"].values for k in (1, 2)), FACTORS)
@@ -40,7 +40,7 @@ def test_short_pairs_scatter_round_the_exact_mean_of_their_interval(cube: xr.Dat
         assert 1.0 < 1.4826 * np.nanmedian(abs(z)) < 1.15
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_half_of_the_yearly_pairs_have_lost_the_surface_and_a_tenth_is_missing(cube: xr.Dataset) -> None:
     y, x = (float(c) for c in GLACIER.centre_line(0.4))
     (i,), (j,) = og.export.locate(cube, {"middle": (x, y)})
@@ -50,7 +50,7 @@ def test_half_of_the_yearly_pairs_have_lost_the_surface_and_a_tenth_is_missing(c
     assert np.isnan(cube["vx"].values).mean() == pytest.approx(0.1, abs=0.005)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_same_seed_gives_the_same_values(cube: xr.Dataset, tmp_path: Path) -> None:
     again = og.open_velocity(itslive_cube(tmp_path / "cube.zarr", GLACIER, FACTORS))
     other = og.open_velocity(itslive_cube(tmp_path / "other.zarr", GLACIER, FACTORS, seed=1))

@@ -11,6 +11,7 @@ import ogive as og
 from ogive.core._datasets.lengths import convert_to_ground
 from ogive.errors import GridError, ParameterError, StoreError
 from ogive.testing.velocity_cubes import velocity_cube
+from support import long
 
 pytestmark = pytest.mark.slow
 
@@ -18,7 +19,7 @@ DATES = ("2018-01-01", "2019-01-01")
 SPEEDS = ("vx", "vy", "v", "vx_error", "vy_error")
 
 
-@pytest.fixture(scope="module", params=[("EPSG:3413", -147.0, 60.5), ("EPSG:3031", 30.0, -84.0)])
+@pytest.fixture(scope="module", params=[("EPSG:3413", -147.0, 60.5), *long(("EPSG:3031", 30.0, -84.0))])
 def twins(request):
     """The same pairs in metres of the ground and of the map."""
     projection, place = pyproj.Proj(request.param[0]), request.param[1:]

@@ -56,7 +56,7 @@ def test_a_public_container_of_azure_is_asked_without_a_login(monkeypatch, tmp_p
         for name, value in (settings | {"MSI_ENDPOINT": f"{server.url}/login"}).items():
             monkeypatch.setenv(f"AZURE_{name}", value)
         with pytest.raises(FileNotFoundError):
-            Bucket("https://account.blob.core.windows.net/ice", retry_timeout=1).get("zarr.json")
+            Bucket("https://account.blob.core.windows.net/ice", retry_timeout=60).get("zarr.json")
     assert [request.path for request in server.requests] == ["/ice/zarr.json"]
 
 

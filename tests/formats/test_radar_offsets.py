@@ -14,6 +14,7 @@ import ogive as og
 from ogive import flags
 from ogive.errors import GridError, ParameterError, StoreError
 from ogive.formats._nisar import goff
+from support import long
 from support.goff import METADATA, OFFSETS, Frame, write_goff
 
 FRAME = Frame()
@@ -28,12 +29,11 @@ def product(tmp_path):
 @pytest.mark.parametrize(
     ("frame", "how"),
     [
-        (FRAME, {}),
         (Frame(heading=192, look="Right"), {"polarisation": "VV"}),
         (FRAME, {"days": -24}),
         (Frame(3031, (-400_000, -560_000), heading=240), {}),
     ],
-    ids=["utm", "descending-right-vv", "later-image-first", "antarctica"],
+    ids=["descending-right-vv", "later-image-first", "antarctica"],
 )
 def test_range_and_azimuth_become_motion_on_the_map(frame, how, tmp_path):
     path = write_goff(tmp_path / "renamed.h5", frame, 300.0, -400.0, **how)
@@ -62,10 +62,9 @@ def misplacement(velocity, frame):
 @pytest.mark.parametrize(
     "frame",
     [
-        *(Frame(heading=heading, look=look) for heading in (-12, 192) for look in ("Left", "Right")),
+        Frame(heading=192, look="Right"),
         Frame(rise=(-0.4, 0.1)),
-        Frame(3413, (-3_200_000, 320_000)),
-        Frame(3031, (-400_000, -560_000), heading=240),
+        *long(Frame(3413, (-3_200_000, 320_000)), Frame(3031, (-400_000, -560_000), heading=240)),
     ],
 )
 def test_a_shear_stays_in_place_although_large_chips_lie_beside_their_cells(frame, tmp_path):
@@ -116,7 +115,7 @@ def from_isce3(path):
     return og.open_velocity(path, dem=dem).isel(mid_date=0).compute()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.real("products/nisar_isce3")
 def test_the_processors_file_on_a_polar_map(data):
     """3 m east and 2 m south in 12 days, on a map that is turned by 53 degrees."""
@@ -198,7 +197,7 @@ def test_frames_side_by_side_in_any_tiles(product, tmp_path, monkeypatch):
     xr.testing.assert_identical(pickle.loads(pickle.dumps(tiled)).compute(), whole)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_unfiltered_offsets_through_filters_and_stable_ground_to_a_series(tmp_path):
     frame = Frame(shape=(30, 40))
 

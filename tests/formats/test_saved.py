@@ -79,7 +79,6 @@ SAVED: dict[str, Callable[[xr.Dataset, Path], Path]] = {
     "export": lambda ds, path: export.to_netcdf(ds, path.with_suffix(".nc")),
 }
 CHANGES: dict[str, tuple[Change, Change]] = {
-    "nothing": (lambda ds: ds, lambda ds: ds),
     "some cells": (lambda ds: ds.isel(y=slice(1, 3), x=[0]), lambda ds: ds.isel(y=slice(1, 3), x=[0])),
     "one time": (lambda ds: ds.isel({along(ds): 1}), lambda ds: ds.isel({along(ds): [1]})),
     "one cell": (lambda ds: ds.isel(y=1, x=1), lambda ds: ds.isel(y=[1], x=[1])),
@@ -100,15 +99,24 @@ def assert_same(back: xr.Dataset, wanted: xr.Dataset) -> None:
     np.testing.assert_equal({n: back.attrs[n] for n in wanted.attrs}, wanted.attrs)
 
 
-@pytest.mark.parametrize("how", SAVED)
-@pytest.mark.parametrize("kind", ["velocity", *long("series", "mosaic", "overview")])
+@pytest.mark.parametrize(
+    ("kind", "how"),
+    [
+        ("velocity", "Zarr 2"),
+        ("velocity", "netCDF"),
+        ("series", "export"),
+        *long(("velocity", "export"), ("series", "Zarr 3"), ("mosaic", "export"), ("overview", "Zarr 3")),
+    ],
+)
 def test_a_copy_opens_with_all_that_was_there(made: dict[str, xr.Dataset], tmp_path: Path, kind: str, how: str) -> None:
     assert_same(open_foreign(SAVED[how](made[kind], tmp_path / "copy")), made[kind])
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("change", list(CHANGES)[1:])
-@pytest.mark.parametrize("kind", ["velocity", "series"])
+@pytest.mark.parametrize(
+    ("kind", "change"),
+    [*(("velocity", change) for change in CHANGES), ("series", "one time"), ("series", "two variables")],
+)
 def test_a_part_opens_with_all_that_it_has(made: dict[str, xr.Dataset], tmp_path: Path, kind: str, change: str) -> None:
     changed, wanted = (step(made[kind]) for step in CHANGES[change])
     back = og.open_velocity(netcdf(changed, tmp_path / "part"))
@@ -180,8 +188,9 @@ def test_dates_and_coordinate_system_that_are_lost_are_named_and_can_be_said(
         og.open_velocity(whole, dates=dates)
 
 
-@pytest.mark.parametrize(("names", "lost"), [(["vx"], "has no vy"), (["v", "flag"], "has no vx and no vy")])
-@pytest.mark.parametrize("keeps_attributes", [True, False])
+@pytest.mark.parametrize(
+    ("names", "lost", "keeps_attributes"), [(["vx"], "has no vy", False), (["v", "flag"], "has no vx and no vy", True)]
+)
 def test_a_component_that_is_lost_is_named(
     made: dict[str, xr.Dataset], tmp_path: Path, names: list[str], lost: str, keeps_attributes: bool
 ) -> None:

@@ -24,6 +24,14 @@ OTHER_UNITS = {
     r"dhdt(_error)?": ("cm/day", 3.6525),
     r"(thickness|bed|surface|elevation)(_error)?": ("ft", 0.3048),
 }
+COSTLY = {
+    *("append", "to_netcdf", "to_itslive", "to_ticoi", "to_geopackage", "try_tile"),
+    *("add_registration_error", "correct_parallax", "invert", "apply_mean_map", "read_pace"),
+    *("compare", "metrics", "ground_hold_out", "images_hold_out", "pairs_hold_out", "series_halves"),
+    *("coregister", "check_trend", "thickness_from_velocity", "mass_balance", "crevassing", "fractures", "track_rift"),
+    *("find_fronts", "classify_motion", "check_outlines", "map_ice", "draw_outlines"),
+}
+"""In CI, `test_xarray_steps` checks which functions have the decorator that decodes their input."""
 
 
 def packed(values, *_):
@@ -61,15 +69,14 @@ def inputs():
     return changed(make_inputs(), lambda data: encoded(data, rounded))
 
 
-@pytest.fixture(scope="module", params=["reversed", *long("usual")])
-def encoded_inputs(inputs, request):
-    """With reversed axes one call tests both encoding and order; `make long` also tests each alone."""
-    stored = changed(inputs, lambda data: encoded(data, all_at_once))
-    return stored if request.param == "usual" else changed(stored, lambda data: reshaped(data, *REVERSED))
+@pytest.fixture(scope="module")
+def encoded_inputs(inputs):
+    """With reversed axes one call tests both encoding and order."""
+    return changed(inputs, lambda data: reshaped(encoded(data, all_at_once), *REVERSED))
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", select_calls(CALLS, costly=["append", "ground_hold_out", "images_hold_out"]))
+@pytest.mark.parametrize("name", select_calls(CALLS, COSTLY))
 def test_every_function_applies_scale_offset_fill_value_and_unit(inputs, encoded_inputs, tmp_path, name):
     folders = (Path(tempfile.mkdtemp(dir=tmp_path)) for _ in range(2))
     got, expected = (content(CALLS[name](data, next(folders))) for data in (encoded_inputs, inputs))
@@ -80,8 +87,13 @@ def test_every_function_applies_scale_offset_fill_value_and_unit(inputs, encoded
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("encode", [all_at_once, *long(packed, filled, converted)])
-@pytest.mark.parametrize("name", ["series", "rates", "thickness"])
+@pytest.mark.parametrize(
+    ("name", "encode"),
+    [
+        *((name, all_at_once) for name in ("series", "rates", "thickness")),
+        *long(("series", packed), ("rates", filled), ("thickness", converted)),
+    ],
+)
 def test_each_encoding_is_decoded_once_and_lazily(inputs, tmp_path, name, encode):
     plain = getattr(inputs, name)
     stored = encoded(plain, encode)

@@ -200,7 +200,7 @@ def test_real_maps_of_carst_move_as_the_stations_on_the_ice(data: Path) -> None:
         np.testing.assert_allclose(found[name].values, moved, atol=25)  # m/yr: a fifth of a pixel in 32 days
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_real_mosaics(data: Path) -> None:
     folder = data / "truth" / "sermeq_strain_crevasses"
     year = ("2017-12-01", "2018-11-30")

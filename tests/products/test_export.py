@@ -30,7 +30,7 @@ from ogive.core._attrs import ATTRIBUTES
 from ogive.core._velocity.median_map import median_valid
 from ogive.errors import ParameterError, StoreError
 from ogive.formats import _itslive
-from support import programs
+from support import long, programs
 
 # Edges off the round numbers, as in real cubes: a reader that mixes up centres and edges is caught.
 BOX = GeoBox((23, 31), Affine(120, 0, 700_072.5, 0, -120, 3_399_967.5), "EPSG:32646")
@@ -62,8 +62,7 @@ STANDARD_NAMES = {
 }
 
 
-@pytest.fixture
-def velocity() -> xr.Dataset:
+def make_velocity() -> xr.Dataset:
     rng = np.random.default_rng(11)
     dims, shape = ("mid_date", "y", "x"), (PAIRS, *map(int, BOX.shape))
     vx, vy = (rng.normal(100, 40, shape).astype(np.float32) for _ in "xy")
@@ -106,6 +105,23 @@ def velocity() -> xr.Dataset:
         },
         {"provenance": '{"ogive": "0.1.0"}', "schema_version": "1", "year_length_days": 365, "is_test": True},
     )
+
+
+@pytest.fixture
+def velocity() -> xr.Dataset:
+    return make_velocity()
+
+
+@pytest.fixture(scope="module")
+def netcdf(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    lazy = make_velocity().chunk({"mid_date": 2, "y": 12, "x": 16})
+    return export.to_netcdf(lazy, tmp_path_factory.mktemp("netcdf") / "v.nc")
+
+
+@pytest.fixture(scope="module")
+def itslive(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    lazy = make_velocity().chunk({"mid_date": 3, "y": 13, "x": 17})
+    return export.to_itslive(lazy, tmp_path_factory.mktemp("itslive") / "cube.zarr", author="The authors")
 
 
 @pytest.fixture
@@ -164,7 +180,7 @@ def test_map_at_rejects_what_is_not_a_map(velocity: xr.Dataset) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("cog", [True, False])
 def test_geotiff_round_trip(velocity: xr.Dataset, tmp_path: Path, cog: bool) -> None:
-    path = export.to_geotiff(velocity.chunk({"mid_date": 2, "y": 10}), tmp_path / "v.tif", cog=cog)
+    path = export.to_geotiff(velocity.chunk({"mid_date": 3, "y": 12}), tmp_path / "v.tif", cog=cog)
     with rasterio.open(str(path)) as image:
         assert image.crs.to_epsg() == 32646
         assert tuple(image.transform) == tuple(BOX.affine)
@@ -200,10 +216,9 @@ def test_large_cog_has_overviews(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_netcdf_round_trip(velocity: xr.Dataset, tmp_path: Path) -> None:
-    path = export.to_netcdf(velocity.chunk({"mid_date": 2, "y": 10, "x": 10}), tmp_path / "v.nc")
+def test_netcdf_round_trip(velocity: xr.Dataset, netcdf: Path) -> None:
     options = {"engine": "h5netcdf", "decode_coords": "all", "decode_timedelta": False}
-    with xr.open_dataset(path, **options) as back:
+    with xr.open_dataset(netcdf, **options) as back:
         assert back.sizes == velocity.sizes
         assert back["vx"].notnull().mean() > 0.5
         for name in ("vx", "vy", "v", "flag", "interp_mask", "vx_error", "x", "y", "pair_id", "date_dt"):
@@ -221,7 +236,7 @@ def test_netcdf_round_trip(velocity: xr.Dataset, tmp_path: Path) -> None:
         assert np.isnan(back["vx"].encoding["_FillValue"])
         assert back["flag"].attrs["flag_meanings"].split()[0] == "outside_image"
         assert back.attrs["provenance"] == velocity.attrs["provenance"]
-    with xr.open_dataset(path, engine="h5netcdf", mask_and_scale=False, decode_times=False) as raw:
+    with xr.open_dataset(netcdf, engine="h5netcdf", mask_and_scale=False, decode_times=False) as raw:
         assert raw["mid_date"].attrs["units"] == "days since 1970-01-01"
         assert (raw["chip_size_width"].values == velocity["chip_size_width"].values).all()
         assert raw["chip_size_width"].attrs["_FillValue"] == 0
@@ -229,9 +244,8 @@ def test_netcdf_round_trip(velocity: xr.Dataset, tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_netcdf_opens_in_gdal(velocity: xr.Dataset, tmp_path: Path) -> None:
-    path = export.to_netcdf(velocity, tmp_path / "v.nc")
-    with rasterio.open(f"netcdf:{path}:vx") as image:
+def test_netcdf_opens_in_gdal(velocity: xr.Dataset, netcdf: Path) -> None:
+    with rasterio.open(f"netcdf:{netcdf}:vx") as image:
         assert image.crs.to_epsg() == 32646
         assert np.allclose(tuple(image.transform), tuple(BOX.affine), rtol=0, atol=1e-6)
         assert np.isnan(image.nodata)
@@ -240,7 +254,7 @@ def test_netcdf_opens_in_gdal(velocity: xr.Dataset, tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("origin", ["memory", "store", "netCDF"])
+@pytest.mark.parametrize("origin", ["store", *long("memory", "netCDF")])
 def test_flags_in_netcdf_have_the_type_of_their_variable(velocity: xr.Dataset, tmp_path: Path, origin: str) -> None:
     velocity["interp_mask"].attrs = ATTRIBUTES["interp_mask"]
     velocity["vx"].attrs["bands"] = [4, 8]
@@ -292,7 +306,7 @@ def test_netcdf_bounds_follow_cf(series: xr.Dataset, tmp_path: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("suffix", [".csv", ".parquet"])
 def test_table_of_all_valid_pixels(velocity: xr.Dataset, tmp_path: Path, suffix: str) -> None:
-    lazy = velocity.chunk({"mid_date": 2, "y": 10, "x": 31})
+    lazy = velocity.chunk({"mid_date": 3, "y": 12, "x": 31})
     path = export.to_points(lazy, tmp_path / f"v{suffix}")
     dates = ["acquisition_date_img1", "acquisition_date_img2", "mid_date"]
     table = pd.read_csv(path, parse_dates=dates) if suffix == ".csv" else pd.read_parquet(path)
@@ -341,9 +355,8 @@ def test_bad_points_write_nothing(velocity: xr.Dataset, tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_itslive_layout(velocity: xr.Dataset, tmp_path: Path) -> None:
-    path = export.to_itslive(velocity, tmp_path / "cube.zarr", author="The authors")
-    store = zarr.open_consolidated(str(path), zarr_format=2)
+def test_itslive_layout(itslive: Path) -> None:
+    store = zarr.open_consolidated(str(itslive), zarr_format=2)
     assert set(store.array_keys()) == {*LAYOUT, "x", "y", "mapping"}
     dims = {"t": ("mid_date",), "tyx": ("mid_date", "y", "x")}
     for name, (axes, units, dtype, fill) in LAYOUT.items():
@@ -371,11 +384,10 @@ def test_itslive_layout(velocity: xr.Dataset, tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_itslive_values_with_masking_on_and_off(velocity: xr.Dataset, tmp_path: Path) -> None:
-    path = export.to_itslive(velocity.chunk({"mid_date": 1, "y": 7, "x": 9}), tmp_path / "cube.zarr")
+def test_itslive_values_with_masking_on_and_off(velocity: xr.Dataset, itslive: Path) -> None:
     valid = ~flags.invalid(velocity["flag"].values)
-    back = xr.open_zarr(path, decode_timedelta=False)
-    raw = xr.open_zarr(path, mask_and_scale=False, decode_timedelta=False)
+    back = xr.open_zarr(itslive, decode_timedelta=False)
+    raw = xr.open_zarr(itslive, mask_and_scale=False, decode_timedelta=False)
     for name in ("vx", "vy", "v"):
         exact = velocity[name].values
         assert np.array_equal(back[name].values, np.round(exact), equal_nan=True)
@@ -393,8 +405,8 @@ def test_itslive_values_with_masking_on_and_off(velocity: xr.Dataset, tmp_path: 
 
 
 @pytest.mark.slow
-def test_itslive_dates_carry_the_token(velocity: xr.Dataset, tmp_path: Path) -> None:
-    back = xr.open_zarr(export.to_itslive(velocity, tmp_path / "cube.zarr"), decode_timedelta=False)
+def test_itslive_dates_carry_the_token(velocity: xr.Dataset, itslive: Path) -> None:
+    back = xr.open_zarr(itslive, decode_timedelta=False)
     token = (back["mid_date"].values - back["date_center"].values) / np.timedelta64(1, "us")
     assert token == pytest.approx([200701, 190304, 190304, 210101, 181231], abs=1)
     late = np.abs(back["date_center"].values - velocity["date_center"].values)
@@ -402,9 +414,8 @@ def test_itslive_dates_carry_the_token(velocity: xr.Dataset, tmp_path: Path) -> 
 
 
 @pytest.mark.slow
-def test_itslive_opens_in_gdal(velocity: xr.Dataset, tmp_path: Path) -> None:
-    path = export.to_itslive(velocity, tmp_path / "cube.zarr")
-    with rasterio.open(f'ZARR:"{path}":/vx') as image:
+def test_itslive_opens_in_gdal(velocity: xr.Dataset, itslive: Path) -> None:
+    with rasterio.open(f'ZARR:"{itslive}":/vx') as image:
         assert image.crs.to_epsg() == 32646
         assert np.allclose(tuple(image.transform), tuple(BOX.affine), rtol=0, atol=1e-6)
         assert image.nodata == -32767
@@ -438,7 +449,7 @@ def test_itslive_rejects_codes_that_do_not_fit(velocity: xr.Dataset, tmp_path: P
     assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_itslive_real_cube_round_trip(data: Path, tmp_path: Path) -> None:
     """Pairs of the public cube come out as they went in: integers, names, dates with their token."""
     source = data / "cubes" / "itslive_v2_single_glacier_se_tibet.zarr"

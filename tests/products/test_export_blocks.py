@@ -19,6 +19,7 @@ from ogive.core import grid
 from ogive.core._velocity import median_map
 from ogive.errors import MaskError
 from ogive.products import _layers
+from support import long
 
 BOX = GeoBox((33, 50), Affine(80, 0, 500_000, 0, -80, 5_200_000), "EPSG:32632")
 ICE = gpd.GeoSeries([shapely.Point(501_500, 5_198_400).buffer(1200)], crs=32632)
@@ -50,7 +51,7 @@ def test_a_geotiff_has_the_bits_of_the_whole_map(series, tmp_path, monkeypatch, 
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("all_dates", [False, True])
+@pytest.mark.parametrize("all_dates", [False, *long(True)])
 def test_points_keep_their_spacing_across_blocks(series, tmp_path, monkeypatch, all_dates):
     def write(name):
         path = export.to_geopackage(series, tmp_path / name, spacing=240, clip=ICE, all_dates=all_dates)

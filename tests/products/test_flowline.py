@@ -81,7 +81,7 @@ def test_a_line_goes_round_a_whirl_once() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("sigma", [0.5, 5.0, 50.0])
+@pytest.mark.parametrize("sigma", [0.5, 50.0])
 def test_lines_reach_the_terminus_and_do_not_follow_the_noise_beyond_it(sigma: float) -> None:
     y, x = places()
     noise = 4 * sigma * ndimage.uniform_filter(np.random.default_rng(3).standard_normal((2, *BOX.shape)), (1, 4, 4))

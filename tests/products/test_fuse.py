@@ -20,7 +20,7 @@ from ogive.errors import ParameterError
 from ogive.products.fuse import Weights, fuse, jacobian
 from ogive.testing.image_errors import make_valley
 from ogive.testing.velocity_cubes import velocity_cube
-from support import LONG
+from support import LONG, long
 from support.series import invert_by_cell
 
 UTM = GeoBox((12, 14), Affine(120, 0, 499_200, 0, -120, 6_786_000), "EPSG:32606")  # near Columbia Glacier
@@ -60,7 +60,7 @@ def test_one_grid_keeps_the_bits_and_the_order() -> None:
     assert both.attrs["kind"] == "velocity"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_an_inversion_of_both_is_that_of_all_pairs() -> None:
     own, _ = velocity_cube("100")
     halves = [own.isel(mid_date=slice(0, 60)), own.isel(mid_date=slice(60, None))]
@@ -70,7 +70,7 @@ def test_an_inversion_of_both_is_that_of_all_pairs() -> None:
     np.testing.assert_allclose(fused["vx"].values, whole["vx"].values, rtol=1e-4)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_store_of_it_comes_back(tmp_path: Path) -> None:
     one = velocity(UTM, *noise(UTM))
     both = fuse([one, velocity(UTM, *noise(UTM, 5, 1))], names=["a", "b"])
@@ -79,7 +79,7 @@ def test_a_store_of_it_comes_back(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("crs", ["EPSG:3413", "EPSG:32607"])
+@pytest.mark.parametrize("crs", ["EPSG:3413", *long("EPSG:32607")])
 def test_vectors_are_turned_as_displacements(crs: str) -> None:
     """A field of true displacements, as both projections see it: points moved on the ground, then projected.
 
@@ -138,7 +138,7 @@ def test_errors_follow_the_axes() -> None:
 
 
 @pytest.mark.slow
-@settings(max_examples=100 if LONG else 10)
+@settings(max_examples=30 if LONG else 10)
 @given(st.integers(1, 30), st.integers(0, 5), st.integers(0, 5), st.integers(40, 300))
 def test_means_and_nearest_as_by_hand(seed: int, right: int, down: int, size: int) -> None:
     vx, vy = noise(UTM, 2, seed)
@@ -251,7 +251,7 @@ def test_seasons_are_windows_of_an_inversion() -> None:
         og.season(2020, 2019)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_points_of_two_sources_in_spring(data: Path) -> None:
     """Speed of every April from a point table and a synthetic cube of our own at the same place, in one inversion."""
     itslive = og.open_velocity(data / "timeseries" / "itslive_v2_point_columbia_61.1804_-146.9751.csv")

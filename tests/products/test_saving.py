@@ -13,6 +13,7 @@ from ogive.core import _files
 from ogive.errors import StoreError
 from ogive.testing.velocity_cubes import velocity_cube
 from ogive.view import style
+from support import long
 
 
 @pytest.fixture(autouse=True)
@@ -95,7 +96,7 @@ def test_rounding_to_zero_is_announced(pairs, tmp_path, caplog, speed, is_lost):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("lengths", ["ground", "map"])
+@pytest.mark.parametrize("lengths", ["map", *long("ground")])
 def test_every_export_keeps_its_lengths(pairs, tmp_path, lengths):
     data = pairs.assign_attrs(lengths=lengths)
     for write, name in (("to_netcdf", "a.nc"), ("to_ticoi", "b.nc"), ("to_itslive", "c.zarr")):
@@ -107,8 +108,7 @@ def test_every_export_keeps_its_lengths(pairs, tmp_path, lengths):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("suffix", ["csv", "parquet", "gpkg"])
-@pytest.mark.parametrize("kind", ["pairs", "series", "mosaic"])
+@pytest.mark.parametrize(("suffix", "kind"), [("csv", "pairs"), ("parquet", "series"), ("gpkg", "mosaic")])
 def test_point_tables_come_back(pairs, tmp_path, suffix, kind):
     data, dates = pairs, ["acquisition_date_img1", "acquisition_date_img2"]
     if kind == "mosaic":

@@ -120,7 +120,7 @@ def test_copies_in_two_zones_count_once_for_any_chunks(tmp_path):
     zone = GeoBox((21, 10), Affine(100, 0, round(x), 0, -100, round(y)), "EPSG:32632")
     tiles = [tile(box_at(0), 10), tile(zone, 20, seconds=15), tile(box_at(2, row=5), 30, seconds=-4)]
     with dask.config.set(scheduler=lambda *_, **__: pytest.fail("computed")):
-        lazy = og.fuse([one.chunk(mid_date=1, y=8, x=7).assign_coords(one.coords) for one in tiles])
+        lazy = og.fuse([one.chunk(mid_date=2, y=12, x=7).assign_coords(one.coords) for one in tiles])
     whole = og.fuse(tiles).compute()
     xr.testing.assert_identical(pickle.loads(pickle.dumps(lazy)).compute(), whole)
     stored = og.open_velocity(og.write(lazy, tmp_path / "tiles.zarr", progress=False))

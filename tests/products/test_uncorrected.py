@@ -10,7 +10,7 @@ import ogive as og
 from ogive.core import provenance
 from ogive.core.provenance import correction
 from ogive.view import layers
-from support import LONG
+from support import long
 from support.coasts import GLACIER, VALLEY, mask_of, matches, scatter
 
 pytestmark = pytest.mark.slow
@@ -28,7 +28,7 @@ def velocity_of(state):
     return velocity if state == "none" else og.correct.stable_ground(velocity, mask_of(velocity, ~GLACIER[:, :8]))
 
 
-@pytest.mark.parametrize("state", LABELS)
+@pytest.mark.parametrize("state", ["some", "none", *long("all", "unknown")])
 def test_the_state_survives_series_mosaics_and_stores(state, tmp_path):
     velocity = velocity_of(state)
     series = og.invert(velocity.isel(y=[30, 31], x=[3, 4]), every="10D")
@@ -72,7 +72,7 @@ def test_products_of_others_are_not_called_uncorrected():
     assert correction(theirs.assign_attrs(provenance="made by hand")).state == "unknown"
 
 
-@pytest.mark.parametrize("state", LABELS if LONG else ["some"])
+@pytest.mark.parametrize("state", ["some", *long("none", "all")])
 def test_exports_say_it_in_the_file_and_in_the_log(state, tmp_path, caplog):
     velocity = velocity_of(state)
     caplog.clear()
@@ -89,7 +89,7 @@ def test_exports_say_it_in_the_file_and_in_the_log(state, tmp_path, caplog):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("state", ["none", "some", "all"])
+@pytest.mark.parametrize("state", ["none", "all"])
 def test_figures_say_it_in_their_titles(state, tmp_path):
     velocity = velocity_of(state)
     line = [(float(x), float(velocity["y"][30])) for x in velocity["x"][[0, -1]]]

@@ -26,6 +26,7 @@ from ogive.run._steps.cleaning import _clean_pairs, apply_filters
 from ogive.scenes.sensors._geometry import COPERNICUS_DEM, PLANET_DEM
 from ogive.testing.drifting import drifting
 from ogive.testing.velocity_cubes import velocity_cube
+from support import long
 
 PARAMETERS = {
     "local_median": {"window": 11, "threshold": 0.5},
@@ -60,7 +61,7 @@ def unit(tmp_path_factory):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("filters", [*CASES, {}], ids="+".join)
+@pytest.mark.parametrize("filters", [CASES[-1], {}, *long(*CASES[:-1])], ids="+".join)
 def test_filters_act_as_in_a_run(unit, filters):
     output, raw, table = unit
     rows, columns, raw = slice(0, raw.sizes["y"]), slice(0, raw.sizes["x"]), raw.isel(mid_date=slice(60, 120))

@@ -125,7 +125,7 @@ def test_fast_ice_gets_its_season_although_a_year_long_pair_matched_by_chance():
     assert means["flag"][1].item() == flags.GAP
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("speed", [20.0, 100.0])
 def test_misplaced_summer_images_give_no_wild_annual_mean(speed):
     days = np.concatenate([SUMMER, SUMMER + 365, SUMMER + 730])

@@ -1,5 +1,6 @@
 """A unit's rock widens the errors of the ice that it owns in the mosaic."""
 
+import shutil
 from dataclasses import replace
 
 import numpy as np
@@ -25,9 +26,10 @@ from support.snow import ICE, ROCK, make_patches
 GLACIER = shapely.box(490_000, 7_000_000 - 38 * 80, 520_000, 7_000_000 - 23 * 80)
 
 
-def write_unit(output, flow):
-    """Write and register the matches of a unit; return it and its grid."""
-    raw = matches(flow, scatter(12, 0.03))
+@pytest.fixture(scope="module")
+def registered(tmp_path_factory):
+    """The output, the unit and its grid, after the registration of matches with false motion in patches."""
+    output, raw = tmp_path_factory.mktemp("region"), matches(make_patches(25.0), scatter(12, 0.03))
     ones = xr.ones_like(raw["vx"]).drop_attrs(deep=False)
     raw = raw.assign({f"{name}_error_px": ones * raw[f"{name}_error"] / 4 for name in ("vx", "vy")})
     raw = raw.assign(corr=ones, chip_size_width=(320 * ones).astype("u2"))
@@ -41,12 +43,13 @@ def write_unit(output, flow):
     write_glaciers(str(output), "A", Glaciers(np.zeros(ROCK.shape, np.int32), (), ROCK))
     grid = raw.odc.geobox
     corners = tuple(grid.pad(20).extent.geom.envelope.exterior.coords)[:-1]
-    return UnitState(UnitArea("A", "A", 0, str(grid.crs), corners), "1", "1", correlation=correlation), grid
+    return output, UnitState(UnitArea("A", "A", 0, str(grid.crs), corners), "1", "1", correlation=correlation), grid
 
 
 @pytest.mark.slow
-def test_false_motion_on_the_rock_of_a_unit_widens_the_errors_of_its_year(tmp_path):
-    unit, grid = write_unit(tmp_path, make_patches(25.0))
+def test_false_motion_on_the_rock_of_a_unit_widens_the_errors_of_its_year(registered, tmp_path):
+    output, unit, grid = registered
+    shutil.copytree(output, tmp_path, dirs_exist_ok=True)
 
     def compute(part):
         return compute_block(str(tmp_path), part, (2020, 2021), np.array([GLACIER]), [unit])
@@ -66,15 +69,15 @@ def test_false_motion_on_the_rock_of_a_unit_widens_the_errors_of_its_year(tmp_pa
 
 
 @pytest.mark.slow
-def test_a_mosaic_has_the_correlation_of_errors_that_a_run_finds_on_the_same_rock(tmp_path):
-    unit, grid = write_unit(tmp_path, make_patches(25.0))
-    raw = og.open_store(tmp_path / "units/A/matches.zarr")
+def test_a_mosaic_has_the_correlation_of_errors_that_a_run_finds_on_the_same_rock(registered):
+    output, unit, grid = registered
+    raw = og.open_store(output / "units/A/matches.zarr")
     of_run, of_mosaic, beside_a_unit_without_rock = (
         read_correlation(attrs).at(np.zeros(1), np.array([1000.0])).item()
         for attrs in (
             og.correct.stable_ground(raw, mask_of(raw, ROCK)).attrs,
-            describe_correlation(str(tmp_path), [unit], grid),
-            describe_correlation(str(tmp_path), [unit, replace(unit, correlation=None)], grid),
+            describe_correlation(str(output), [unit], grid),
+            describe_correlation(str(output), [unit, replace(unit, correlation=None)], grid),
         )
     )
     assert of_mosaic == pytest.approx(of_run, rel=0.25)

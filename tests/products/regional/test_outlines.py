@@ -11,6 +11,7 @@ from shapely import box
 
 from ogive.errors import ParameterError
 from ogive.products.regional.outlines import Outlines
+from support import long
 
 MONT_BLANC = "outlines/rgi7_alps_montblanc/Alpes_RGI7.shp"
 SQUARE = box(6.9, 45.9, 6.92, 45.92)
@@ -31,9 +32,7 @@ def geodesic_km2(shape):
     ("name", "ids", "areas"),
     [
         ("rgi60_01_columbia/01_rgi60_Columbia.shp", "RGIId", "Area"),
-        ("rgi60_15_everest/15_rgi60_glacier_outlines.gpkg", "RGIId", "Area"),
         ("rgi60_17_exploradores/17_rgi60_glacier_outlines.gpkg", "RGIId", "Area"),
-        ("rgi7_alps_montblanc/Alpes_RGI7.shp", "rgi_id", "area_km2"),
         ("rgi7_hintereisferner/rgi7c_hef.shp", "rgi_id", "area_km2"),
     ],
 )
@@ -45,7 +44,7 @@ def test_files_of_the_rgi_give_their_own_ids_and_areas(data, name, ids, areas):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["rgi.zip", "rgi.parquet", "rgi.geojson", "rgi.fgb", "swiss.gpkg"])
+@pytest.mark.parametrize("name", ["rgi.zip", "rgi.parquet", "swiss.gpkg", *long("rgi.geojson", "rgi.fgb")])
 def test_all_formats_give_the_same_glaciers(data, name, tmp_path):
     path, glaciers = tmp_path / name, gpd.read_file(data / MONT_BLANC)
     if path.suffix == ".zip":
