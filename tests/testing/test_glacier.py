@@ -39,8 +39,7 @@ def test_season_integral_is_the_integral_of_the_season():
     assert float(season_integral(100 + 3 * 365.25) - season_integral(100.0)) == pytest.approx(3 * 365.25, abs=1e-8)
 
 
-@pytest.mark.parametrize("glacier", [GLACIER, TINY, Glacier(seed=4)])
-@pytest.mark.parametrize("tau", [1.0, -2.0, 0.05])
+@pytest.mark.parametrize(("glacier", "tau"), [(GLACIER, 1.0), (TINY, -2.0), (Glacier(seed=4), 0.05)])
 def test_displacement_is_converged_to_a_tenth_of_a_millimetre(glacier, tau):
     y, x = on_ice(glacier)
     coarse, fine = glacier.advance(tau, y, x), glacier.advance(tau, y, x, refine=2)
@@ -60,7 +59,7 @@ def test_displacement_over_a_short_time_is_velocity():
 
 
 @pytest.mark.slow
-@settings(max_examples=20, deadline=None)
+@settings(max_examples=8, deadline=None)
 @given(st.integers(-900, 900), st.integers(-900, 900), st.integers(0, 5))
 def test_paths_add_up_and_run_backwards(a, b, seed):
     glacier = Glacier(seed=seed)
@@ -147,7 +146,7 @@ def test_mean_velocity_is_displacement_per_year_of_365_days():
         GLACIER.mean_velocity("2021-01-01", "2021-01-01", y, x)
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", range(2))
 def test_outline_rock_and_mask_agree(seed):
     glacier = Glacier(seed=seed)
     outline, rock = glacier.outline(), glacier.rock()

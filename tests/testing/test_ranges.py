@@ -36,7 +36,7 @@ def transform(source, target, x, y):
     return pyproj.Transformer.from_crs(source, target, always_xy=True).transform(x, y)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_full_range_has_thirty_glaciers_apart_and_across_the_borders():
     spec = RangeSpec()
     flows = make_flows(spec)
@@ -80,7 +80,7 @@ def test_texture_follows_the_integrated_velocity_and_is_renewed():
     assert abs(correlate(2.0, 2.0)) < 0.25
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("crs", [32718, 32719, 3031])
 def test_velocity_is_turned_by_the_convergence_and_keeps_its_length(small, crs):
     lon, lat = transform(small.spec.local_crs, 4326, *np.transpose([flow.centre for flow in small.flows]))
@@ -95,7 +95,7 @@ def test_velocity_is_turned_by_the_convergence_and_keeps_its_length(small, crs):
     assert small.velocity(0.0, 0.0, crs) == (0, 0)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_truth_is_that_of_the_written_outlines(small):
     outlines = gpd.read_file(small.outlines).to_crs(32719)
     truth = small.truth().set_index("id")
@@ -108,7 +108,7 @@ def test_truth_is_that_of_the_written_outlines(small):
     assert small.truth(margin=1000)["v_median"].isna().all()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_footprints_are_the_valid_pixels_of_the_files(small):
     items = og.search(small.glaciers, "2020/2021", source=small.source)
     assert len(items) == len(small.items) == 10
@@ -124,7 +124,7 @@ def test_footprints_are_the_valid_pixels_of_the_files(small):
     assert min(shares) < 0.8 < max(shares) == 1
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("tile", "tracks"), [("18GYS", (22, 22)), ("19GBM", (22, 65)), ("232091", (232, 232))])
 def test_matching_finds_flow_tilt_and_parallax(small, tile, tracks):
     first, second = ([o for o in small.overpasses if o.track.number == number][k] for k, number in enumerate(tracks))
@@ -159,7 +159,7 @@ def test_matching_finds_flow_tilt_and_parallax(small, tile, tracks):
     assert measured >= 3
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_overlapping_tiles_show_the_same_ground_and_clouds(tmp_path):
     # In one zone their pixels coincide.
     spec = replace(TINY, centre=(9.0, 47.0), clouds=1.0, overpasses=3, noise=0.0)
@@ -186,7 +186,7 @@ def test_files_are_reused_only_if_complete_and_of_the_same_specification(tmp_pat
     assert image.read_bytes() != content
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_range_across_180_degrees(tmp_path):
     world = make_range(tmp_path, replace(TINY, centre=(180.0, 66.0)))
     assert [item.properties["proj:code"] for item in world.items] == ["EPSG:32660", "EPSG:32601"]
@@ -216,7 +216,7 @@ def test_impossible_range_is_refused_before_anything_is_written(tmp_path, change
     assert not (tmp_path / "range").exists()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("corner", [(11.0, 47.0), (-73.0, -44.0), (179.0, 66.0)])
 def test_lattice_has_real_tiles_and_separate_outlines_within_them(corner):
     items, outlines = make_lattice(6, glaciers=3000, scenes=31, corner=corner)

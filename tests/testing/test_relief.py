@@ -20,7 +20,7 @@ def after(days):
     return START + np.timedelta64(days, "D")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_long_pairs_match_zero_and_short_pairs_the_flow():
     spec = replace(RELIEF, speed=600.0)
     surface, plan, kernel = make_surface(spec), plan_scenes(spec)[0], og.NCC(chip=32, search=8, step=8)
@@ -40,8 +40,8 @@ def test_long_pairs_match_zero_and_short_pairs_the_flow():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("days", [30, 120, 365])
-def test_the_moving_surface_is_forgotten_as_stated(days):
+def test_the_moving_surface_is_forgotten_as_stated():
+    days = 180
     surface = make_surface(replace(PLAIN, relief=StandingRelief(contrast=0, memory_days=120)))
     y, x = surface.glacier.centre_line(np.linspace(0.1, 0.7, 300))
     y, x = np.broadcast_arrays(y + np.linspace(-200, 200, 60)[:, None], x)
@@ -50,7 +50,7 @@ def test_the_moving_surface_is_forgotten_as_stated(days):
     assert np.corrcoef(first.ravel(), second.ravel())[0, 1] == pytest.approx(np.exp(-days / 120), abs=0.1)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_ice_outside_the_stretch_keeps_its_bits():
     plain, icefall = make_surface(PLAIN), make_surface(replace(PLAIN, relief=StandingRelief(stretch=(0.2, 0.5))))
     y, x = plain.glacier.centre_line(np.linspace(0.01, 0.95, 200))

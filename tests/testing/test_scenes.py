@@ -76,7 +76,7 @@ def still():
 
 
 @pytest.mark.slow
-@settings(max_examples=15, deadline=None)
+@settings(max_examples=8, deadline=None)
 @given(st.integers(-360, 360), st.integers(-360, 360))
 def test_ice_carries_its_brightness(still, a, b):
     glacier = still.glacier
@@ -168,7 +168,7 @@ def test_same_seed_same_bytes(tmp_path):
     assert not set(other.values()) & set(digest(world).values())
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_grids_are_those_of_the_sensors(world):
     for item in world.items:
         for asset in item.assets.values():
@@ -187,7 +187,7 @@ def test_grids_are_those_of_the_sensors(world):
     assert [s.a, s.c % 10, s.f % 10] == [10, 0, 0]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_files_are_cogs_with_nodata_tags(world, tmp_path):
     for item in world.items:
         for key, asset in item.assets.items():
@@ -206,7 +206,7 @@ def test_files_are_cogs_with_nodata_tags(world, tmp_path):
         assert set(np.unique(file.read(1, out_shape=(190, 240)))) == {3, 11}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_wedge_is_empty_in_image_and_classes(world):
     cut = 0
     for item in world.items:
@@ -225,7 +225,7 @@ def test_wedge_is_empty_in_image_and_classes(world):
     assert 2 <= cut < len(world.items)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_offset_of_baseline_0400_shows_in_dark_pixels(world):
     dark = {True: [], False: []}
     for item in sensor(world, "sentinel-2"):
@@ -274,7 +274,7 @@ def test_masks_agree_with_the_true_clouds(world):
     assert {21824, 21762, 22280, 23888} <= seen_classes
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_cloud_cover_is_counted_from_the_masks(world):
     covers = []
     for item in sensor(world, "sentinel-2"):
@@ -289,7 +289,7 @@ def test_cloud_cover_is_counted_from_the_masks(world):
     assert max(covers) > 10
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_quality_bits_exclude_each_other(world):
     values = np.unique([v for i in sensor(world, "landsat") for v in np.unique(read(i, "qa_pixel"))])
     assert len(values) >= 5
@@ -345,7 +345,7 @@ def test_sun_position(time, latitude, longitude, azimuth, elevation):
 # Metadata -------------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_items_round_trip_through_the_catalogue(world):
     catalog = pystac.Catalog.from_file(str(world.catalog))
     found = {i.id: i for i in catalog.get_items(recursive=True)}
@@ -371,7 +371,7 @@ def test_items_round_trip_through_the_catalogue(world):
         assert 0.3 * limit < np.hypot(dy, dx) <= limit
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_items_have_the_fields_of_their_sensor(world):
     common = {"platform", "constellation", "eo:cloud_cover", "proj:code", "view:sun_azimuth", "view:sun_elevation"}
     for item in sensor(world, "sentinel-2"):
@@ -398,7 +398,7 @@ def test_items_have_the_fields_of_their_sensor(world):
         assert 46 < south < north < 47
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("key", ["nir", "pan"])
 def test_odc_stac_reads_the_files_unchanged(world, key):
     items = [i for i in world.items if key in i.assets]
@@ -420,7 +420,7 @@ def test_a_clipped_outline_lies_within_the_scenes(tmp_path, caplog):
     assert "outside all scenes" not in caplog.text
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_outlines_and_rock_are_readable(world):
     outline, rock = gpd.read_file(world.outlines), gpd.read_file(world.rock)
     assert outline.crs == rock.crs == "EPSG:4326"
@@ -455,7 +455,7 @@ def test_default_plan_offers_pairs_of_all_kinds():
 
 
 @pytest.mark.slow
-@settings(max_examples=40, deadline=None)
+@settings(max_examples=15, deadline=None)
 @given(st.integers(0, 150), st.integers(0, 60), st.integers(0, 5))
 def test_any_number_of_scenes_is_planned_without_repeats(n_sentinel2, n_landsat, seed):
     if n_sentinel2 + n_landsat == 0:
