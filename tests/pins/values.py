@@ -84,9 +84,11 @@ def find_moves(old: Pin, new: Pin) -> dict[str, float]:
 
 def measure_move(old: Figures, new: Figures) -> float:
     """Return the largest change of a figure, as a share of the count or of the spread."""
-    scale = old.spread + _SHARE_OF_MEAN * abs(old.mean) + _NOISE
+    count = max(old.count, 1)
+    # A single score, such as a bias, is a small difference of large numbers, and has no spread to show it.
+    scale = old.spread + _SHARE_OF_MEAN * abs(old.mean) + _NOISE + 1 / count
     changes = np.abs(np.subtract(new, old))
-    return float(max(changes[0] / max(old.count, 1), changes[1:].max() / scale))
+    return float(max(changes[0] / count, changes[1:].max() / scale))
 
 
 def describe_moves(old: Pin, new: Pin, most: int = 5) -> str:
