@@ -43,7 +43,7 @@ def metres(table, velocity):
     return velocity * ((table["t2"] - table["t1"]).dt.days.to_numpy() / 365.25)[:, None]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("overpasses", "start"), [(3, "12-10"), (10, "07-01")])
 def test_withheld_pairs_are_about_as_good_as_those_within_an_orbit(overpasses, start):
     scores = score(overpasses, cells=300, start=start)

@@ -165,7 +165,7 @@ def test_sigma_knows_errors_shared_by_images(name, shared):
     assert 0.5 * shared < float(series["shared"].median()) < 1.2 * shared
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_no_shared_errors_are_seen_where_there_are_none():
     cube, _ = velocity_cube("2000")
     assert float(invert_by_cell(cube.isel(y=slice(0, 4), x=slice(0, 4)))["shared"].max()) < 0.1

@@ -209,7 +209,7 @@ def test_neighbours_help_where_pairs_are_few_and_harm_nowhere(name, rmse, phase)
     assert second["vx_error"].mean() <= first["vx_error"].mean()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_surge_keeps_its_smoothness():
     cube, _ = velocity_cube("surge")
     cube = cube.isel(y=slice(0, 5), x=slice(0, 5))

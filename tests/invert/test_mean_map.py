@@ -260,7 +260,7 @@ def test_slow_ice_whose_long_pairs_nearly_all_stick_keeps_the_truth_in_its_inter
     assert inside(og.mean_map(velocity), 5) > 0.9
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_long_pairs_that_read_a_tenth_of_jakobshavn_are_left_out(data):
     velocity = og.open_velocity(next((data / "timeseries").glob("itslive_v2_point_jakobshavn*.csv"))).load()
     is_landsat = np.array([name in "78" for name in velocity["satellite_img1"].values])

@@ -81,14 +81,14 @@ def test_stuck_pairs_make_the_ice_neither_slower_nor_faster(speed):
     assert (series["n_screened"] > 0.3 * series["n_pairs"]).all()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_noise_that_points_backwards_counts_too():
     series = invert_by_cell(world(4.0, image=0.8, noise=1.2, stated=1.65, stuck=0.95), every="YS", partial=False)
     assert float(series["vx"].mean()) < 4.5
     assert (abs(series["vx"] - 4) < 1.96 * series["vx_error"]).mean() > 0.9
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_noisy_short_pairs_do_not_make_ground_at_rest_move():
     pairs = world(0.0, images=12, span=800, image=2.5, noise=1.5, stated=3.8, cells=200)
     series = invert_by_cell(pairs, every="YS")

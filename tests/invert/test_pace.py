@@ -260,7 +260,7 @@ def test_five_percent_between_two_summers_are_significant():
     assert row["dv"] > 3 * row["dv_error"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_short_speed_up_of_the_whole_glacier_is_in_its_mean():
     glacier = make_changing(list_days(3), lambda day: 25 + 35 * (np.abs(day % 365 - 166) < 15))
     series = og.invert(glacier.pairs, mean=og.mean_map(glacier.pairs), every="MS")

@@ -302,7 +302,7 @@ def test_the_mission_decides_to_which_group_a_satellite_belongs(missions, groups
     assert read_pair_fields(cube)[0]["groups"] == groups
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("name", "best", "count"), [("columbia", 91.6, 321), *long(("jakobshavn", 218.9, 378))])
 def test_hold_outs_come_near_the_best_tuned_inversion(data, name, best, count):
     """Every pair kept back is predicted, whatever covers it, as the regularised inversion behind `best` does.
@@ -318,7 +318,7 @@ def test_hold_outs_come_near_the_best_tuned_inversion(data, name, best, count):
     assert none["median"] > 0.95 * default["median"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", holdout.POINTS)
 def test_decorrelation_is_seen_at_the_real_points(data, name):
     assert gathered(holdout.point(data, name).training, Screening())[2] == 180.0
@@ -332,7 +332,7 @@ def test_decorrelation_is_seen_on_the_fast_pixels_of_the_real_cube(data):
     assert 0.4 <= seen.mean() < 0.9
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_real_cube_repeats_pairs(data):
     ds = xr.open_zarr(data / holdout.CUBE, decode_timedelta=False)
     fields, t1, t2 = read_pair_fields(ds)

@@ -49,7 +49,7 @@ def test_shading_along_the_flow_is_no_cycle(speed, shading):
     assert measure_share_with_cycle(invert(lambda day: speed, shading=shading)) < 0.05
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_change_of_a_glacier_gains_from_its_cells():
     series = invert(lambda day: 30 + 1.5 * (day > 550))
     row = og.areas.change_table(series, {"place": BOX}, before=2019, after=2021, crs=32632).iloc[0]

@@ -447,7 +447,7 @@ def test_the_error_told_holds_under_cloud_and_changed_light(chip) -> None:
     covered(e, sigma)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("chip", "smooth"), [(16, 0.0), (32, 0.7)])
 def test_the_error_told_holds_in_white_and_in_correlated_noise(chip, smooth) -> None:
     one, two = scene_pair(320, lambda y, x: (y - 0.4, x - 0.7))

@@ -84,7 +84,7 @@ def test_stacks_are_the_default_with_the_same_bits_in_any_tiles(world):
         assert "stack_count" not in og.track(cube, pairs, **single)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_scenes_on_a_server_give_the_same_vectors(world, tmp_path):
     items = list(og.local_items(world[0]))[1:]
     expected = og.track(og.open_cube(items), og.make_pairs(items))["vx"].values

@@ -85,6 +85,7 @@ def test_the_middle_of_a_bend_keeps_its_speed():
     assert np.nanmedian(ratio) == pytest.approx(1, abs=0.012)
 
 
+@pytest.mark.long
 def test_a_bend_that_has_lost_its_spots_is_less_often_stagnant():
     images, ice, truth = paint(stripes=4, noise=3)
     assert score(match(images, ice), truth)[1] < 0.7 * score(match(images, ice, bends=False), truth)[1]

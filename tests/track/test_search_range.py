@@ -229,6 +229,7 @@ def test_multipass_names_the_parameter_that_ends_its_range(kernel, rate, names, 
     )
 
 
+@pytest.mark.long
 def test_long_pairs_of_multipass_may_lose_ice_that_short_ones_measure(tmp_path) -> None:
     velocity = tracked(scenes(sliding(1.0), (0, 10, 30))[0], Multipass(max_shift=32))
     assert search_warning(og.write(velocity, tmp_path / "a.zarr", progress=False)) is None
