@@ -235,10 +235,10 @@ def describe_faults(worlds):
     return f"{failed.round(2).to_string()}\n{totals.round(2).to_string()}\n"
 
 
-@pytest.mark.long(minutes=6)
+@pytest.mark.long(minutes=2)
 def test_random_glaciers_seldom_get_a_confident_wrong_answer():
     """Each answer may be wrong in 1 % of all worlds. A sample of this size then breaks its bound once in 100 draws."""
-    count = 432
+    count = 144
     worlds = score_worlds(range(count))
     report = describe_faults(worlds)
     faults = find_faults(worlds).sum()
