@@ -103,7 +103,7 @@ def run_cells(*cells: str) -> tuple[Any, list[str]]:
 
 
 WATCH_PROGRESS = """
-import time
+import re, time
 from pathlib import Path
 from IPython.display import DisplayHandle
 
@@ -114,9 +114,9 @@ def update_and_log(line, data, **options):
     update(line, data, **options)
     log.write_text(log.read_text() + data["text/plain"])
 
-def wait_until_shown(words):
+def wait_until_shown(pattern):
     end = time.monotonic() + 240
-    while words not in log.read_text() and time.monotonic() < end:
+    while not re.search(pattern, log.read_text()) and time.monotonic() < end:
         time.sleep(0.05)
 
 DisplayHandle.update = update_and_log
@@ -157,7 +157,7 @@ og.track(cube, og.make_pairs(cube, days=(10, 60)))
 COMPILING = """
 from ogive.core._runtime.progress import show_compiling
 show_compiling()
-wait_until_shown("compiling")
+wait_until_shown("[1-9][0-9]* s  compiling")
 """
 
 
