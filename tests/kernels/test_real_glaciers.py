@@ -5,7 +5,7 @@ from benchmarks.maps import kernels
 
 from ogive.kernels import KERNELS
 
-LEAST_INSIDE = {"flow_net": 70}
+LEAST_INSIDE = {"raft": 60, "flow_net": 70}
 """The kernels that are known to miss too many stakes, and the share below which they have become worse [%]."""
 
 
@@ -28,7 +28,7 @@ def test_the_icefall_of_yahtse_is_measured_and_not_stopped(name, folder):
 
 @pytest.mark.long(minutes=1.5)
 @pytest.mark.real("truth/glamos_stakes", "imagery/swiss_s2_rhone")
-@pytest.mark.parametrize("name", ["ncc", "flow_net"])
+@pytest.mark.parametrize("name", ["ncc", "raft", "flow_net"])
 def test_the_map_of_rhone_holds_most_stakes(name, folder):
     """Seven of the 15 sites share their errors, and every kernel misses one, so 95 % cannot be asked of this sample."""
     scores = kernels.score_rhone(name, folder)
