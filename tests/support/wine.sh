@@ -10,7 +10,7 @@ HERE="$PWD/.windows"
 BIN="$PWD/.venv/bin"
 TESTS="tests/test_systems.py tests/core/test_files.py tests/core/test_folders.py tests/core/test_lock.py
   tests/core/test_ledger.py tests/store/test_golden.py tests/products/test_export.py
-  tests/run/test_update.py::test_series_are_inverted_only_where_a_new_pair_has_a_vector"
+  tests/run/test_update.py::test_new_scenes_before_between_and_after"
 # The GDAL in rasterio's wheel for Windows has no Blosc, and the tests of memory take minutes here.
 LEFT_OUT="test_itslive_opens_in_gdal or test_cubes_pass_through_in_blocks"
 
