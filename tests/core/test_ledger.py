@@ -4,6 +4,7 @@ import json
 import random
 import re
 import shutil
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +14,8 @@ import xarray as xr
 import zarr
 
 import ogive as og
+from ogive.core._storage.location import storage_of
+from ogive.core._storage.lock import only_writer
 from ogive.errors import StoreError
 from support import ROOT
 from support.error_fields import raises_with
@@ -152,6 +155,15 @@ def test_verify_finds_a_fault_and_repair_leads_back_to_the_same_bytes(fault, var
 
 
 @pytest.mark.slow
+def test_a_store_is_not_repaired_while_another_job_writes_it(tmp_path) -> None:
+    path = write(lazy_velocity(), tmp_path / "v.zarr")
+    being_written = path / "vx" / "c" / "0" / "0" / "1.abc.partial"
+    being_written.write_bytes(b"half")
+    with only_writer(storage_of(path)), ThreadPoolExecutor(1) as other, pytest.raises(StoreError, match="writ"):
+        other.submit(og.verify, path, repair=True).result()
+    assert being_written.exists()
+
+
 def test_verify_lists_leftovers_and_repair_takes_them_away(tmp_path) -> None:
     path = write(lazy_velocity(), tmp_path / "v.zarr")
     before = contents(path)

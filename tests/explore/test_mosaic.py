@@ -4,7 +4,9 @@ import base64
 import io
 import re
 import shutil
+from pathlib import Path
 
+import geopandas as gpd
 import numpy as np
 import pytest
 from matplotlib.colors import to_rgb
@@ -12,6 +14,7 @@ from PIL import Image
 
 import ogive as og
 from ogive.errors import ParameterError, StoreError
+from ogive.explore.mosaic._glaciers import Glaciers
 from ogive.products._levels import Pyramid, read_reduced
 from ogive.products.overview import open_overview
 from ogive.view import style
@@ -238,3 +241,9 @@ def test_the_overview_is_a_level_and_follows_an_update(output, tmp_path):
         coarse = open_overview(path)
         assert og.grid.geobox_of(coarse) == Pyramid(path).grids[TOP]
         assert (float(coarse["v"].max()), float(coarse["valid_share"].max())) == (200 * factor, 1)
+
+
+def test_the_id_of_a_glacier_stays_text(output):
+    table = gpd.read_parquet(Path(output) / "glaciers.parquet").replace({"id": {WEST: "<img src=x>"}})
+    table.to_parquet(content := io.BytesIO())
+    assert "<b>&lt;img src=x&gt;</b>" in Glaciers(content.getvalue(), str(GRID.crs)).tabulate("<img src=x>")

@@ -544,6 +544,12 @@ def test_dates_can_be_given_by_folder(dates, tmp_path):
     assert days(local_items(tmp_path, dates=dates)) == ["2021-07-01", "2021-08-02"]
 
 
+def test_a_pattern_takes_the_date_of_the_file_before_that_of_its_folder(tmp_path):
+    for flight in ("01072021", "02082021"):
+        save(tmp_path / "31122021" / f"{flight}.tif", texture(side=8))
+    assert days(local_items(tmp_path, dates="%d%m%Y")) == ["2021-07-01", "2021-08-02"]
+
+
 def test_the_number_of_a_frame_is_no_date(tmp_path):
     save(tmp_path / "2021-07-01/frame_000123.tif", texture(side=8))
     assert days(local_items(tmp_path)) == ["2021-07-01"]
