@@ -4,6 +4,7 @@ import subprocess
 import sys
 import threading
 from contextlib import closing
+from types import SimpleNamespace
 
 import dask.array as da
 import pytest
@@ -11,6 +12,7 @@ import xarray as xr
 
 import ogive as og
 from ogive.errors import ClusterError, ParameterError
+from ogive.options import Options
 from support.error_fields import raises_with
 from support.runs import answer_only, counted_run, run_file
 from support.servers import free_ports
@@ -59,6 +61,25 @@ def test_a_cluster_that_ends_during_a_local_run_does_not_stay_the_default(tmp_pa
     with closing(og.cluster.connect("local", workers=1, processes=False)) as client, counted_run(), answer_only():
         og.run.run(og.run.load(run_file(tmp_path, DATES, invert=None)), progress=False, watch=lambda *_: client.close())
         assert da.ones(4).sum().compute() == 4
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("lost", "rule"), [("workers", "must have a worker within 0.2 s"), ("client", "has ended")])
+def test_a_cluster_that_is_lost_between_two_stores_is_named(tmp_path, monkeypatch, lost, rule):
+    def lose_cluster(*_):
+        if lost == "workers":
+            client.cluster.scale(0)
+            wait_until(lambda: not client.cluster.scheduler.workers)
+        else:
+            client.close()
+        da.ones(4).sum().compute()
+
+    monkeypatch.setattr("ogive.run._run.keep_scene", lose_cluster)
+    config = og.run.load(run_file(tmp_path, DATES, invert=None))
+    with closing(og.cluster.connect("local", workers=1, processes=False)) as client, counted_run():
+        monkeypatch.setattr("ogive.cluster._patience.options", SimpleNamespace(current=lambda: Options(patience=0.1)))
+        with raises_with(ClusterError, what="^cluster$", rule=rule, fix="what is done is kept"):
+            og.run.run(config, client=client, progress=False)
 
 
 def test_a_slip_in_connecting_starts_no_cluster():

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 import dask.config
 
 from ..cluster import connect
-from ..cluster._liveness import assert_answers, forget_closed_clients
+from ..cluster._liveness import forget_closed_clients
+from ..cluster._patience import guard_cluster
 from ._steps.memory import limit_threads
 from .config import RunConfig
 
@@ -22,13 +23,12 @@ def compute_on(client: "Client | None") -> Iterator[None]:
     Raises
     ------
     ClusterError
-        The client's cluster has ended.
+        The client's cluster has ended, or has lost its workers.
     """
     with ExitStack() as stack:
         stack.callback(forget_closed_clients)  # a cluster may end during the run
         if client is not None:
-            assert_answers(client)
-            stack.enter_context(client.as_current())
+            stack.enter_context(guard_cluster(client))
         elif dask.config.get("scheduler", None) in (None, "distributed", "dask.distributed"):
             stack.enter_context(dask.config.set(scheduler="threads"))
         yield
