@@ -8,7 +8,7 @@ import pytest
 from PIL import Image
 
 import ogive as og
-from support.runs import counted_run, run_file
+from support.runs import answer_only, counted_run, run_file
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("blank_charts")]
 
@@ -57,6 +57,27 @@ def test_a_run_leaves_the_users_file_alone_and_every_choice_comes_back(tmp_path)
     assert f"delete {saved}" in og.view.explore(config=file).notice.text
     saved.unlink()
     assert og.view.explore(config=file).session.config == og.run.load(file)
+
+
+def test_a_reload_shows_no_result_of_other_choices_as_current(tmp_path):
+    file = run_file(tmp_path, DATES[:4], invert=None)
+    with counted_run(), answer_only():
+        app = og.view.explore(config=file)
+        app.steps["scenes"].search_button.click()
+        run(app)
+        for page in (og.view.explore(config=file, view=app.view), og.view.explore(tmp_path / "result")):
+            for step in ("scenes", "running", "look"):
+                page.steps[step]
+            assert page.tabs.titles[4:6] == ("5 Run ✓", "6 Look ✓")
+
+        untick(app, 1)
+        again = og.view.explore(config=file, view=app.view)
+        again.steps["look"]
+        assert again.tabs.titles[4:6] == ("5 Run (outdated)", "6 Look (outdated)")
+        assert "search.leave_out" in again.session.progress["running"][1]
+        assert "outdated" in again.steps["takeaway"].said.value
+        # Only the address leads to an outdated result: the folder may hold another glacier's.
+        assert og.view.explore(config=file, view="step=running").session.stores == {}
 
 
 def test_a_new_search_keeps_the_ticks_and_a_refused_one_the_settings(tmp_path):

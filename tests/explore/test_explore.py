@@ -545,7 +545,7 @@ def test_a_folder_with_another_run_keeps_its_run_file(tmp_path: Path) -> None:
         assert app.session.progress["running"][0] == "outdated"
         app.running.start_button.click()
         app.finish()
-    assert "result of another job" in app.running.notice.text
+    assert "kernel.search" in app.running.notice.text
     assert file.read_bytes() == before
 
 

@@ -25,8 +25,6 @@ from ogive.core._runtime import progress
 from ogive.errors import ParameterError
 from ogive.run import summary
 from ogive.run._answer import describe_speed, measure_speed
-from ogive.run._reporting import open_results
-from ogive.run._steps.overwrite import _clear_results
 from support.runs import answer_only, blank_pictures, plain_report
 from support.valley import Valley
 
@@ -127,20 +125,12 @@ def test_a_box_gets_a_row_for_each_glacier_and_the_mean_of_all(valley):
 
 
 @pytest.mark.slow
-def test_a_run_renews_its_own_exports_and_leaves_those_of_the_user(copy, caplog):
+def test_a_table_of_the_user_is_no_result(copy):
+    with answer_only():
+        again = run.report(copy)
     (copy / "glaciers.csv").write_text("id,name\n1,mine\n", encoding="utf-8")
-    before = (copy / "speed.tif").stat().st_mtime_ns
-    run.report(copy)
-    assert (copy / "speed.tif").stat().st_mtime_ns > before
-    assert "glaciers.csv is not from a run" in caplog.text
-    og.export.to_geotiff(og.open_velocity(copy / "map.zarr"), copy / "speed.tif", variable="vx")
-    mine = {name: (copy / name).read_bytes() for name in ("glaciers.csv", "speed.tif")}
-    again = run.report(copy)
-    assert "speed.tif" not in str(again)
     with pytest.raises(ParameterError, match="no result of this run"):
         again.read_glaciers()
-    _clear_results(open_results(copy)[0])
-    assert {name: (copy / name).read_bytes() for name in mine} == mine
 
 
 @pytest.mark.slow

@@ -293,7 +293,7 @@ def test_an_interrupted_run_keeps_its_choices(finished: Path, tmp_path: Path) ->
         measure(tmp_path)
     for name in (MATCHES, VELOCITY, SERIES):
         assert contents(tmp_path / "result" / name) == contents(finished / "result" / name)
-    with pytest.raises(StoreError, match=r"another job.*Fix: choose another output, or pass overwrite=True"):
+    with pytest.raises(StoreError, match=r"^kernel.chip: .*16.*choose another output.*pass overwrite=True"):
         measure(tmp_path, kernel={"chip": 16})
 
 

@@ -20,7 +20,7 @@ from ogive.run import RunConfig, RunResult
 from ogive.run._reporting import open_results
 from ogive.run._steps import place
 from ogive.run._steps.mean import write_map
-from ogive.store._run_place import list_place_files, read_place_name, read_scene, write_place_name
+from ogive.store._run_place import read_place_name, read_scene
 from support.runs import answer_only
 from support.sample import run_readme
 from support.valley import Valley
@@ -73,15 +73,6 @@ def test_other_datasets_and_damaged_or_missing_files_give_nothing(copy: Path) ->
         damage(copy / "scene.tif")
         damage(copy / "place.json")
         assert (read_scene(mean), read_place_name(mean)) == (None, "")
-
-
-def test_files_of_the_user_stay(tmp_path: Path) -> None:
-    for name in ("scene.tif", "place.json"):
-        (tmp_path / name).write_bytes(b"mine")
-    place.keep_scene(RunConfig(output=str(tmp_path)), xr.Dataset(), xr.Dataset())
-    write_place_name(tmp_path, "Ice", xr.Dataset())
-    assert {path.read_bytes() for path in tmp_path.iterdir()} == {b"mine"}
-    assert list_place_files(tmp_path) == []
 
 
 @pytest.mark.long

@@ -17,6 +17,7 @@ from ogive.core import grid
 from ogive.errors import ParameterError
 from ogive.run import summary
 from ogive.run._html import background, figures
+from ogive.run._own_files import put_own
 from ogive.run._paper import describe_run
 from ogive.run.config import RunConfig
 
@@ -89,7 +90,7 @@ def test_tables_count_what_is_there(moving, tmp_path, monkeypatch) -> None:
     assert found["Flags"]["share of cells"].sum() >= flagged - 1e-9
     page = summary.write(tmp_path, RunConfig(), velocity, corrected, None, found).read_text()
     assert "scene.tif" not in page
-    (tmp_path / "scene.tif").touch()
+    put_own(tmp_path, "scene.tif", b"")
     assert "scene.tif" in summary._list_files(tmp_path, [], has_series=False)
     assert "Pairs by year" in page
     assert ">2021</td>" in page

@@ -18,6 +18,7 @@ import ogive as og
 from ogive import run, store
 from ogive.cli import app
 from ogive.errors import OgiveError, ParameterError, StoreError
+from ogive.run._stages import record_report
 from ogive.run.config import MAP, MATCHES, SERIES, VELOCITY
 from support import long
 from support.runs import INVERTED, READER, counted_run, run_file, skip_error_check, unreadable
@@ -95,7 +96,7 @@ def copied(result: Path, job: Path) -> Path:
     shutil.copytree(result.parent, job)
     # The copy lies elsewhere, which its run file says.
     (job / "result" / "run.json").write_text(run.load(job / "run.yaml").model_dump_json(indent=2))
-    (job / "result" / "report.html").touch()
+    record_report(job / "result")
     return job
 
 

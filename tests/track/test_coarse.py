@@ -126,6 +126,14 @@ def test_a_run_of_one_year_and_its_update_match_alike(tmp_path):
     assert abs(updated["v"].median() - 30 * PX_PER_YEAR) < 1.96 * updated["v_error"].median() < 15
 
 
+def test_an_update_of_a_single_pair_has_the_values_of_a_fresh_run(tmp_path, caplog):
+    assert provenance.RELIEF not in provenance.read(measure(tmp_path, DATES[:2]).open_velocity())
+    updated = measure(tmp_path, DATES[[3, 6]]).open_map()
+    assert "all pairs are matched again" in caplog.text
+    fresh = measure(tmp_path / "fresh", DATES[[0, 1, 3, 6]]).open_map()
+    np.testing.assert_array_equal(updated[["v", "v_error"]].to_array(), fresh[["v", "v_error"]].to_array())
+
+
 def test_a_run_of_fast_ice_keeps_the_plain_images(tmp_path, monkeypatch):
     monkeypatch.setattr(_prepare, "_survey_scenes", lambda *_: Survey(fastest=400.0))
     assert provenance.RELIEF not in provenance.read(measure(tmp_path, DATES[:4]).open_velocity())

@@ -2,6 +2,7 @@
 
 import json
 import os
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -14,18 +15,24 @@ from ._shell import Json, console, show_table
 
 if TYPE_CHECKING:
     from ..core._storage.paths import AnyPath
+    from ..run.config import RunConfig
 
 
 def status(
-    path: Annotated[str, typer.Argument(help="A store, the output of a run, or the run file of a region.")],
+    path: Annotated[str, typer.Argument(help="A store, the output of a run, or a run file.")],
     as_json: Json = False,
 ) -> None:
-    """Show how many blocks of a store, or units of a region, are done, and why others failed."""
+    """Show how many blocks of a store, or units of a region, are done, and why others failed.
+
+    For a run, it also says whether the results are those of its settings.
+    """
     from ..core._storage._ledger import LOSS_FIX
 
     if (region := find_region(path)) is not None:
         show_region_status(region, as_json)
         return
+    config = _read_run(path)
+    path = path if config is None else config.output
     of_run = {store.name: _read_status(store) for store in _list_stores(path)}
     states = of_run or {"": _read_status(path)}
     if as_json:
@@ -47,6 +54,29 @@ def status(
             console.print(f"  block {row['block']}: {translate(row['error'])}", markup=False)
         for scene, error in sorted(state["lost"].items()):
             console.print(f"  unreadable, its pairs are flagged: {scene}: {translate(error)}", markup=False)
+    if config is not None and of_run:
+        from ..run._stages import explain_outdated
+
+        reason = explain_outdated(config)
+        console.print(f"The results are outdated: {reason}" if reason else "The results are current", markup=False)
+
+
+def _read_run(path: str) -> "RunConfig | None":
+    """Return the settings in a run file or in the output of a run; None for any other path."""
+    is_run_file = Path(path).suffix.lower() in (".yaml", ".yml")
+    if not (is_run_file or _list_stores(path)):
+        return None
+    from ..core._storage.paths import as_path
+    from ..errors import ParameterError
+    from ..run._steps.changed_settings import read_saved_config
+    from ..run.config import load
+
+    if is_run_file:
+        return load(path)
+    with suppress(ParameterError):  # its stores can be counted all the same
+        if saved := read_saved_config(as_path(path)):
+            return saved.model_copy(update={"output": path})
+    return None
 
 
 def verify(

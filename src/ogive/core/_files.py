@@ -95,7 +95,7 @@ def replacing(path: str | Path, *, overwrite: bool = False) -> Iterator[Path]:
         folder.mkdir()
         yield folder / target.name
         with ExitStack() as undo:
-            for k, sidecar in enumerate({*_list_sidecars(target), *_list_sidecars(destination)}):
+            for k, sidecar in enumerate({*list_sidecars(target), *list_sidecars(destination)}):
                 removed = retry_while_open(sidecar.rename, folder / f".sidecar-{k}")
                 undo.callback(removed.rename, sidecar)
             _move_into_place(folder / target.name, destination)
@@ -117,7 +117,7 @@ def write_file(path: str | Path, content: str | bytes, *, overwrite: bool = True
     return Path(expand_home(path))
 
 
-def _list_sidecars(path: Path) -> list[Path]:
+def list_sidecars(path: Path) -> list[Path]:
     """List the files that other programs have derived from a file. Styles are the user's work, and stay."""
     path = path.parent.resolve() / path.name
     with suppress(OSError):  # the name leaves no room for an ending

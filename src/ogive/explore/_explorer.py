@@ -317,12 +317,14 @@ def _open_run(session: "Session", folder: AnyPath, *, settings: bool = True) -> 
 
 def _restore_choices(session: "Session", config: "RunConfig | None") -> None:
     """Take over the saved settings, and the results that a run with them has left on this machine."""
+    from ..run._stages import explain_outdated
     from ._results import is_run
+    from ._session import SHOWN
 
     if config is None:
         return
     session.config, session.is_restored = config, True
-    if not is_url(config.output) and is_run(config.output) and (as_path(config.output) / "report.html").exists():
+    if not is_url(config.output) and is_run(config.output) and not explain_outdated(config, SHOWN):
         _open_run(session, as_path(config.output), settings=False)
 
 

@@ -5,6 +5,9 @@ from typing import Any, Literal
 
 import traitlets
 
+from ..errors import OgiveError, get_message
+from ..run._display import shorten_path
+from ..run._stages import REPORT, STAGES, explain_outdated
 from ..run.config import RunConfig, validate_config
 from ..scenes.sensors import sensor_of
 from ..track.radar import is_radar
@@ -13,6 +16,8 @@ FILES = "ogive-files"
 """The folder for the files that the explorer writes."""
 MATCHING = ("search", "cube", "pairs", "kernel", "stack", "stable")
 """The sections of a run file that decide what is matched, and so what it costs."""
+SHOWN = tuple(stage for stage in STAGES if stage is not REPORT)
+"""The stages whose results the explorer shows. It draws its own figures and areas."""
 
 
 class Session(traitlets.HasTraits):
@@ -99,6 +104,26 @@ class Session(traitlets.HasTraits):
     def mark(self, step: str, state: Literal["open", "done", "outdated"], text: str) -> None:
         """Say how far a step is: its tab shows the state, and the line below it the text."""
         self.progress = {**self.progress, step: (state, text)}
+
+    @traitlets.observe("config", "chosen", "results")
+    def mark_result(self, _: Any = None) -> None:
+        """Say whether the run in the folder `results` is that of the present choices."""
+        if not self.results or self.config is None:
+            return
+        try:
+            reason = explain_outdated(self.config.model_copy(update={"output": self.results}), SHOWN, self.chosen)
+        except OgiveError as error:
+            reason = get_message(error)
+        if reason:
+            advice = "Run again; other scenes, pairs or matching need a new folder."
+            self.mark("running", "outdated", f"The result is outdated: {reason}. {advice}")
+        else:
+            self.mark("running", "done", f"The result is in the folder {shorten_path(self.results)}.")
+
+    @property
+    def is_outdated(self) -> bool:
+        """Whether the result was computed with other choices than the present ones."""
+        return bool(self.progress.get("running", ("",))[0] == "outdated")
 
     def settings(self, *sections: str) -> list[Any]:
         """Return the scenes and the named sections of `config`; results are outdated once these differ."""

@@ -272,7 +272,7 @@ class Look(Places):
     def _mark(self) -> None:
         if self.source is None:
             return
-        if self.session.progress.get("running", ("",))[0] == "outdated":
+        if self.session.is_outdated:
             self.session.mark("look", "outdated", "This result was computed with earlier settings. Run step 5 again.")
         else:
             self.session.mark("look", "done", "Click on the map for the series of a place.")

@@ -19,7 +19,6 @@ from ..core._runtime.words import format_count
 from ..core._storage import status
 from ..core._storage.paths import as_path, reading
 from ..errors import CancelledError, ParameterError, StoreError
-from ..run._display import shorten_path
 from ..run._steps.memory import explain_run
 from ..run.config import FILTERED, INVERTED, MAP, MATCHES, SERIES, VELOCITY
 from ..run.result import CHECK, DOUBTS, FAILED_CHECK
@@ -42,7 +41,6 @@ _PLACES: dict[str | None, tuple[str, str]] = {
     "gateway": ("a cluster of the Dask Gateway", "two"),
 }
 """The description of each `cluster` of the run file, and of its default number of workers."""
-_RESULT = (*MATCHING, "filters", "correct", "invert", "areas", "change", "points", "profile", "background")
 _STAGES = {
     MATCHES: "matching",
     Path(FILTERED).name: "correcting and filtering",
@@ -119,7 +117,6 @@ class Running:
         fill_column(self.widget.children[0], self.file)
         fill_column(self.widget.children[1], self.map, self.picture.widget)
         self._priced: list[Any] = []
-        self._ran: list[Any] = []
         session.observe(self._show_file, "config")
         session.observe(self._mark, ["config", "chosen"])
         for control in fields.values():
@@ -144,15 +141,10 @@ class Running:
         return self.session.settings(*MATCHING, "cluster", "workers")
 
     def _mark(self, _: Any = None) -> None:
-        """Say whether the price and the result still belong to the settings."""
+        """Say whether the price still belongs to the settings."""
         if self._priced and self._priced != self._cost_settings():
             self._priced = []
             self.price.value = '<p class="ogive-outdated">The estimate is outdated. Press Estimate size.</p>'
-        if self._ran == self.session.settings(*_RESULT):
-            self.session.mark("running", "done", f"The result is in the folder {shorten_path(self.session.results)}.")
-        elif self._ran:
-            text = "Settings have changed since the run. Run again; other scenes, pairs or matching need a new folder."
-            self.session.mark("running", "outdated", text)
 
     @show_errors
     def explain(self, calibrate: bool = False) -> None:
@@ -174,11 +166,10 @@ class Running:
         config = self._config()
         self._stop.clear()
         self._busy(True)
-        self._ran = []
         self.session.mark("running", "open", "Running. Keep this page open.")
         self.notice.news("Checking the scenes …")
         # In the context of the click, so that `options.using` holds for the run too.
-        work = (self._work, config, self.session.settings(*_RESULT))
+        work = (self._work, config)
         self.thread = threading.Thread(target=copy_context().run, args=work, daemon=True)
         self.thread.start()
 
@@ -194,7 +185,7 @@ class Running:
         with reading(as_path(self.session.results) / "report.html") as path:
             self.report_link.value = report_link(path)
 
-    def _work(self, config: runs.RunConfig, settings: list[Any]) -> None:
+    def _work(self, config: runs.RunConfig) -> None:
         progress = _Progress(self)
         try:
             result = runs.run(
@@ -214,8 +205,7 @@ class Running:
                 **{name: str(path) for name, path in stores.items() if path is not None},
             }
             self.session.results = config.output
-            self._ran = settings
-            self._mark()
+            self.session.mark_result()
             warnings = ("Warning", *DOUBTS, FAILED_CHECK)
             remarks = ["Warning: " + result.notes[key] for key in warnings if key in result.notes]
             remarks += [result.notes["Stable ground"]] if "Stable ground" not in result.tables else []

@@ -118,7 +118,7 @@ class TakeAway:
         self.widget.children[0].layout.flex = "100 1 440px"  # spare room goes to the preview
         fill_column(self.widget.children[1], self.preview)
         self.widget.add_class("ogive-take")
-        session.observe(lambda _: self.say(), ["view", "stores", "further"])
+        session.observe(lambda _: self.say(), ["view", "stores", "further", "progress"])
         self.say()
 
     def _button(self, name: str, words: str, make: Callable[[Path], Any]) -> ipywidgets.Button:
@@ -153,6 +153,8 @@ class TakeAway:
         places = ", ".join(view.points) or "none"
         further = f" Map, GeoTIFF and netCDF: {self.session.further[0].title}." if self.session.further else ""
         self.said.value = html.escape(f"Result: {view.store}, {view.layer}, {when}. Places: {places}.{further}")
+        if self.session.is_outdated:
+            self.said.value += ' <span class="ogive-outdated">It is outdated: the run file has newer settings.</span>'
 
     @show_errors
     def take(self, name: str, make: Callable[[Path], Any]) -> None:

@@ -84,11 +84,13 @@ def run_area(
     items: pystac.ItemCollection | None = None,
     kernel: UserKernel | None = None,
     tabulate_extra: Callable[[AnyPath], dict[str, pd.DataFrame]] = lambda _: {},
+    obstacle: str = "",
     **options: Any,
 ) -> RunResult:
     """Run the job of one area; see `run` for the parameters. The options are `progress` and `watch`.
 
-    `tabulate_extra` gets the folder of the written stores, and returns further tables for the report.
+    `tabulate_extra` gets the folder of the written stores, and returns further tables for the report. With an
+    `obstacle`, the stored matches are replaced for that reason.
     """
     check_output(config)
     with ExitStack() as stack:
@@ -100,14 +102,15 @@ def run_area(
         # The cluster starts with its first work, which is either many previews or the matching.
         get_client = cache(lambda: stack.enter_context(client_of(config, client)))
         rerun = None
-        may_rerun = not overwrite and kernel is None and (items is None or has_outdated_matches(config.output))
+        may_keep = not (overwrite or obstacle) and kernel is None
+        may_rerun = may_keep and (items is None or has_outdated_matches(config.output))
         if may_rerun and has_finished_matches(config):
             items = search_again(config) if items is None else items
             rerun = prepare_rerun(config, items)
         with ExitStack() as destination:
             if rerun is None:
                 prepared = prepare_for_output(
-                    config, items=items, kernel=kernel, overwrite=overwrite, get_client=get_client
+                    config, items=items, kernel=kernel, overwrite=overwrite, get_client=get_client, obstacle=obstacle
                 )
                 prepared = destination.enter_context(choose_destination(prepared, overwrite=overwrite))
                 matches = match_pairs(prepared, client=get_client(), **options)

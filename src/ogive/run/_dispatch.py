@@ -18,6 +18,7 @@ from ._chain import run_area
 from ._defaults.choices import UserKernel
 from ._scheduler import compute_on
 from ._search import find, select_usable_items
+from ._stages import ANALYSIS, assert_names_free
 from ._steps.fronts import has_current_flags
 from ._steps.outlines import restore_outlines
 from ._steps.records import is_finished_store
@@ -82,6 +83,7 @@ def run(
 
 
 @advise_in(RUN_FILE)
+@explain_interrupt()
 def analyse(config: RunConfig, *, client: "Client | None" = None, progress: bool = True) -> None:
     """Write the results of the sections `elevation` and `structure` from a run's velocities; `run` does this itself.
 
@@ -107,6 +109,7 @@ def _analyse(config: RunConfig, *, client: "Client | None", progress: bool) -> N
     output = as_path(config.output)
     velocity = store.open_store(output / VELOCITY)
     analyses = prepare_analyses(config, velocity, lambda: select_usable_items(config, find(config)))
+    assert_names_free(config, [ANALYSIS])
     write_masks(config, analyses)
     if not has_current_flags(config, velocity):
         text = "the velocities are not flagged by the calving fronts of these settings. Fix: %s"

@@ -51,10 +51,11 @@ from ._defaults.thinning import thin_run_pairs
 from ._fallbacks import Fallbacks, get_fallbacks, preview_run
 from ._schema.region import assert_usable_output, is_region
 from ._search import find_stored_scenes, open_run_cube, resolve_config, without_empty
+from ._stages import find_change
 from ._steps.alignment import Alignment, align_run
 from ._steps.areas import check_areas, check_periods
 from ._steps.cells import choose_cells, flag_other_cells, restore_cells
-from ._steps.changed_settings import find_changed_setting, find_other_matching, read_saved_config, refuse_change
+from ._steps.changed_settings import find_changed_setting, find_lost_area, read_saved_config, refuse_change
 from ._steps.cleaning import apply_filters
 from ._steps.glaciers import check_glaciers
 from ._steps.ice import Ice, choose_ice, rasterize_ice, restore_ice
@@ -70,9 +71,12 @@ from ._steps.stable import (
 )
 from ._steps.stored_pairs import choose_batch, open_begun_matches, order_pairs, restore_stored_cube
 from ._steps.zones import drop_scenes, list_copies
-from .config import MATCHES, RunConfig, has_outdated_matches, pair_rules, read_history
+from .config import MATCHES, RunConfig, find_match_obstacle, pair_rules, read_history
 
 log = logging.getLogger("ogive")
+
+_SETTINGS_OF_PAIRS = ("cube", "pairs", "kernel", "all_cells", "stack")
+"""With other values of these, matches that are made again would be another run, and not its renewal."""
 
 
 @dataclass(frozen=True)
@@ -97,6 +101,8 @@ class PreparedRun:
     """The analyses that the run file asks for, by the name of their section. Their inputs are checked."""
     is_new: bool = False
     """True if matches in the output come from another run: this one saves its own choices, and may replace them."""
+    obstacle: str = ""
+    """Why the matches in the output cannot be continued, so that this run takes their place; empty if they can."""
 
 
 @dataclass(frozen=True)
@@ -120,13 +126,14 @@ def prepare_for_output(
     kernel: UserKernel | None = None,
     overwrite: bool = False,
     get_client: GetClient = get_current_client,
+    obstacle: str = "",
 ) -> PreparedRun:
-    """Check the output folder, and prepare to resume its run or, with `overwrite`, to replace that run."""
+    """Check the output folder, and prepare to resume its run; with `overwrite` or an `obstacle`, to replace that."""
     check_output(config)
     with compute_here(config):
         if overwrite:
             return _prepare_anew(config, items=items, kernel=kernel, get_client=get_client)
-        return _prepare_to_resume(config, items, kernel, get_client)
+        return _prepare_to_resume(config, items, kernel, get_client, obstacle)
 
 
 def check_output(config: RunConfig) -> None:
@@ -137,7 +144,11 @@ def check_output(config: RunConfig) -> None:
 
 
 def _prepare_to_resume(
-    config: RunConfig, items: pystac.ItemCollection | None, kernel: UserKernel | None, get_client: GetClient
+    config: RunConfig,
+    items: pystac.ItemCollection | None,
+    kernel: UserKernel | None,
+    get_client: GetClient,
+    obstacle: str,
 ) -> PreparedRun:
     """Prepare a run. If the output holds matches, reuse their saved choices, and refuse changes to the images."""
     output = as_path(config.output)
@@ -146,8 +157,8 @@ def _prepare_to_resume(
         with suppress(ParameterError):  # a damaged run.json is rewritten; `write` still compares the store
             change = find_changed_setting(config, read_saved_config(output), items)
             refuse_change(change, StoreError)
-    prepared = prepare_matching(config, items=items, kernel=kernel, get_client=get_client)
-    if not has_outdated_matches(output):  # their scenes were all found
+    prepared = prepare_matching(config, items=items, kernel=kernel, get_client=get_client, obstacle=obstacle)
+    if not prepared.obstacle:  # their scenes were all found
         assert_reproducible(output, prepared.matches)
     return prepared
 
@@ -162,12 +173,15 @@ def _prepare_anew(config: RunConfig, **options: Any) -> PreparedRun:
     return replace(prepared, config=prepared.config.model_copy(update={"output": config.output}))
 
 
-def _prepare_to_rematch(config: RunConfig, items: pystac.ItemCollection, **options: Any) -> PreparedRun:
-    """Prepare a new run in the place of outdated matches. It must have their settings, their area and their scenes."""
+def _prepare_to_rematch(config: RunConfig, items: pystac.ItemCollection, obstacle: str, **options: Any) -> PreparedRun:
+    """Prepare a new run in the place of matches with an `obstacle`. It must have their settings, area and scenes."""
     assert_scenes_found(as_path(config.output) / MATCHES, find_stored_scenes(config, items).gone)
     prepared = _prepare_anew(config, items=items, **options)
-    refuse_change(find_other_matching(config, prepared.matches, open_begun_matches(config)), StoreError)
-    return prepared
+    with suppress(ParameterError):  # a damaged run.json is rewritten
+        if saved := read_saved_config(as_path(config.output)):
+            refuse_change(find_change(config, saved, _SETTINGS_OF_PAIRS), StoreError)
+    refuse_change(find_lost_area(prepared.matches, open_begun_matches(config)), StoreError)
+    return replace(prepared, obstacle=obstacle)
 
 
 @advise_in(RUN_FILE)
@@ -178,12 +192,13 @@ def prepare_matching(
     items: pystac.ItemCollection | None = None,
     kernel: UserKernel | None = None,
     get_client: GetClient = get_current_client,
+    obstacle: str = "",
 ) -> PreparedRun:
     """Search for scenes, open the cube, choose pairs, and build the lazy matches; `prepare` has the parameters."""
     # 1. The scenes.
     config, items = resolve_config(config, items, kernel)
-    if has_outdated_matches(config.output):
-        return _prepare_to_rematch(config, items, check=check, kernel=kernel, get_client=get_client)
+    if obstacle := obstacle or find_match_obstacle(config.output):
+        return _prepare_to_rematch(config, items, obstacle, check=check, kernel=kernel, get_client=get_client)
     found = items
     fallbacks = get_fallbacks(items)
     choices = load_choices(config.output)
@@ -225,8 +240,7 @@ def prepare_matching(
     _, cube, choices, alignment = borrow_scenes(config, found, own, is_update=False)
 
     # 3. The lazy matches. The cells are chosen on the grid of the matches, so these may be built twice.
-    is_slow = not choices.survey.has_ice_above(MAX_SPEED_M_PER_YR)
-    is_removed = provenance.RELIEF in history if history else is_slow and cube.sizes["time"] >= MIN_SCENES
+    is_removed = provenance.RELIEF in history if history else may_remove_relief(cube, choices)
     cube_to_match = decide_relief(restore_stored_cube(config, cube), is_removed=is_removed)
     pairs = pairs_of(config, cube_to_match, choices, check=check)
     kernel = choices.kernel(config, history) if kernel is None else kernel
@@ -256,6 +270,11 @@ def prepare_matching(
         left_out=list_left_out(config, scenes.items, cube, paired_ids, scenes.copies, choices.screened),
         analyses=analyses,
     )
+
+
+def may_remove_relief(cube: xr.Dataset, choices: Choices) -> bool:
+    """Test whether a new run of these scenes matches their moving texture, if their pixels are coarse."""
+    return cube.sizes["time"] >= MIN_SCENES and not choices.survey.has_ice_above(MAX_SPEED_M_PER_YR)
 
 
 def _choose_outlines(

@@ -23,7 +23,7 @@ from ..core._storage.paths import AnyPath, as_path
 from ..core._velocity.corrections import drop_map
 from ..errors import ParameterError, StoreError, command, join_names
 from ..store._ages import assert_same_age
-from ..store._run_place import write_place_name
+from ..store._run_place import PLACE, format_place
 from ..store.migrations.runs import ensure_corrected
 from . import summary
 from ._advice import RUN_FILE
@@ -34,9 +34,11 @@ from ._guide import CONTRADICTED
 from ._html import reasons
 from ._html.doubts import summarize_map
 from ._html.ice import CALVING_ADVICE, MELANGE_ADVICE, describe_calving, describe_ice, describe_melange
+from ._own_files import put_own
 from ._paper.rock import describe_rock
 from ._run import find_and_save_ground
 from ._schema.region import is_region
+from ._stages import REPORT, assert_names_free, record_report
 from ._steps.areas import choose_dataset
 from ._steps.cells import find_matched_cells
 from ._steps.changed_settings import read_saved_config
@@ -97,11 +99,12 @@ def report(output: str | Path, *, extra: dict[str, pd.DataFrame] | None = None) 
     Raises
     ------
     StoreError
-        The run or its last update is not finished.
+        The run or its last update is not finished, or a file of the report was edited.
     ParameterError
         The folder holds no run.
     """
     config, _, series = open_results(output)
+    assert_names_free(config, [REPORT])
     assert_same_age(as_path(output) / SERIES, series)
     raw = store.open_store(as_path(output) / MATCHES)
     velocity = store.open_store(as_path(output) / VELOCITY)
@@ -198,7 +201,7 @@ def _report_stores(
         tables[CHECK_TABLE] = check.table
     glacier_table = None if glaciers is None else tabulate_glaciers(mean, glaciers)
     write_exports(output, mean, glacier_table)
-    write_place_name(output, name_place(config, mean, glaciers), mean)
+    put_own(output, PLACE, format_place(name_place(config, mean, glaciers), mean))
 
     # 3. Further sections, and the page.
     chapters = _list_chapters(config, velocity, series)
@@ -216,6 +219,7 @@ def _report_stores(
         glaciers=glacier_table,
         pace=histories[0] if histories else None,
     )
+    record_report(output)
     tables[SPEED_TABLE] = tabulate_speed(speed)
     series_path = None if series is None else output / SERIES
     result = RunResult(output / MATCHES, output / VELOCITY, series_path, page, tables, notes, summary=rows)

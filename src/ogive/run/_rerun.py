@@ -2,8 +2,7 @@
 
 import logging
 from contextlib import suppress
-from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import pystac
 import xarray as xr
@@ -11,7 +10,6 @@ import xarray as xr
 from .. import store
 from .._advice import advise
 from ..clean._geometry import label_geometries
-from ..core._inputs.urls import strip_secrets
 from ..core._runtime.words import format_count
 from ..core._storage import storage_of
 from ..core._storage.paths import as_path
@@ -20,21 +18,20 @@ from ..store._append_state import APPENDED
 from ..store._lost import is_intact
 from ._analyses.base import Analysis
 from ._analyses.steps import prepare_analyses
-from ._defaults.left_out import LEFT_OUT, load_left_out
+from ._defaults.left_out import load_left_out
 from ._prepare import try_later_steps
 from ._run import save_config
 from ._search import find_for_run, find_stored_scenes, select_usable_items
+from ._stages import MATCHING, assert_names_free, find_change
 from ._steps.changed_settings import read_saved_config
 from ._steps.glaciers import check_glaciers
 from ._steps.outlines import restore_outlines
 from ._steps.period import warn_of_other_dates
 from ._steps.sharing import compute_here, has_remote_source
 from ._steps.stable import check_masks
-from .config import MATCHES, RunConfig, apply_stored_defaults, has_outdated_matches, read_history
+from .config import LEFT_OUT, MATCHES, RunConfig, apply_stored_defaults, has_outdated_matches, read_history
 
 log = logging.getLogger("ogive")
-
-_MATCHING_SETTINGS = {"search", "cube", "pairs", "kernel", "all_cells", "stack", "max_backscatter_change", "unreadable"}
 
 
 class Rerun(NamedTuple):
@@ -50,7 +47,7 @@ def has_finished_matches(config: RunConfig) -> bool:
     output = as_path(config.output)
     with suppress(ParameterError):  # a damaged run.json is rewritten
         saved = read_saved_config(output)
-        is_same = saved is not None and _describe_matching(saved) == _describe_matching(apply_stored_defaults(config))
+        is_same = saved is not None and not find_change(apply_stored_defaults(config), saved, MATCHING.settings)
         return is_same and is_intact(storage_of(output / MATCHES))
     return False
 
@@ -98,6 +95,7 @@ def prepare_rerun(config: RunConfig, items: pystac.ItemCollection) -> Rerun | No
 
     saved = read_saved_config(output) or config  # it has the whole path of a source that is gone
     config = restore_outlines(apply_stored_defaults(config.model_copy(update={"search": saved.search})))
+    assert_names_free(config)
     matches = label_geometries(store.open_velocity(output / MATCHES))
     with compute_here(config):
         check_masks(config, matches)
@@ -117,10 +115,3 @@ def prepare_update_without_images(config: RunConfig) -> Rerun | None:
         with suppress(StoreError):  # the error of the update says more
             return prepare_rerun(config, search_again(config))
     return None
-
-
-def _describe_matching(config: RunConfig) -> dict[str, Any]:
-    """Return the settings that decide the matches. The path of a source that is gone may have stayed relative."""
-    settings = config.model_dump(mode="json", include=_MATCHING_SETTINGS)
-    settings["search"]["source"] = Path(strip_secrets(config.search.source)).resolve()
-    return settings

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import xarray as xr
 
@@ -19,17 +19,21 @@ from ..core._runtime.progress import begin_step
 from ..core._runtime.words import format_count
 from ..core._storage import storage_of
 from ..core._storage._ledger import is_store
-from ..core._storage.paths import AnyPath, as_path, delete_file, put_file
+from ..core._storage.paths import AnyPath, as_path, delete_file
 from ..errors import StoreError, command
 from ..scenes._remote.kept import keep_searches
-from ..store._run_place import list_place_files
+from ..store._resume import OTHER_JOB
+from ..store._run_place import PLACE, SCENE
 from ..track._wanted import hash_cells
 from ._advice import OUTPUT
 from ._defaults.choices import save_choices
 from ._defaults.left_out import save_left_out
 from ._display import format_cost
+from ._own_files import delete_own, put_own
 from ._prepare import PreparedRun
+from ._stages import MATCHING, assert_names_free, find_other_run
 from ._steps.alignment import Alignment, load_alignment, save_alignment
+from ._steps.changed_settings import refuse_change
 from ._steps.cleaning import apply_filters
 from ._steps.ice import has_lost_mask, rasterize_ice, save_mask
 from ._steps.mean import write_map
@@ -57,17 +61,14 @@ from .config import (
     INTERNAL,
     MATCHES,
     SERIES,
+    SETTINGS,
     STABLE,
     RunConfig,
     has_lost_choices,
-    has_outdated_matches,
     locate_final,
     locate_internal,
     read_history,
 )
-
-if TYPE_CHECKING:
-    pass
 
 log = logging.getLogger("ogive")
 
@@ -75,14 +76,15 @@ log = logging.getLogger("ogive")
 @contextmanager
 def choose_destination(prepared: PreparedRun, *, overwrite: bool) -> Iterator[PreparedRun]:
     """Yield the run with the output to write to. One that replaces another does so only when the context ends well."""
+    assert_names_free(prepared.config)
     output = as_path(prepared.config.output)
-    is_outdated = not overwrite and has_outdated_matches(output)
+    is_outdated = not overwrite and bool(prepared.obstacle)
     if not (overwrite or is_outdated):
         yield prepared
         discard_next(output)
         return
     if is_outdated:
-        announce_rematch(output / MATCHES)
+        announce_rematch(output / MATCHES, prepared.obstacle)
     with replacing_run(prepared.config, _lay_out(prepared)) as config:
         yield replace(prepared, config=config, is_new=True)
         if is_outdated:
@@ -117,13 +119,17 @@ def match_pairs(prepared: PreparedRun, **options: Any) -> xr.Dataset:
         begin_step(f"reading and matching {format_count(n_pairs, 'pair')}", format_cost(cost))
         write_store(config, _lay_out(prepared), MATCHES, overwrite=prepared.is_new, resume=True, **options)
     except StoreError as error:
+        if error.rule == OTHER_JOB:
+            scenes = prepared.cube["scene_id"].values.tolist()
+            refuse_change(find_other_run(config, [MATCHING], scenes), StoreError)
         OUTPUT.translate_error(error)
         raise
     finally:
         # A run that could not even create its store leaves nothing behind.
         if not is_resumed and not is_store(storage_of(path)):
-            for file in (output / CHOICES, *(locate_internal(output, name) for name in (ALIGNMENT, ICE, CELLS))):
-                delete_file(file)
+            delete_own(output, [CHOICES])
+            for name in (ALIGNMENT, ICE, CELLS):
+                delete_file(locate_internal(output, name))
         for folder in (output / INTERNAL, output):
             if isinstance(folder, Path) and folder.is_dir() and not any(folder.iterdir()):
                 folder.rmdir()
@@ -147,8 +153,8 @@ def _save_decisions(prepared: PreparedRun) -> None:
     output = as_path(prepared.config.output)
     save_choices(prepared.choices, output)
     save_alignment(prepared.alignment or Alignment(), output)
-    for path in (locate_internal(output, STABLE), *(output / name for name in list_place_files(output))):
-        delete_file(path)
+    delete_file(locate_internal(output, STABLE))
+    delete_own(output, [SCENE, PLACE])
     ice = rasterize_ice(prepared.config, prepared.cube) if "ice" in provenance.read(prepared.matches) else None
     save_mask(ice, locate_internal(output, ICE))
     save_mask(prepared.cells, locate_internal(output, CELLS))
@@ -208,4 +214,4 @@ def save_config(config: RunConfig, output: AnyPath) -> None:
     copy_settings_files(config)
     saved = withdraw_outlines(config).model_copy(update={"output": locate_final(config.output)})
     text = strip_secrets(saved.model_dump_json(indent=2))
-    put_file(as_path(output) / "run.json", text, if_changed=True)
+    put_own(as_path(output), SETTINGS, text)

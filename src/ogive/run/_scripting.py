@@ -15,7 +15,7 @@ from ._analyses.base import Analysis
 from ._defaults.choices import UserKernel
 from ._prepare import PreparedRun, prepare_for_output, prepare_matching
 from ._run import choose_destination, match_pairs
-from .config import MATCHES, RunConfig
+from .config import MATCHES, RunConfig, find_match_obstacle
 
 
 def prepare(
@@ -93,6 +93,7 @@ def write_matches(
         cells=cube.encoding["cells"],
         left_out=cube.encoding["left_out"],
         analyses=cube.encoding["analyses"],
+        obstacle=find_match_obstacle(config.output),
     )
     with choose_destination(prepared, overwrite=overwrite) as destined:
         match_pairs(destined, **options)

@@ -14,7 +14,7 @@ import xarray as xr
 
 from .. import store
 from .._advice import advise
-from ..core import provenance
+from ..core import grid, ground, provenance
 from ..core._runtime.progress import begin_step
 from ..core._runtime.quiet import suppress_log
 from ..core._runtime.words import format_count
@@ -29,7 +29,7 @@ from ..store._identity.metadata import kernel_changes
 from ..store._identity.scene_files import SceneFiles, warn_of_replaced
 from ..store._resume import read_scene_record
 from ..track import describe_kernel, matcher, track
-from ..track._coarse import add_small_chip, decide_relief
+from ..track._coarse import add_small_chip, decide_relief, plan_relief
 from ..track.ladder import candidate_pairs
 from ._analyses.base import Analysis
 from ._analyses.steps import prepare_analyses
@@ -38,7 +38,7 @@ from ._defaults.choices import Choices, UserKernel, chooses_pairs, load_choices,
 from ._defaults.left_out import list_left_out, save_left_out
 from ._display import format_cost
 from ._fallbacks import get_fallbacks, preview_run
-from ._prepare import pairs_of, prepare_matching
+from ._prepare import may_remove_relief, pairs_of, prepare_matching
 from ._run import save_config, save_lost_decisions
 from ._search import find, open_on_grid, open_run_cube, without_empty
 from ._steps import changed_settings
@@ -63,6 +63,10 @@ from .config import (
 )
 
 log = logging.getLogger("ogive")
+
+
+class UnfitMatchesError(Exception):
+    """The stored matches cannot be mixed with those that the run needs now; the message says why."""
 
 
 class UpdatedMatches(NamedTuple):
@@ -92,7 +96,13 @@ class _CurrentScenes(NamedTuple):
 def update_matches(
     config: RunConfig, write_options: dict[str, Any], kernel: UserKernel | None = None
 ) -> UpdatedMatches:
-    """Match the pairs that the store lacks. The inputs of the analyses are checked before anything is matched."""
+    """Match the pairs that the store lacks. The inputs of the analyses are checked before anything is matched.
+
+    Raises
+    ------
+    UnfitMatchesError
+        A fresh run of these scenes would match them by another method.
+    """
     output = as_path(config.output)
     stored = StoredMatches(output / MATCHES)
     check_areas(config, stored.dataset)
@@ -102,6 +112,7 @@ def update_matches(
         stored_ids = {str(scene) for pair in stored.pairs for scene in pair}
         scenes = _find_current_scenes(config, choices, kernel, stored.dataset, stored_ids)
         cube = scenes.cube
+        _assert_same_method(stored.dataset, scenes, kernel)
         analyses = prepare_analyses(config, stored.dataset, partial(select_items, scenes.items, cube))
         table = _tabulate_pairs(config, cube, scenes.choices, stored)
     row_of_pair = {pair: row for row, pair in enumerate(list_pair_ids(table))}
@@ -151,6 +162,14 @@ def restore_decisions(config: RunConfig, kernel: UserKernel | None = None) -> No
     with compute_here(config), suppress_log():
         prepared = prepare_matching(config, kernel=kernel)
     save_lost_decisions(prepared)
+
+
+def _assert_same_method(stored: xr.Dataset, scenes: _CurrentScenes, kernel: Kernel) -> None:
+    """Raise an UnfitMatchesError if a fresh run would remove the relief, and the stored matches have kept it."""
+    cube = decide_relief(scenes.cube, is_removed=may_remove_relief(scenes.cube, scenes.choices))
+    relief = plan_relief(cube, kernel, ground.pixel_size(grid.geobox_of(cube)))
+    if relief is not None and provenance.RELIEF not in provenance.read(stored):
+        raise UnfitMatchesError("it began with too few scenes to tell the standing relief from the ice that moves")
 
 
 def _make_matcher(

@@ -64,6 +64,10 @@ MAP = "map.zarr"
 """The store of the mean map."""
 SERIES = "series.zarr"
 """The store of the time series."""
+SETTINGS = "run.json"
+"""The settings of the user."""
+LEFT_OUT = "left_out.json"
+"""The scenes that were found but not used, with the reasons."""
 CHOICES = "choices.json"
 """The settings that the run chose before it matched."""
 STABLE = "stable.npz"
@@ -407,10 +411,15 @@ def read_history(output: str | Path) -> dict[str, Any]:
     return provenance.of(attributes_of(matches)) if is_store(matches) else {}
 
 
-def has_outdated_matches(output: str | Path) -> bool:
-    """Test whether an output holds matches to which today's code can add nothing; see `_steps/rematch.py`."""
+def find_match_obstacle(output: str | Path) -> str:
+    """Say why today's code can add nothing to the matches in an output; "" if it can. See `_steps/rematch.py`."""
     matches = storage_of(as_path(output) / MATCHES)
-    return is_store(matches) and bool(find_obstacle(attributes_of(matches)))
+    return find_obstacle(attributes_of(matches)) if is_store(matches) else ""
+
+
+def has_outdated_matches(output: str | Path) -> bool:
+    """Test whether an output holds matches to which today's code can add nothing."""
+    return bool(find_match_obstacle(output))
 
 
 def has_lost_choices(output: str | Path) -> bool:

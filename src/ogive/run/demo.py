@@ -30,6 +30,7 @@ from ..testing.scenes import World, make_world
 from ._chain import run_area
 from ._display import get_receiver, send_answer_to
 from ._fastest import FASTEST_OF_OUTLINE, FASTEST_SHARE
+from ._own_files import writing_own
 from .config import MAP, SERIES, VELOCITY
 
 if TYPE_CHECKING:
@@ -135,7 +136,8 @@ def _draw_true_series(world: World, output: Path) -> None:
     series = store.open_velocity(output / SERIES)
     where = {"centre line": _centre(world)}
     truth = {"centre line": _true_speed(world, series, where["centre line"])}
-    view.plot_series(series, where, pairs=pairs, truth=truth, path=output / "series.png")
+    with writing_own(output, "series.png") as path:
+        view.plot_series(series, where, pairs=pairs, truth=truth, path=path)
 
 
 def run_file(world: World) -> str:

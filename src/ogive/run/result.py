@@ -14,9 +14,10 @@ from ..core._storage.paths import AnyPath, read_file
 from ..errors import ParameterError
 from ._display import embed_report, format_html, format_rows, shorten_path
 from ._guide import CONTRADICTED
+from ._own_files import is_own
 from ._replaced import StoreVersions
 from ._schema import elevation, structure
-from ._steps.exports import GLACIERS, is_export
+from ._steps.exports import GLACIERS
 from ._steps.records import list_results, read_result_table
 from .config import MAP, SERIES, VELOCITY
 from .report import Chapter
@@ -132,7 +133,7 @@ class RunResult:
             The run has no outlines.
         """
         path = self._versions.locate(GLACIERS)
-        if not is_export(path):
+        if not is_own(path.parent, GLACIERS):
             raise ParameterError(GLACIERS, rule="is no result of this run", fix=advise("name outlines in {ice=}"))
         return read_result_table(path)
 

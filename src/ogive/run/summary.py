@@ -15,10 +15,11 @@ from .._cleaning import FILTERS as FILTERS
 from ..core import grid, ground, provenance
 from ..core._chunks import slice_along_time
 from ..core._datasets.axes import sort_pairs
-from ..core._storage.paths import AnyPath, put_file
+from ..core._storage.paths import AnyPath
 from ..core._velocity.median_map import map_at
 from ..errors import enough_memory
 from ..store._points import POINTS
+from ..store._run_place import SCENE
 from ..store.migrations.runs import ensure_corrected
 from ..validate._why import coverage
 from ._analyses.exhibits import show_table
@@ -26,11 +27,12 @@ from ._change import SpeedHistory
 from ._html import text as _wording
 from ._html.background import background as background
 from ._html.doubts import describe_map, link_note, list_warnings
+from ._own_files import is_own, put_own
 from ._paper import FILES, describe_run
 from ._points import choose_points, find_fast_cell
 from ._steps.alignment import load_alignment
 from ._steps.cells import find_matched_cells
-from ._steps.exports import GEOTIFF, GLACIERS, list_exports
+from ._steps.exports import GEOTIFF, GLACIERS
 from ._steps.extent import ice_outlines
 from ._steps.mean import estimate_run_map
 from ._trunk import TRUNK
@@ -54,7 +56,6 @@ _GLACIER_HEADINGS = {
     "cover": "Measured (%)",
     "note": "Note",
 }
-_SCENE = "scene.tif"
 _FILES = {
     GEOTIFF: "The mean map for a GIS: speed, both components and their 1σ errors in m/yr, quality and count.",
     GLACIERS: "The mean velocity of each glacier in m/yr, its measured share (cover), and its area in m².",
@@ -63,7 +64,7 @@ _FILES = {
     VELOCITY: "The corrected and filtered velocities of all pairs.",
     POINTS: "The same pairs, stored so that those of one place load quickly.",
     MATCHES: "The velocities of all pairs before correction and filters.",
-    _SCENE: "The image beneath the map.",
+    SCENE: "The image beneath the map.",
     "pairs.csv": "The dates, valid shares and offsets of all pairs.",
     "run.json": "All settings of the run.",
 }
@@ -277,7 +278,7 @@ def write(
         found["Profile"] = samples
     if "Profile" in found:
         speed.append(_wording.exhibit("Profile", found["Profile"]))
-    put_file(output / "pairs.csv", found["Pairs"].to_csv(index=False))
+    put_own(output, "pairs.csv", found["Pairs"].to_csv(index=False))
 
     glacier_ids = figures.list_glacier_ids(config, outlines)
     methods = _write_methods(output, pairs_of_map, series, glacier_ids, chapters)
@@ -307,7 +308,7 @@ def write(
         files=_list_files(output, chapters, has_series=series is not None).items(),
         provenance={**json.loads(raw.attrs["provenance"]), "run": settings},
     )
-    return put_file(output / "report.html", page)
+    return put_own(output, "report.html", page)
 
 
 def _write_methods(
@@ -318,7 +319,7 @@ def _write_methods(
     analyses = [chapter.methods for chapter in chapters]
     methods = describe_run(final_result, pairs, glacier_ids, alignment=load_alignment(output), analyses=analyses)
     for name, text in methods.files.items():
-        put_file(output / name, text.encode(errors="replace"), if_changed=True)
+        put_own(output, name, text.encode(errors="replace"))
     return methods.text
 
 
@@ -357,11 +358,9 @@ def _report_pairs(raw: xr.Dataset, pairs: pd.DataFrame) -> list[str | Exhibit]:
 
 def _list_files(output: AnyPath, chapters: Sequence[Chapter], *, has_series: bool) -> dict[str, str]:
     """Return the description of each file that the page links to, by the file's name."""
-    missing = {GEOTIFF, GLACIERS} - set(list_exports(output))
+    missing = {name for name in (GEOTIFF, GLACIERS, SCENE) if not is_own(output, name)}
     if not has_series:
         missing.add(SERIES)
-    if not (output / _SCENE).exists():
-        missing.add(_SCENE)
     files = {name: text for name, text in _FILES.items() if name not in missing}
     for chapter in chapters:
         files |= {path.name: text for path, text in chapter.files.items() if text}

@@ -22,7 +22,7 @@ from ..kernels import KERNELS
 from ..scenes._remote.kept import keep_searches
 from ..track import stack_of
 from ._advice import RUN_FILE, UPDATE
-from ._chain import STEPS_AFTER_MATCHING, execute
+from ._chain import STEPS_AFTER_MATCHING, execute, run_area
 from ._defaults.choices import UserKernel
 from ._dispatch import run
 from ._reporting import report
@@ -30,13 +30,13 @@ from ._rerun import prepare_update_without_images
 from ._scheduler import client_of
 from ._schema.region import is_region, read_saved_run
 from ._search import find
+from ._stages import assert_names_free, is_report_current
 from ._steps.only_copy import list_finished_results
 from ._steps.outlines import restore_outlines
 from ._steps.output import hold_output
-from ._steps.records import is_report_outdated
 from ._steps.replacement import is_being_replaced
 from ._steps.sharing import has_remote_source, restore_settings_files
-from ._update_matches import restore_decisions, update_matches
+from ._update_matches import UnfitMatchesError, restore_decisions, update_matches
 from .config import (
     MATCHES,
     SERIES,
@@ -100,7 +100,8 @@ def update(
     User-supplied images of old pairs keep their shifts, and new ones are aligned to them. Warnings name image files
     that have changed, and settings that cannot apply to the old pairs: a larger area, and `leave_out`.
 
-    If this version of ogive cannot continue the stored matches, a new scene makes it match all pairs again.
+    If this version of ogive cannot continue the stored matches, a new scene makes it match all pairs again. So does
+    the third scene of a run on pixels of 30 m, because only then can the standing relief be removed.
 
     The stable ground, the corrected pairs, the mean map and the series are computed anew from all matches. Each store
     replaces its old one only when it is finished; a dataset that was opened before then asks to be opened again.
@@ -115,12 +116,22 @@ def update(
             raise ParameterError(config.output, rule="holds no run of a region", fix="ogive run run.yaml")
         with keep_searches(config.output, renew=True):
             return run(config, client=client, progress=progress, kernel=kernel)
-    output = as_path(config.output)
-    if has_outdated_matches(output):
+    if has_outdated_matches(config.output):
         _check_updatable(apply_stored_defaults(config), kernel)
         with keep_searches(config.output, renew=True):
             items = find(config) if has_remote_source(config) else None  # an archive that fails stays an error
             return run(config, client=client, progress=progress, kernel=kernel, items=items)
+    try:
+        return _extend_run(config, client, kernel, progress=progress)
+    except UnfitMatchesError as error:
+        obstacle = str(error)
+    with keep_searches(config.output, renew=True), show_steps("", progress):
+        return run_area(config, client=client, overwrite=False, kernel=kernel, obstacle=obstacle, progress=progress)
+
+
+def _extend_run(config: RunConfig, client: "Client | None", kernel: UserKernel | None, *, progress: bool) -> RunResult:
+    """Add the new pairs to the matches of one area, and repeat the later steps."""
+    output = as_path(config.output)
     with ExitStack() as stack:
         stack.enter_context(collect_less())
         stack.enter_context(hold_output(output))
@@ -133,6 +144,7 @@ def update(
         try:
             restore_decisions(config, kernel)
             config = restore_outlines(config)
+            assert_names_free(config)
             matches, analyses = update_matches(config, write_options, kernel)
         except (SearchError, PairError):
             rerun = prepare_update_without_images(config)
@@ -141,7 +153,7 @@ def update(
             config, matches, analyses = rerun
         variables = {"matches": matches, "analyses": analyses}
         stores = execute(STEPS_AFTER_MATCHING, config, variables, write_options)
-        if is_report_outdated(output):
+        if not is_report_current(output):
             return report(output)
     log.info("%s: nothing new", output)
     series = output / SERIES if stores["series"] is not None else None

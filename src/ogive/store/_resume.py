@@ -42,6 +42,9 @@ from ._template import build_template, list_arrays, make_plan, open_template
 
 log = logging.getLogger("ogive")
 
+OTHER_JOB = "holds the result of another job"
+"""The rule of the error by which `write` refuses to resume a store with another dataset."""
+
 
 @dataclass(frozen=True)
 class Comparison:
@@ -310,7 +313,7 @@ class WriteRequest:
             attrs = plan.metadata["attributes"]
             is_outdated = comparison.difference == migrations.find_obstacle(attrs)
             was_extended = APPENDED in provenance.of(attrs) and not is_outdated
-            rule = "was extended since" if was_extended else "holds the result of another job"
+            rule = "was extended since" if was_extended else OTHER_JOB
             fixes = [
                 "append to it (`ogive update run.yaml`)" if was_extended else "",
                 suggest_lengths(comparison.difference),

@@ -16,7 +16,7 @@ from rasterio.errors import RasterioError
 from rasterio.io import MemoryFile
 
 from ..core import grid, provenance
-from ..core._storage.paths import AnyPath, as_path, put_file
+from ..core._storage.paths import as_path
 from ..errors import OgiveError
 
 SCENE = "scene.tif"
@@ -24,7 +24,6 @@ PLACE = "place.json"
 NO_DATA = 0
 """The grey level of pixels without data."""
 _TITLE = "For the figures of a run of ogive"
-"""Tells both files from a user's own of the same names."""
 _STORES = ("map.zarr", "series.zarr", "velocity.zarr", "matches.zarr")
 _UNUSABLE = (OSError, ValueError, KeyError, TypeError, OgiveError, RasterioError)
 """The errors of a missing, damaged or foreign file. A figure is then drawn without it."""
@@ -56,34 +55,22 @@ def read_place_name(dataset: xr.Dataset) -> str:
     return ""
 
 
-def write_scene(folder: AnyPath, levels: NDArray[np.uint8], geobox: GeoBox, *, scene_id: str, date: str) -> None:
-    """Write grey levels (y, x) as the scene of a run, whole or not at all."""
+def format_scene(levels: NDArray[np.uint8], geobox: GeoBox, *, scene_id: str, date: str) -> bytes:
+    """Return the content of `scene.tif`, from grey levels (y, x)."""
     layout = {"height": geobox.height, "width": geobox.width, "crs": str(geobox.crs), "transform": geobox.affine}
     encoding = {"dtype": "uint8", "nodata": NO_DATA, "compress": "deflate", "predictor": 2}
     with MemoryFile() as memory:
         with memory.open(driver="GTiff", count=1, **layout, **encoding) as file:
             file.update_tags(title=_TITLE, scene_id=scene_id, date=date)
             file.write(levels, 1)
-        put_file(folder / SCENE, memory.read())
+        return bytes(memory.read())
 
 
-def write_place_name(folder: AnyPath, name: str, mean: xr.Dataset) -> None:
-    """Write the name of the place that a run's mean map shows, unless the user has a file of that name."""
-    path = folder / PLACE
-    if path.is_file() and not _is_written_by_run(path):
-        return
+def format_place(name: str, mean: xr.Dataset) -> str:
+    """Return the content of `place.json`, from the name of the place that a run's mean map shows."""
     scene_id = min(provenance.read(mean).get("items", ()), default="")
     place = {"title": _TITLE, "name": name, "scene_id": scene_id, "bounds": list(grid.geobox_of(mean).boundingbox)}
-    put_file(path, json.dumps(place, indent=2), if_changed=True)
-
-
-def list_place_files(folder: AnyPath) -> list[str]:
-    """Return the names of those of the two files that a run has written into this folder."""
-    return [name for name in (SCENE, PLACE) if _is_written_by_run(folder / name)]
-
-
-def _is_written_by_run(path: AnyPath) -> bool:
-    return path.is_file() and _TITLE.encode() in path.read_bytes()
+    return json.dumps(place, indent=2)
 
 
 def _read_beside(dataset: xr.Dataset, name: str) -> bytes:

@@ -14,9 +14,10 @@ from ... import areas, store
 from ..._advice import Vocabulary, advise_in, translate
 from ...core._runtime.progress import begin_step
 from ...core._runtime.retries import BUSY_FIX
-from ...core._storage.paths import AnyPath, put_file, writing
+from ...core._storage.paths import AnyPath
 from ...core.kinds import kind_of
 from ...errors import GridError, ItemError, MaskError, OgiveError, ParameterError, ReadError, SearchError, get_message
+from .._own_files import put_own, writing_own
 from .._steps.records import Record, save_record
 from .._steps.scenes import Scenes
 from ..config import RunConfig
@@ -105,15 +106,15 @@ class Results:
 
     def add_table(self, table: pd.DataFrame, name: str) -> None:
         """Write a table as CSV or GeoPackage."""
-        with self._adding(name) as path, writing(path) as local:
-            areas.write_table(table, local, overwrite=True)
+        with self._adding(name), writing_own(self.output, name) as local:
+            areas.write_table(table, local)
 
     def add_figure(self, figure: "Figure", stem: str) -> None:
         """Write a figure as PNG."""
         from ...view import style  # loads matplotlib
 
         with self._adding(f"{stem}.png") as path:
-            put_file(path, style.picture(figure))
+            put_own(self.output, path.name, style.picture(figure))
 
     @contextmanager
     def attempt(self, what: str, keys: Vocabulary) -> Iterator[None]:

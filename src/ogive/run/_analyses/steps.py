@@ -73,10 +73,7 @@ def check_result_names(config: RunConfig) -> None:
         inputs = records.list_inputs(config)
         for result in ANALYSES[name].STORES + ANALYSES[name].FILES:
             path = as_path(config.output) / result
-            if path.suffix == ".zarr":
-                is_foreign = path.exists() and Ledger(storage_of(path)).plan() is None
-            else:
-                is_foreign = path.is_dir()
+            is_foreign = path.suffix == ".zarr" and path.exists() and Ledger(storage_of(path)).plan() is None
             if is_foreign or path.resolve() in inputs:
                 rule = f"is the name of a result of the section {name}"
                 raise ParameterError(str(path), rule=rule, fix="move it to another folder")

@@ -23,7 +23,7 @@ from ...core import ground
 from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._storage import storage_of
 from ...core._storage._ledger import is_store
-from ...core._storage.paths import AnyPath, as_path, put_file, read_file
+from ...core._storage.paths import AnyPath, as_path, read_file
 from ...errors import PairError, ParameterError
 from ...kernels import KERNELS, Kernel, Multipass
 from ...store.migrations import migrate_kernel
@@ -42,6 +42,7 @@ from ...track.ladder import (
     ladder_pairs,
 )
 from ...track.pairs import make_pairs, select_pairs
+from .._own_files import put_own
 from ..config import CHOICES, MATCHES, RunConfig, pair_rules
 from .borrowing import gains_by_borrowing, read_whole_years
 from .survey import MAX_SHIFT_PX, Survey, bounds_of
@@ -414,4 +415,4 @@ def load_choices(output: str | Path) -> Choices | None:
 
 def save_choices(choices: Choices, output: AnyPath) -> None:
     """Write the choices atomically."""
-    put_file(output / CHOICES, TypeAdapter(Choices).dump_json(choices, indent=2))
+    put_own(output, CHOICES, TypeAdapter(Choices).dump_json(choices, indent=2))

@@ -8,12 +8,12 @@ import xarray as xr
 from pydantic import TypeAdapter
 
 from ...core._inputs.untrusted import wrap_parse_errors
-from ...core._storage.paths import AnyPath, as_path, delete_file, put_file, read_file
+from ...core._storage.paths import AnyPath, as_path, read_file
 from ...errors import ParameterError
 from ...track.pairs import explain_unpaired
-from ..config import RunConfig, pair_rules
+from .._own_files import delete_own, put_own
+from ..config import LEFT_OUT, RunConfig, pair_rules
 
-LEFT_OUT = "left_out.json"
 IN_OTHER_ZONE = "a tile in the UTM zone of the run shows the same"
 _EMPTY = "no usable pixel of the band in the area"
 _REASONS = TypeAdapter(dict[str, str])
@@ -43,12 +43,10 @@ def list_left_out(
 
 def save_left_out(reasons: dict[str, str], output: AnyPath) -> None:
     """Write the reasons if they have changed; a run that uses all scenes has no such file."""
-    path = output / LEFT_OUT
-    content = _REASONS.dump_json(dict(sorted(reasons.items())), indent=2)
     if reasons:
-        put_file(path, content, if_changed=True)
+        put_own(output, LEFT_OUT, _REASONS.dump_json(dict(sorted(reasons.items())), indent=2))
     else:
-        delete_file(path)
+        delete_own(output, [LEFT_OUT])
 
 
 def load_left_out(output: str | Path) -> dict[str, str]:

@@ -8,8 +8,9 @@ from matplotlib.figure import Figure
 from numpy.typing import NDArray
 
 from ... import areas, view
-from ...core._storage.paths import as_path, put_file
+from ...core._storage.paths import as_path
 from ...view import style
+from .._own_files import put_own
 from .._steps.areas import AreaResults, log_once, write_areas
 from ..config import AREAS, RunConfig
 from ..report import Chapter, Exhibit, format_value
@@ -99,10 +100,8 @@ def readable_table(table: pd.DataFrame, *, across: bool = True) -> pd.DataFrame:
 
 def _save_figure(config: RunConfig, figure: Figure, name: str, results: AreaResults) -> bytes:
     """Save a figure among the tables of the areas, append its path to `results.files`, and return the PNG."""
-    path = as_path(config.output) / AREAS / name
     picture = style.picture(figure)
-    put_file(path, picture)
-    results.files.append(path)
+    results.files.append(put_own(as_path(config.output), f"{AREAS}/{name}", picture))
     return picture
 
 

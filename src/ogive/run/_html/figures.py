@@ -9,13 +9,14 @@ from matplotlib.figure import Figure
 
 from ... import flags, view
 from ...core import grid
-from ...core._storage.paths import AnyPath, put_file
+from ...core._storage.paths import AnyPath
 from ...view import maps, style
 from ...view._doubt import find_dots
 from ...view._mosaic import find_seasonal
 from ...view._pace import plot_pace
 from .. import _guide as guide
 from .._change import SpeedHistory
+from .._own_files import put_own
 from ..config import RunConfig
 from ..report import Exhibit
 from .background import read_run_background
@@ -53,7 +54,7 @@ def speed_map(
     sentences.append("Shadows and melting snow can look like flow, and may have no mark.")
     see += [guide.SHADOW, guide.MARGIN]
     maps.draw_places(figure.axes[0], points, config.profile)
-    picture = _save_figure(figure, output / "map.png")
+    picture = _save_figure(figure, output, "map.png")
     return Exhibit("Surface speed", picture, " ".join(sentences), see)
 
 
@@ -65,7 +66,7 @@ def time_series(output: AnyPath, series: xr.Dataset, pairs: xr.Dataset, points: 
         "month. Shaded periods have no velocity."
     )
     figure = view.plot_series(series, points, pairs=pairs)
-    picture = _save_figure(figure, output / "series.png")
+    picture = _save_figure(figure, output, "series.png")
     return Exhibit("Speed through time", picture, note, [guide.WINTER])
 
 
@@ -87,7 +88,7 @@ def profile(output: AnyPath, mean: xr.Dataset, line: Sequence[tuple[float, float
     stride = max(1, len(values) // 12)
     table = values.iloc[::stride].reset_index(drop=True)
     table.attrs["units"] = {column: "m" if column in ("distance", "x", "y") else "m/yr" for column in table.columns}
-    picture = _save_figure(figure, output / "profile.png")
+    picture = _save_figure(figure, output, "profile.png")
     return Exhibit("Speed along the profile", picture, note), table
 
 
@@ -111,8 +112,8 @@ def pair_network(velocity: xr.Dataset) -> Exhibit:
     return Exhibit("Pairs in time", style.picture(view.pair_network(velocity), _PAGE_DPI), note)
 
 
-def _save_figure(figure: Figure, path: AnyPath) -> bytes:
+def _save_figure(figure: Figure, output: AnyPath, name: str) -> bytes:
     """Write a figure as a PNG file, and return the file's content."""
     picture = style.picture(figure)
-    put_file(path, picture)
+    put_own(output, name, picture)
     return picture

@@ -22,12 +22,13 @@ from ...areas._periods import period_text, periods_of
 from ...areas._selection import require_bounds, within
 from ...core import grid
 from ...core._runtime.progress import begin_step
-from ...core._storage.paths import AnyPath, as_path, writing
+from ...core._storage.paths import AnyPath, as_path
 from ...core._velocity.median_map import locate
 from ...cube.places import name_points
 from ...errors import MaskError, ParameterError, StoreError, get_message
 from ...export import to_geotiff
 from .._advice import AREA_KEYS
+from .._own_files import writing_own
 from ..config import AREAS, RunConfig
 
 log = logging.getLogger("ogive")
@@ -137,9 +138,6 @@ def write_areas(config: RunConfig, dataset: xr.Dataset) -> AreaResults:
     velocities are complete.
     """
     results = AreaResults()
-    folder = as_path(config.output) / AREAS
-    if isinstance(folder, Path):
-        folder.mkdir(exist_ok=True)
     for kind in config.areas.sources():
         with _note_failure(kind, results.problems):
             _write_tables(config, dataset, kind, results)
@@ -179,11 +177,12 @@ def _write_tables(config: RunConfig, dataset: xr.Dataset, kind: str, results: Ar
 
 def _save_table(config: RunConfig, table: gpd.GeoDataFrame, stem: str, files: list[AnyPath]) -> None:
     """Write a table in each format that the run asks for, and append the paths to `files`."""
+    output = as_path(config.output)
     for suffix in config.areas.formats:
-        path = as_path(config.output) / AREAS / f"{stem}.{suffix}"
-        with writing(path) as local:
-            areas.write_table(table, local, overwrite=True)
-        files.append(path)
+        name = f"{AREAS}/{stem}.{suffix}"
+        with writing_own(output, name) as local:
+            areas.write_table(table, local)
+        files.append(output / name)
 
 
 def _write_change_map(config: RunConfig, dataset: xr.Dataset, results: AreaResults) -> None:
@@ -191,10 +190,11 @@ def _write_change_map(config: RunConfig, dataset: xr.Dataset, results: AreaResul
     periods = config.change
     change = areas.change(dataset, before=periods.before, after=periods.after, min_cover=config.areas.min_cover)
     results.change = change.compute()
-    path = as_path(config.output) / AREAS / "change.tif"
-    with writing(path) as local:
-        to_geotiff(results.change, local, variable=CHANGE_BANDS, overwrite=True)
-    results.files.append(path)
+    output = as_path(config.output)
+    name = f"{AREAS}/change.tif"
+    with writing_own(output, name) as local:
+        to_geotiff(results.change, local, variable=CHANGE_BANDS)
+    results.files.append(output / name)
 
 
 def read_run_places(config: RunConfig, kind: str, geobox: GeoBox) -> gpd.GeoDataFrame:

@@ -3,7 +3,6 @@
 import logging
 import math
 from collections.abc import Callable, Iterable
-from contextlib import suppress
 from typing import Any, NamedTuple
 
 import pystac
@@ -15,7 +14,7 @@ from ...core import grid as grids
 from ...core import ground, provenance
 from ...core._inputs.text import decode_text
 from ...core._inputs.untrusted import wrap_parse_errors
-from ...core._storage.paths import AnyPath, as_path, read_file
+from ...core._storage.paths import AnyPath, read_file
 from ...cube._bands import band_name
 from ...errors import ItemError, OgiveError, ParameterError, join_names
 from ...store._identity.metadata import cube_changes
@@ -23,10 +22,13 @@ from ..config import RunConfig
 
 log = logging.getLogger("ogive")
 
+SCENE_LIST = "the list of scenes"
+"""Stands for the key of a setting if only the result of the search has changed."""
 _FIELDS_WITHOUT_EFFECT = frozenset({"buffer", "sign"})
 """Fields of the section `cube` that change no pixel."""
 _FIELDS_TO_RESOLVE = frozenset({"band", "resolution"})
 """Fields of `cube` in which different values can mean the same, so the resulting band or pixel size is compared."""
+_MAX_VALUE_LENGTH = 120
 _SCALE_TOLERANCE = 0.02
 """A pixel may differ from the requested resolution by this fraction, because a map's scale varies within a scene."""
 
@@ -73,11 +75,11 @@ def find_changed_setting(
             except ItemError:  # `open_cube` refuses the band, or leaves the scene out
                 continue
             if new_band != old_band:
-                return _describe_change("cube.band", new_band, old_band)
+                return describe_change("cube.band", new_band, old_band)
     for name, new_value in config.cube:
         old_value = getattr(saved.cube, name)
         if name not in _FIELDS_WITHOUT_EFFECT | _FIELDS_TO_RESOLVE and new_value != old_value:
-            return _describe_change(f"cube.{name}", new_value, old_value)
+            return describe_change(f"cube.{name}", new_value, old_value)
     return None
 
 
@@ -99,7 +101,7 @@ def compare_resolution(
     if new is not None and old is not None and new != old:
         is_edited = math.isclose(old, stored_size, rel_tol=_SCALE_TOLERANCE)
     if is_edited or not math.isclose(requested, stored_size, rel_tol=_SCALE_TOLERANCE):
-        return _describe_change("cube.resolution", f"{requested:.4g} m", f"{stored_size:.4g} m")
+        return describe_change("cube.resolution", f"{requested:.4g} m", f"{stored_size:.4g} m")
     return None
 
 
@@ -108,27 +110,24 @@ def compare_with_store(attributes: dict[str, Any], stored: xr.Dataset) -> Change
     stored_attributes = provenance.read(stored).get("cube", {})
     for name, (new, old) in cube_changes(attributes, stored_attributes).items():
         field = name.partition(" of ")[0]
-        return _describe_change(f"cube.{field}", new, old)
+        return describe_change(f"cube.{field}", new, old)
     return None
 
 
 def refuse_change(change: ChangedSetting | None, error_class: type[OgiveError] = ParameterError) -> None:
     """Raise the error for a changed setting, if there is one."""
     if change is not None:
+        adds_scenes = change.key in (SCENE_LIST, "search.datetime")
         fix = advise(
-            "set it back", "choose {another output} for a new run", "pass {overwrite=True} to replace this one"
+            "add new scenes with `ogive update`" if adds_scenes else "set it back",
+            "choose {another output} for a new run",
+            "pass {overwrite=True} to replace this one",
         )
         raise error_class(change.key, rule="must be that of the run", value=change.values, fix=fix)
 
 
-def find_other_matching(config: RunConfig, new: xr.Dataset, stored: xr.Dataset | None) -> ChangedSetting | None:
-    """Return the first setting by which `new` matches would be another run than the stored one, and not its renewal."""
-    with suppress(ParameterError):  # a damaged run.json is rewritten
-        if saved := read_saved_config(as_path(config.output)):
-            for key in ("cube", "pairs", "kernel", "all_cells", "stack"):
-                value, saved_value = (side.model_dump(mode="json")[key] for side in (config, saved))
-                if value != saved_value:
-                    return _describe_change(key, value, saved_value)
+def find_lost_area(new: xr.Dataset, stored: xr.Dataset | None) -> ChangedSetting | None:
+    """Return the area as a changed setting if `new` matches lack a part of the stored ones."""
     if stored is not None and _reaches_beyond(stored, new):
         return ChangedSetting("search.aoi", "an area that lacks a part of the run's grid")
     return None
@@ -162,5 +161,7 @@ def warn_if_left_out_late(config: RunConfig, stored_scenes: set[str]) -> None:
         )
 
 
-def _describe_change(key: str, new: object, old: object) -> ChangedSetting:
-    return ChangedSetting(key, f"{new}, in the run {old}")
+def describe_change(key: str, new: object, old: object) -> ChangedSetting:
+    """Word the new and the stored value of a setting; long ones, such as outlines, are cut."""
+    now, then = ("empty" if value is None else f"{value!s:.{_MAX_VALUE_LENGTH}}" for value in (new, old))
+    return ChangedSetting(key, f"{now}, in the run {then}")

@@ -19,9 +19,9 @@ from ...scenes.aoi import project_area, resolve_aoi
 from ..config import RunConfig
 from .extent import ice_outlines, make_water_error, trace_water
 
-COLUMNS = ("id", "name", "start", "end", "v", "v_error", "cover", "area", "vx", "vy", "vx_error", "vy_error", "note")
+_COLUMNS = ("id", "name", "start", "end", "v", "v_error", "cover", "area", "vx", "vy", "vx_error", "vy_error", "note")
 """The columns of `glaciers.csv`."""
-OPTIONAL_COLUMNS = ("correction", "outline_year")
+_OPTIONAL_COLUMNS = ("correction", "outline_year")
 """Extra columns of `glaciers.csv`: `correction` if some pairs are uncorrected, `outline_year` for dated outlines."""
 _MIN_OVERLAP = 0.01
 """Overlap above which a glacier counts as in the run's area, as a share of the smaller of the two.
@@ -103,8 +103,8 @@ def tabulate_glaciers(mean: xr.Dataset, glaciers: gpd.GeoDataFrame) -> gpd.GeoDa
     )
     if glaciers["outline_year"].notna().any():
         table["outline_year"] = glaciers["outline_year"].astype("Int64").array
-    optional_columns = [name for name in OPTIONAL_COLUMNS if name in table]
-    return table[[*COLUMNS, *optional_columns, "geometry"]]
+    optional_columns = [name for name in _OPTIONAL_COLUMNS if name in table]
+    return table[[*_COLUMNS, *optional_columns, "geometry"]]
 
 
 def _find_asked_area(config: RunConfig, mean: xr.Dataset) -> BaseGeometry:

@@ -1,29 +1,26 @@
 """Replace the run of one area by a new one, once that is complete. Files that no run wrote stay."""
 
-import logging
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
+from pathlib import Path
 
 import xarray as xr
 
 from ... import store
 from ...core._storage import open_ledger, storage_of
-from ...core._storage._ledger import Ledger, is_store
+from ...core._storage._ledger import Ledger
+from ...core._storage.objects import Folder
 from ...core._storage.paths import AnyPath, as_path, delete_file
-from ...errors import ParameterError
 from ...store._edits import back_up_if_edited
 from ...store._lost import has_expired
 from ...store._points import POINTS, is_users
-from ...store._run_place import PLACE, SCENE, list_place_files
 from ...store._write import would_resume
 from ...store.migrations.runs import FORMER_STORES
-from .._defaults.left_out import LEFT_OUT
+from .._own_files import assert_free, delete_own, load_file_record
 from ..config import (
     ALIGNMENT,
     ANALYSES,
-    AREAS,
     CELLS,
-    CHOICES,
     FILTERED,
     ICE,
     INVERTED,
@@ -31,22 +28,18 @@ from ..config import (
     MATCHES,
     NEXT,
     SERIES,
+    SETTINGS,
     STABLE,
     VELOCITY,
     RunConfig,
     locate_internal,
 )
 from .changed_settings import read_saved_config
-from .exports import GEOTIFF, GLACIERS, list_exports
 from .fronts import remove_fronts
 from .records import list_inputs, list_results, remove_analysis
 from .replacement import configure_next, copy_to_next, discard_next, finish_replacement, mark_complete
 
-log = logging.getLogger("ogive")
-
 _DERIVED = (FILTERED, INVERTED, VELOCITY, MAP, SERIES, *FORMER_STORES)
-_RESULTS = ("report.html", "map.png", "pairs.csv", "methods.txt", "methods.tex", "references.bib", CHOICES, LEFT_OUT)
-"""The files that every run writes, besides `run.json`."""
 
 
 @contextmanager
@@ -83,12 +76,9 @@ def clear_run(output: AnyPath) -> None:
     """Make room for the complete successor of a run. What that reads as input stays."""
     successor = read_saved_config(output / NEXT)
     assert successor is not None
+    assert_free(output, load_file_record(output / NEXT).checksums)
     _clear_results(successor.model_copy(update={"output": str(output)}))
-    store.remove(storage_of(output / MATCHES))
-    for name in (SCENE, PLACE, GEOTIFF, GLACIERS):
-        if (output / name).exists():
-            log.warning("%s is not from a run, so it stays as it is", output / name)
-            delete_file(output / NEXT / name)
+    _remove_store(output / MATCHES)
     if (output / POINTS).exists():
         store.remove(storage_of(output / NEXT / POINTS))
 
@@ -107,43 +97,28 @@ def _list_derived(output: AnyPath) -> list[AnyPath]:
 def _clear_results(config: RunConfig) -> None:
     """Delete all of the run in a folder but its matches and settings. Stores that a user has edited are saved."""
     output = as_path(config.output)
-    files = _list_results(output) if (output / "run.json").is_file() or is_store(storage_of(output / MATCHES)) else []
     inputs = list_inputs(config)
-    for path in files:
-        if path.is_file() and path.resolve() not in inputs:
-            delete_file(path)
+    results = load_file_record(output).checksums.keys() - {SETTINGS}
+    delete_own(output, [name for name in results if (output / name).resolve() not in inputs])
+    for name in (STABLE, ICE, CELLS, ALIGNMENT):
+        delete_file(locate_internal(output, name))
     for path in _list_stores(output):
         back_up_if_edited(Ledger(storage_of(path)))
     for name in ANALYSES:
         remove_analysis(config, name)
     remove_fronts(output)
     for path in _list_derived(output):
+        _remove_store(path)
+
+
+def _remove_store(path: AnyPath) -> None:
+    """Delete a store. If it is a link, the link stays for its successor, which then lies on the same disk."""
+    if not (isinstance(path, Path) and path.is_symlink()):
         store.remove(storage_of(path))
-
-
-def _list_results(output: AnyPath) -> list[AnyPath]:
-    """List the files that the run in a folder may have written."""
-    names = []
-    if (output / SERIES).exists():
-        names.append("series.png")
-    with suppress(ParameterError):  # the settings are damaged
-        saved = read_saved_config(output)
-        if saved is not None:
-            names += _list_optional_files(saved)
-    names += [*list_exports(output), *list_place_files(output), *_RESULTS]
-    internal = [locate_internal(output, name) for name in (STABLE, ICE, CELLS, ALIGNMENT)]
-    return [*(output / name for name in names), *internal]
-
-
-def _list_optional_files(saved: RunConfig) -> list[str]:
-    """List the files that the settings `profile`, `change` and `areas` produce, relative to the run's folder."""
-    names = []
-    if saved.profile:
-        names.append("profile.png")
-    if saved.change.wanted:
-        names += [f"{AREAS}/change.tif", f"{AREAS}/change.png"]
-    for kind in saved.areas.sources():
-        tables = [kind, f"{kind}-change"] if saved.change.wanted else [kind]
-        names += [f"{AREAS}/{table}.{suffix}" for table in tables for suffix in saved.areas.formats]
-        names.append(f"{AREAS}/{kind}.png")
-    return names
+        return
+    place = path.resolve()
+    store.remove(storage_of(path))
+    if not path.is_symlink():  # its ledger lay beside the link, so only the link was deleted
+        Folder(place).clear()
+        if (path.parent / NEXT / path.name).exists():
+            path.symlink_to(place)

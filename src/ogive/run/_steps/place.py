@@ -15,8 +15,9 @@ from ...core._storage.paths import as_path
 from ...cube._open import read_thumbnail
 from ...errors import ReadError
 from ...scenes._places.known import find_known, find_outlet, surround
-from ...store._run_place import NO_DATA, SCENE, write_scene
+from ...store._run_place import NO_DATA, SCENE, format_scene
 from ...store.migrations.runs import upgrade_area
+from .._own_files import put_own
 from ..config import RunConfig, locate_final
 
 log = logging.getLogger("ogive")
@@ -48,7 +49,7 @@ def keep_scene(config: RunConfig, cube: xr.Dataset, matches: xr.Dataset) -> None
         return
     if np.isfinite(image).any():
         date = str(cube["time"].values[position].astype("datetime64[D]"))
-        write_scene(output, stretch(image), geobox, scene_id=scene_id, date=date)
+        put_own(output, SCENE, format_scene(stretch(image), geobox, scene_id=scene_id, date=date))
 
 
 def choose_scene(cube: xr.Dataset, matches: xr.Dataset) -> int:

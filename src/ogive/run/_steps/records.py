@@ -23,12 +23,13 @@ from ...core._inputs.untrusted import wrap_parse_errors
 from ...core._inputs.urls import strip_secrets
 from ...core._storage import open_ledger, storage_of
 from ...core._storage._ledger import COMPLETE, STATUS, Ledger, attributes_of, is_store
-from ...core._storage.paths import AnyPath, as_path, delete_file, put_file, read_time, reading
+from ...core._storage.paths import AnyPath, as_path, delete_file, put_file, reading
 from ...core._tables.table import unescape_formula
 from ...errors import ParameterError
 from ...store._resume import state_token
+from .._own_files import delete_own
 from .._schema.parsing import PATHS, convert_paths
-from ..config import ANALYSES, MAP, MATCHES, SERIES, VELOCITY, RunConfig, locate_internal
+from ..config import ANALYSES, SERIES, VELOCITY, RunConfig, locate_internal
 
 _TEXT_COLUMNS = ("id", "name", "scene_id", "note")
 _DATE_COLUMNS = ("time", "date", "mid_date", "start", "end")
@@ -118,8 +119,8 @@ def remove_results(config: RunConfig, results: Iterable[str]) -> None:
             continue
         if path.suffix == ".zarr":
             store.remove(storage_of(path))
-        elif path.is_file():
-            delete_file(path)
+        else:
+            delete_own(path.parent, [result])
 
 
 def remove_analysis(config: RunConfig, name: str) -> None:
@@ -144,15 +145,6 @@ def list_inputs(config: RunConfig, sections: Iterable[str] = PATHS) -> set[Path]
         for name in PATHS[section]:
             convert_paths(fields, name, add)
     return inputs
-
-
-def is_report_outdated(output: AnyPath) -> bool:
-    """Return True if the report is missing, or older than the settings, a store or an analysis."""
-    page = output / "report.html"
-    sources = [output / f"{name}.ledger" / "plan.json" for name in (MATCHES, VELOCITY, MAP, SERIES)]
-    sources += [output / "run.json", *(record_path(output, name) for name in ANALYSES)]
-    written = read_time(page)
-    return written is None or any((read_time(source) or 0.0) > written for source in sources)
 
 
 def hash_settings(config: RunConfig, name: str) -> str:

@@ -1,4 +1,4 @@
-"""Replace matches that today's code cannot continue: all pairs are matched again, and nothing is lost meanwhile.
+"""Replace matches that cannot be continued: all pairs are matched again, and nothing is lost meanwhile.
 
 The new matches are written elsewhere, and take the place of the old ones only when they are complete.
 """
@@ -12,7 +12,6 @@ from ...core import provenance
 from ...core._storage import storage_of
 from ...core._storage._ledger import attributes_of
 from ...errors import StoreError, join_names
-from ...store.migrations import find_obstacle
 from .scenes import list_unreadable
 
 log = logging.getLogger("ogive")
@@ -23,7 +22,7 @@ def assert_scenes_found(path: str | Path, missing: Collection[str]) -> None:
     if missing:
         raise StoreError(
             str(path),
-            rule="cannot be continued by this version of ogive, and to match it again needs all its scenes",
+            rule="cannot be continued, and to match it again needs all its scenes",
             value=f"cannot read {join_names(sorted(missing))}",
             fix=advise(
                 "put the images back", "choose {another output}", "pass {overwrite=True} to delete the old results"
@@ -31,10 +30,10 @@ def assert_scenes_found(path: str | Path, missing: Collection[str]) -> None:
         )
 
 
-def announce_rematch(path: str | Path) -> None:
+def announce_rematch(path: str | Path, obstacle: str) -> None:
     """Log why all pairs of a store are matched again."""
     text = "%s: %s. So all pairs are matched again; the old results stay until the new ones are complete"
-    log.warning(text, path, find_obstacle(attributes_of(storage_of(path))))
+    log.warning(text, path, obstacle)
 
 
 def list_lost_scenes(old: str | Path, new: str | Path) -> set[str]:

@@ -7,6 +7,7 @@ import shutil
 from collections.abc import Callable, Collection
 from pathlib import Path
 
+from ...core._files import replacing
 from ...core._storage._ledger import ROOT
 from ...core._storage.objects import Folder, copy_all, folder_or_bucket
 from ...core._storage.paths import AnyPath, as_path, delete_file, put_file
@@ -76,7 +77,16 @@ def _copy_objects(source: AnyPath, target: AnyPath, keys: Collection[str]) -> No
 def _move_entries(source: Path, target: Path) -> None:
     """Move the contents of a folder into another on the same disk; each ledger comes before its store."""
     for entry in sorted(source.iterdir(), reverse=True):
-        if entry.is_dir() and (target / entry.name).is_dir():
+        if entry.is_dir() and entry.suffix in (".zarr", ".ledger") and (target / entry.name).is_symlink():
+            _copy_store(entry, (target / entry.name).resolve())
+        elif entry.is_dir() and (target / entry.name).is_dir():
             _move_entries(entry, target / entry.name)
         elif entry.name not in (_COMPLETE, _CLEARED):
             Folder(entry).rename(Folder(target / entry.name))
+
+
+def _copy_store(source: Path, place: Path) -> None:
+    """Copy a store or a ledger to where a link points, whole or not at all. That may be on another disk."""
+    if not place.exists():  # otherwise a killed move has copied it
+        with replacing(place, overwrite=False) as draft:
+            shutil.copytree(source, draft)

@@ -270,7 +270,7 @@ def _match_again(
     matches = matcher.track(cube, [*stored.pairs, *new_pairs], 0, BATCH)
     options = {"where": wanted, "overwrite": True, "resume": True, **matcher.write_options}
     draft = f"{stored.path}{DRAFT_SUFFIX}"
-    announce_rematch(stored.path)
+    announce_rematch(stored.path, find_obstacle(attributes_of(storage_of(stored.path))))
     store.write(matches, draft, **options)
     if lost := list_lost_scenes(stored.path, draft):
         remove_draft(storage_of(stored.path))

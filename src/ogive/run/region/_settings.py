@@ -15,13 +15,17 @@ from ...core import grid as grids
 from ...core._inputs.urls import strip_secrets
 from ...core._storage import storage_of
 from ...core._storage.objects import Storage
+from ...core._storage.paths import as_path
 from ...errors import ParameterError, StoreError, join_names
 from ...invert._observations import MONTHS
 from ...products.regional._registration.cleaning import DEFAULT_CLEANING, Cleaning
-from ...products.regional._tasks import put_if_changed, read_state
+from ...products.regional._table import CSV, PARQUET
+from ...products.regional._tasks import STATE, put_if_changed, read_state
 from ...products.regional.outlines import Outlines
 from ...scenes.sensors import sensors
 from ...track import describe_kernel
+from .._own_files import assert_free
+from .._paper import FILES
 from .._schema.region import RUN, assert_usable_output, is_region, read_saved_run
 from .._steps.series import plan_series
 from .._steps.unit_series import wants_series
@@ -29,6 +33,8 @@ from ..config import ANALYSES, InvertSection, RunConfig, locate_final, pair_rule
 
 SETTINGS = "settings"
 """The name of the state file with the settings that the matches depend on."""
+RESULT_FILES = ("report.html", "map.png", CSV, PARQUET, *FILES)
+"""The files that a region writes into its output itself."""
 _NOT_FOR_REGIONS = {
     "search.aoi": "the outlines are the area",
     "search.outlines": advise("name them in {region.outlines}"),
@@ -145,11 +151,15 @@ def open_output(config: RunConfig) -> Storage:
     ------
     ParameterError
         It is a file, its parent is missing, or it holds an ordinary run.
+    StoreError
+        It holds no region yet, but files with the names of a region's results.
     """
     output = storage_of(config.output)
     assert_usable_output(config.output)
     if read_saved_run(output) is not None and not is_region(output):
         raise ParameterError("output", rule="holds the run of one area", value=output.name, fix="choose another name")
+    if not is_region(output) and not storage_of(f"{output.name}/{STATE}").objects():
+        assert_free(as_path(config.output), RESULT_FILES)
     return output
 
 

@@ -1,11 +1,14 @@
 """What earlier releases have left in the folder of a run or a region, in today's terms."""
 
+import json
+from contextlib import suppress
+from pathlib import PurePath
 from typing import Any
 
 import xarray as xr
 from shapely.geometry import shape
 
-from ...core._storage.paths import AnyPath
+from ...core._storage.paths import AnyPath, read_file
 from ...core._velocity.corrections import read_findings
 from ...invert import apply_mean_map
 from ...scenes._places.known import find_known
@@ -15,6 +18,47 @@ FORMER_STORES = (CORRECTIONS, "series.next.zarr", "filtered.tmp")
 """Stores that no run writes any more. They belong to the pairs and the series of their time, and go with these."""
 _FORMER_BOXES = {(-65.2, 79.3, -62.8, 79.95): "Humboldt Glacier", (-67.24, -69.7, -65.96, -69.26): "Fleming Glacier"}
 """The boxes that 0.3.0 gave these outlets."""
+_MARKS = {
+    "run.json": b'"unreadable"',
+    "choices.json": b'"rungs"',
+    "speed.tif": b"Mean velocity of a run of ogive",
+    "glaciers.csv": b"id,name,start,end,v,v_error,cover,area,",
+    "scene.tif": b"For the figures of a run of ogive",
+    "place.json": b"For the figures of a run of ogive",
+}
+"""Words by which these files of a run differ from a user's own of the same names."""
+_REPORT_FILES = ("report.html", "map.png", "pairs.csv", "methods.txt", "methods.tex", "references.bib")
+
+
+def list_former_results(output: AnyPath) -> list[str]:
+    """Name the files that a run up to 0.7.0, which kept no record of them, may have written; none without a run."""
+    names = [name for name, mark in _MARKS.items() if mark in (read_file(output / name) or b"")]
+    if not {"run.json", "choices.json"}.intersection(names):
+        return []
+    names.append("left_out.json")
+    if "run.json" in names or (output / "velocity.zarr").exists():
+        names += _REPORT_FILES
+    if (output / "series.zarr").exists():
+        names.append("series.png")
+    saved = _read_object(output / "run.json")
+    if saved.get("profile"):
+        names.append("profile.png")
+    if any(saved.get("change", {}).get(period) for period in ("before", "after")):
+        names += ["areas/change.tif", "areas/change.png"]
+    section = saved.get("areas", {})
+    for kind in filter(section.get, ("polygons", "lines", "gates", "glaciers")):
+        names.append(f"areas/{kind}.png")
+        names += [f"areas/{table}.{suffix}" for table in (kind, f"{kind}-change") for suffix in section["formats"]]
+    for record in ("elevation.json", "structure.json"):
+        results = _read_object(find_former_file(output, record) or output / "internal" / record).get("results", [])
+        names += [name for name in results if name == PurePath(name).name and not name.endswith(".zarr")]
+    return names
+
+
+def _read_object(path: AnyPath) -> dict[str, Any]:
+    with suppress(ValueError, TypeError):  # it is missing or damaged
+        return dict(json.loads(read_file(path) or b""))
+    return {}
 
 
 def find_former_file(output: AnyPath, name: str) -> AnyPath | None:
