@@ -3,6 +3,8 @@
 import json
 import os
 import re
+import shutil
+from dataclasses import replace
 from pathlib import Path
 
 import geopandas as gpd
@@ -190,6 +192,20 @@ def test_a_huge_file_is_refused_unread(tmp_path):
     os.truncate(path, 16 * limits.AREA_VERTICES.most + 16)
     with pytest.raises(OgiveError, match=r"at most 20,000,000 vertices \(found 20,000,001\)"):
         resolve_aoi(path)
+
+
+@pytest.mark.parametrize("name", ["ice/ice.shp", "ice", "ice.zip"])
+def test_a_folder_and_a_zip_have_the_vertices_of_their_vector_files(name, tmp_path, monkeypatch):
+    (tmp_path / "ice").mkdir()
+    outline = SQUARE.segmentize(0.0008)  # about 1,000 vertices
+    gpd.GeoSeries([outline], crs=4326).to_file(tmp_path / "ice/ice.shp")
+    (tmp_path / "ice/image.tif").write_bytes(bytes(100_000))
+    shutil.make_archive(tmp_path / "ice", "zip", tmp_path / "ice")
+    monkeypatch.setattr(limits, "AREA_VERTICES", replace(limits.AREA_VERTICES, most=1100))
+    assert resolve_aoi(tmp_path / name).bounds == pytest.approx(BOX)
+    monkeypatch.setattr(limits, "AREA_VERTICES", replace(limits.AREA_VERTICES, most=900))
+    with pytest.raises(SearchError, match="at most 900 vertices"):
+        resolve_aoi(tmp_path / name)
 
 
 def test_invalid_polygon_is_repaired():

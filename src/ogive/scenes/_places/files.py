@@ -9,6 +9,7 @@ from functools import partial
 from os import PathLike
 from pathlib import Path
 from typing import Any
+from zipfile import BadZipFile, ZipFile
 
 import geopandas as gpd
 import pandas as pd
@@ -39,6 +40,7 @@ _SINGLE_LAYER_SUFFIXES = (".shp", ".fgb", ".csv", *JSON_SUFFIXES, *_PARQUET_SUFF
 _VECTOR_SUFFIXES = (".gpkg", ".shp", ".fgb", ".kml", *JSON_SUFFIXES)
 INDEXED_SUFFIXES = (".gpkg", ".shp", ".fgb")
 """Binary formats, which can be read by bounding box. A vertex takes 16 bytes in them, and twice that in a text."""
+_ZIP_SUFFIXES = (".zip", ".kmz", ".shz")
 _MAX_JSON_BYTES = 2**24
 """Larger files are left to GDAL, which needs less memory."""
 _SAMPLE_FEATURES = 1000
@@ -124,11 +126,9 @@ def read_vector(
     """
     file = Path(split_layers(path)[0])
     is_indexed = file.suffix.lower() in INDEXED_SUFFIXES
-    size = file.stat().st_size if file.is_file() else 0
-    check_size = partial(limits.AREA_VERTICES.check, size // (16 if is_indexed else 32), what)
     with wrap_gdal_errors(what, kind):
         if near is None or not is_indexed:
-            check_size()
+            limits.AREA_VERTICES.check(_estimate_vertices(file), what)
             frames = list(read_batches(path, what, kind, prefer=prefer))
         else:
             frames = []
@@ -139,7 +139,7 @@ def read_vector(
                 is_whole = system is None or "LineString" in (info["geometry_type"] or "")
                 box = None if is_whole or exceeds_180(info["total_bounds"], system) else near(system)
                 if box is None:
-                    check_size()
+                    limits.AREA_VERTICES.check(_estimate_vertices(file), what)
                 frames.append(_read_layer(file, layer, bbox=box))
     if not isinstance(frames[0], gpd.GeoDataFrame):
         return frames[0]
@@ -176,6 +176,25 @@ def parse_geojson(doc: Mapping[str, Any]) -> gpd.GeoDataFrame:
     features = [{"geometry": part["geometry"], "properties": part.get("properties") or {}} for part in parts]
     crs = doc["crs"]["properties"]["name"] if doc.get("crs") else None
     return gpd.GeoDataFrame.from_features(features, crs=crs, columns=None if features else ["geometry"])
+
+
+def _estimate_vertices(path: Path) -> int:
+    """Estimate the vertices of a file from its size. A folder or a zip has those of its vector files, unpacked."""
+    members = _measure_members(path)
+    sizes = {name: size for name, size in members.items() if name.lower().endswith(_VECTOR_SUFFIXES)}
+    if not sizes and path.is_file():
+        sizes = {path.name: path.stat().st_size}
+    return sum(size // (16 if name.lower().endswith(INDEXED_SUFFIXES) else 32) for name, size in sizes.items())
+
+
+def _measure_members(path: Path) -> dict[str, int]:
+    """Return the unpacked size of each file in a folder or a zip [bytes]."""
+    if path.is_dir():
+        return {file.name: file.stat().st_size for file in path.iterdir() if file.is_file()}
+    if path.is_file() and path.suffix.lower() in _ZIP_SUFFIXES:
+        with suppress(BadZipFile), ZipFile(path) as archive:  # damage is reported when the file is read
+            return {member.filename: member.file_size for member in archive.infolist()}
+    return {}
 
 
 def _choose_layers(path: str | PathLike[str], prefer: Dimensions, error_class: type[OgiveError]) -> list[str | None]:
