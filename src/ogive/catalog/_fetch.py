@@ -307,7 +307,8 @@ def _save_response(url: str, path: Path, name: str, session: requests.Session, *
         response.raise_for_status()
         length = response.headers.get("Content-Length", "")
         total = int(length) if length.isdecimal() and "Content-Encoding" not in response.headers else None
-        columns = TextColumn(name), BarColumn(20), DownloadColumn(), TimeRemainingColumn(elapsed_when_finished=True)
+        label = TextColumn("{task.description}", markup=False)
+        columns = label, BarColumn(20), DownloadColumn(), TimeRemainingColumn(elapsed_when_finished=True)
         console = Console(stderr=not is_notebook(), force_jupyter=False, quiet=not progress)
         with Progress(*columns, console=console, disable=not progress) as bar, path.open("wb") as file:
             task = bar.add_task(name, total=total)

@@ -13,8 +13,8 @@ if TYPE_CHECKING:
 
 aside = partial(typer.echo, err=True)
 """Print a line to standard error, apart from the results."""
-# Tables need some width where there is no terminal to ask.
-console = Console(width=None if sys.stdout.isatty() else 120)
+# Tables need some width where there is no terminal to ask. Brackets and colons in a name are plain text.
+console = Console(width=None if sys.stdout.isatty() else 120, markup=False, emoji=False)
 Json = Annotated[bool, typer.Option("--json", help="Print JSON for machines, nothing else on standard output.")]
 RunFile = Annotated[Path, typer.Argument(help="The run file, from `ogive init`.")]
 StorePath = Annotated[str, typer.Argument(help="A velocity or series store: path or URL.")]

@@ -250,7 +250,7 @@ def _bar(name: str, total: int, done: int, show: bool, threads: int | None = Non
 
     # Seconds per block measured over the entire run: blocks take long and differ, a short window would swing.
     columns = (
-        rich.TextColumn("{task.description}"),
+        rich.TextColumn("{task.description}", markup=False),
         rich.BarColumn(),
         rich.TextColumn("blocks"),
         rich.MofNCompleteColumn(),
