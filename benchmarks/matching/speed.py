@@ -35,8 +35,6 @@ CHAIN = NCC(chip=CHIPS, search=8, step=8, backend="numba")
 MEMORY = Path("/proc/self/status")
 CORNER = 256
 """Part of the image that code is tried on [px]."""
-DENSE_CUT = 512
-"""Part of the image that gets a vector for each pixel [px]."""
 BLOCK = 32 * 8
 """Image of the rows about pairs in a block [px]."""
 
@@ -172,8 +170,6 @@ def ratios(setting: Setting) -> Table:
             Entry("chip 32, R 25, with filter, coarse to fine", coarse, (Limit(RATIO, 15),)),
         ],
     )
-    dense = Entry("chip 33, R 8, a vector for each pixel", replace(PLAIN, chip=33, step=1), (Limit("points/s", 1.2e6),))
-    rows += measured(replace(setting, pair=cases.cut(setting.pair, DENSE_CUT)), [dense])
     about = (
         "Case P1 in windows of one block, one thread, CPU time; both scenes prepared inside the clock, images "
         f"filtered ({FILTER}) outside of it unless said. {RATIO}: speed as a multiple of the OpenCV loop's."

@@ -83,7 +83,6 @@ def _list_matching_steps() -> Steps:
     yield "ncc, stacked pairs", lambda: compile_kernel(NCC(), stacked=True)
     yield "ncc, several chips", lambda: compile_kernel(NCC(chip=(16, 32)))
     yield "ncc, coarse first", lambda: compile_kernel(NCC(coarse=2))
-    yield "ncc, by FFT", lambda: compile_kernel(NCC(chip=128, search=64, step=128))
     yield "ncc, quadric", lambda: compile_kernel(NCC(refine="quadric"))
     yield "ncc, affine", lambda: compile_kernel(NCC(refine="affine"))
     yield "multipass, strips", lambda: compile_kernel(Multipass(), strips=True)

@@ -1,9 +1,8 @@
-"""The engines of the whole-pixel search: each gives the reference's answer, and the same bits in any company.
+"""The whole-pixel search of NCC gives the reference's answer, and the same bits in any company.
 
 What every kernel must do is in test_kernels.py.
 """
 
-import logging
 from dataclasses import replace
 from typing import Any
 
@@ -14,15 +13,13 @@ from hypothesis import strategies as st
 from numpy.typing import NDArray
 
 from ogive.kernels import NCC, _ncc_cpu
-from ogive.kernels._correlation import dense, direct, sweep
+from ogive.kernels._correlation import direct, sweep
 from ogive.kernels._correlation import search as _search
-from ogive.kernels._correlation.dense import search_dense
-from ogive.kernels._correlation.fft import search_fft
 from ogive.kernels._correlation.geometry import Pass
 from ogive.track.blocks import OUTPUTS
 from support.matching import match
 
-# Chips even, odd, one more and one less than a power of two; windows apart and overlapping; tiles cut and whole.
+# Chips even, odd, one more and one less than a power of two; windows apart and overlapping.
 DENSE = [NCC(chip=c, search=r, step=1) for c, r in ((9, 4), (65, 2), (31, 3), ((9, 15), 3))]
 SPARSE = [NCC(chip=c, search=r, step=s) for c, r, s in ((16, 12, 112), (8, 4, 80), (15, 5, 85), ((8, 16), 6, 96))]
 
@@ -45,58 +42,12 @@ def windows(kernel: NCC, cells: tuple[int, int], seed: int, holes: float = 0.0) 
     return [one, two, *valid]
 
 
-def every_engine(kernel: NCC, images: list[NDArray[Any]]) -> dict[str, NDArray[np.float32]]:
-    """What blocks, transforms and, with step 1, whole rows find where nothing is masked."""
+def find_peaks(kernel: NCC, images: list[NDArray[Any]]) -> NDArray[np.float32]:
+    """The peaks of all cells with the smallest chip."""
     first, second = (kernel.prepare(im, v).search for im, v in zip(images[:2], images[2:], strict=True))
-    kind = np.zeros(kernel._cells(first.image), np.uint8)
-    wanted, sizes = np.ones((len(kernel.chips), *kind.shape), bool), kernel._geometry.sizes
-    # Around priors, every search is one of blocks.
-    around_zero = Pass(kernel.search, wanted, np.zeros((2, *kind.shape), np.int64))
-    blocks = _search.PairSearch(_search.Pair(first, second), around_zero, kernel._rules(1))
-    engines = {"fft": search_fft} | ({"dense": search_dense} if kernel.step == 1 else {})
-    found = {name: np.stack([search(first, second, size, kind) for size in sizes]) for name, search in engines.items()}
-    return found | {"blocks": np.stack([blocks.find_peaks(k, kind, wanted[k], wanted[k]) for k in range(len(sizes))])}
-
-
-# --- which engine ---
-
-
-@pytest.mark.parametrize(
-    ("engine", "chip", "search", "step"),
-    [
-        ("dense", 31, 8, 1),
-        ("dense", 9, 25, 1),
-        ("blocks", 32, 8, 2),
-        ("blocks", 31, 8, 3),
-        ("blocks", 32, 8, 8),
-        ("blocks", (16, 32, 64), 25, 8),
-        ("blocks", 32, 32, 16),
-        ("blocks", 64, 16, 32),
-        ("blocks", 32, 16, 32),
-        ("blocks", 16, 4, 16),
-        ("blocks", 32, 8, 48),
-        ("blocks", 32, 8, 96),
-        ("blocks", 64, 32, 48),
-        ("blocks", (32, 64), 25, 32),
-        ("blocks", 128, 32, 64),
-        ("fft", 32, 8, 256),
-        ("fft", 64, 64, 64),
-        ("fft", 128, 32, 128),
-    ],
-)
-def test_the_engine_is_the_one_that_was_measured_to_be_the_fastest(engine, chip, search, step) -> None:
-    assert _search.engine_of(NCC(chip, search, step)._geometry) == engine
-
-
-def test_a_chip_that_few_cells_want_shares_less_and_may_take_another_engine() -> None:
-    alone, second = NCC(128, 40, 64)._geometry, NCC((32, 128), 40, 64)._geometry
-    assert [_search.engine_of(*asked) for asked in ((alone,), (second, 0), (second, 1))] == ["blocks", "blocks", "fft"]
-
-
-def test_the_reason_is_told(caplog) -> None:
-    with caplog.at_level(logging.DEBUG, "ogive"):
-        _search.engine_of(NCC(32, 16, 192)._geometry)
-    assert all(part in caplog.text for part in ("chip 32", "step 192", "search 16", ": fft "))
+    wanted = np.ones((len(kernel.chips), *kernel._cells(first.image)), bool)
+    search = _search.PairSearch(_search.Pair(first, second), Pass(kernel.search, wanted), kernel._rules(1))
+    return search.find_peaks(0, wanted[0], wanted[0])
 
 
 # --- the same answer ---
@@ -108,9 +59,8 @@ def test_the_reason_is_told(caplog) -> None:
     kernel=st.sampled_from([*DENSE, *SPARSE]), seed=st.integers(0, 10**6), holes=st.sampled_from([0, 0.001, 0.03, 0.3])
 )
 @pytest.mark.guard
-def test_every_engine_agrees_with_the_reference(kernel, seed, holes) -> None:
+def test_dense_and_sparse_grids_agree_with_the_reference(kernel, seed, holes) -> None:
     kernel = plain(kernel)
-    assert _search.engine_of(kernel._geometry) == ("dense" if kernel.step == 1 else "fft")
     images = windows(kernel, (3, 4), seed, holes)
     got, expected = (match(k, *images) for k in (kernel, replace(kernel, backend="reference")))
     np.testing.assert_array_equal(got["flag"], expected["flag"])
@@ -143,7 +93,7 @@ def test_a_faint_chip_beside_a_bright_edge_keeps_its_correlation(kernel) -> None
 @pytest.mark.slow
 @pytest.mark.parametrize("kernel", [*DENSE, *SPARSE], ids=str)
 def test_a_point_has_the_same_bits_in_any_company(kernel) -> None:
-    """More points than a batch or a tile holds, and every cut of them."""
+    """Many points, and every cut of them."""
     kernel, (ny, nx) = plain(kernel), ((40, 230) if kernel.step == 1 else (7, 11))
     images = windows(kernel, (ny, nx), seed=4, holes=2e-5)
     whole = match(kernel, *images)
@@ -175,27 +125,12 @@ def test_a_mask_changes_no_bit_of_the_points_that_do_not_see_it(kernel) -> None:
 
 
 @pytest.mark.slow
-def test_a_tile_without_a_clear_point_is_left_out_and_no_seam_is_seen(monkeypatch) -> None:
-    kernel = plain(DENSE[0])
-    images = windows(kernel, (50, 70), seed=6)
-    images[2][:30] = False
-    expected = match(kernel, *images)
-    assert 0.3 < np.isfinite(expected["dy"]).mean() < 0.9
-    monkeypatch.setattr(dense, "_TILE_POINTS", 9)
-    monkeypatch.setattr(dense, "_TILE_BYTES", 1)
-    got = match(kernel, *images)
-    for name in OUTPUTS:
-        assert got[name].tobytes() == expected[name].tobytes(), name
-
-
-@pytest.mark.slow
 def test_flat_and_constant_chips_have_no_correlation() -> None:
     for kernel in (plain(DENSE[2]), plain(SPARSE[0])):
         images = windows(kernel, (2, 3), seed=7)
         for k in range(2):
             spoiled = [np.full_like(im, 0.3) if i == k else im for i, im in enumerate(images)]
-            for found in every_engine(kernel, spoiled).values():
-                assert (found[:, 2:5] == 0).all()
+            assert (find_peaks(kernel, spoiled)[2:5] == 0).all()
 
 
 # --- blocks of several widths, and chips that are searched only where they are needed ---
@@ -205,7 +140,6 @@ def test_flat_and_constant_chips_have_no_correlation() -> None:
 @pytest.mark.parametrize(("chip", "step"), [(32, 12), (32, 10), (21, 5), (24, 12), (22, 20), (11, 11), (15, 7)])
 def test_chips_that_end_within_a_cell_agree_with_the_reference(chip: int, step: int, holes: float) -> None:
     kernel = plain(NCC(chip, 2, step))
-    assert _search.engine_of(kernel._geometry) == "blocks"
     images = windows(kernel, (2, 10), chip, holes)
     got, expected = (match(k, *images) for k in (kernel, replace(kernel, backend="reference")))
     np.testing.assert_array_equal(got["flag"], expected["flag"])
@@ -257,7 +191,7 @@ def test_larger_chips_are_searched_in_the_sweep_of_the_smallest_and_only_near_it
     pair = _search.Pair(*(kernel.prepare(image, images[2]).search for image in images[:2]))
     every = np.ones((3, *kernel._cells(pair.first.image)), bool)
     search = _search.PairSearch(pair, Pass(5, every), kernel._rules(1))
-    search.find_peaks(0, np.zeros(every[0].shape, np.uint8), every[0], every[0])
+    search.find_peaks(0, every[0], every[0])
     inner = np.s_[kernel.margin : -kernel.margin]
     taken = match(kernel, *images)["chip"]
     assert (taken == 32).sum() > 20

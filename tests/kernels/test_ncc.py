@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from numpy.typing import NDArray
 
 from ogive import flags
-from ogive.core._jit.simd import WIDTH, round_to_vectors
+from ogive.core._jit.simd import round_to_vectors
 from ogive.kernels import NCC
 from ogive.kernels._correlation import direct, peaks, reference, sweep
 from ogive.kernels._correlation.geometry import Geometry, Pass, SearchScene
@@ -256,17 +256,14 @@ def test_ties_go_to_the_first_in_row_order(data) -> None:
         surface = np.fromfile(folder / "surface.bin", np.float32)
         size = meta["arrays"]["surface"]["shape"][0]
         # Each value among displacements that have none: the peak stays on its whole pixel.
-        apart = np.full((2 * size, 2 * size, WIDTH), peaks.NOTHING)
-        apart[::2, ::2] = surface.reshape(size, size, 1)
-        out, rows = np.empty((8, 2), np.float32), peaks.allocate_surface(2 * size)
-        peaks.peaks(apart.ravel(), (0, WIDTH), 2 * size, (0, 0), out[:, :1])
-        rows[:] = peaks.NOTHING
-        rows[: 2 * size * round_to_vectors(2 * size)].reshape(2 * size, -1)[:, : 2 * size] = apart[..., 0]
-        peaks.read_peak(rows, 2 * size, (0, 0), out[:, 1])
-        for peak in out.T:
-            assert (peak[:2] / 2).tolist() == meta["params"]["row_col_0based"]
-            assert float(peak[2]) == meta["params"]["maxval"]
-            assert float(peak[4]) == pytest.approx(np.abs(surface).mean(), rel=1e-6)
+        apart = np.full((2 * size, round_to_vectors(2 * size)), peaks.NOTHING)
+        apart[::2, : 2 * size : 2] = surface.reshape(size, size)
+        peak, rows = np.empty(8, np.float32), peaks.allocate_surface(2 * size)
+        rows[: apart.size] = apart.ravel()
+        peaks.read_peak(rows, 2 * size, (0, 0), peak)
+        assert (peak[:2] / 2).tolist() == meta["params"]["row_col_0based"]
+        assert float(peak[2]) == meta["params"]["maxval"]
+        assert float(peak[4]) == pytest.approx(np.abs(surface).mean(), rel=1e-6)
 
 
 @pytest.mark.slow

@@ -7,7 +7,7 @@ parameters with a few methods (`Kernel`). The contract tests run on every entry 
 Every tiling must give the same bits (tests/track/test_blocks.py). Therefore:
 
 * Filters use no statistics of the window, sums have a fixed order, and blocks are anchored to the cells.
-* The parameters choose the search engine, never the number of points.
+* The parameters choose how sums are made, never the number of points.
 * Loops over rows of points use strict arithmetic: relaxed arithmetic rounds differently in the vectorised body and in
   the remainder.
 * `Multipass` runs all its passes inside one block. Their margins add up to its halo, and its reduced pixels are counted

@@ -1,6 +1,6 @@
 """How much memory the work of a kernel takes: upper bounds, from its parameters and the size of a window alone.
 
-What is counted is what `_correlation.geometry`, `_correlation.search`, `_refinement.refine` and the engines allocate,
+What is counted is what `_correlation.geometry`, `_correlation.search` and `_refinement.refine` allocate,
 as if every scene had masked pixels; `benchmarks/cost/memory.py` compares it with the memory of processes.
 """
 
@@ -8,13 +8,9 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from scipy import fft
-
 from ..core._jit.simd import WIDTH, round_to_vectors
-from ._correlation import dense, search
-from ._correlation import fft as _ncc_fft
+from ._correlation import search
 from ._correlation.geometry import Geometry
-from ._correlation.simd import LANES
 from ._correlation.sweep import plan_layout
 
 PREPARE = 24
@@ -90,7 +86,7 @@ def estimate_search(
     """
     n = window[0] * window[1]
     sizes = len(geometry.chips)
-    work = _work(geometry, window, cells, pairs, limit, guided)
+    work = _work(geometry, cells, pairs, limit, guided)
     match = (
         pairs * (8 * sizes + 2) * n
         + (2 if precise else 1) * _MOVED * work
@@ -99,19 +95,14 @@ def estimate_search(
     return Footprint(scene=9 * n, prepare=(PREPARE - _AS_READ) * n, match=match, freed=match)
 
 
-def _work(geometry: Geometry, window: Shape, cells: Shape, pairs: int, limit: int, guided: bool) -> float:
-    """Return the working memory of the engines of one pass [bytes]."""
+def _work(geometry: Geometry, cells: Shape, pairs: int, limit: int, guided: bool) -> float:
+    """Return the working memory of one pass [bytes]."""
     if pairs > 1:
         return pairs * max(block_sums(size, limit, cells[1], 6) for size in geometry.sizes) + search.STACK_BYTES
     if search.shares_blocks(geometry):
         reaches = [max(2, round(chip / (2 * geometry.step))) for chip in geometry.chips]
-        work = block_sums(geometry, limit, cells[1], 6, guided, reaches)
-    else:
-        work = max(block_sums(size, limit, cells[1], 6, guided) for size in geometry.sizes)
-    for k, size in enumerate(() if guided else geometry.sizes):
-        if (engine := search.engine_of(geometry, k)) != "blocks":
-            work = max(work, _dense(size, cells) + 16 * math.prod(window) if engine == "dense" else _transforms(size))
-    return work
+        return block_sums(geometry, limit, cells[1], 6, guided, reaches)
+    return max(block_sums(size, limit, cells[1], 6, guided) for size in geometry.sizes)
 
 
 def block_sums(
@@ -121,20 +112,6 @@ def block_sums(
     layout = plan_layout(geometry, limit, guided, columns, reaches)
     surfaces = math.prod(layout.blocks) + layout.blocks[0] + 2
     return 4 * products * surfaces * (layout.window[0] * round_to_vectors(layout.window[1]) + WIDTH)
-
-
-def _dense(geometry: Geometry, cells: Shape) -> float:
-    """Estimate the memory of all correlations of a tile of the dense engine."""
-    points = min(dense._TILE_POINTS, cells[1]) + 3 * LANES
-    size = 2 * geometry.search + 1
-    return max(dense._TILE_BYTES, 4 * 16 * size * size * points)
-
-
-def _transforms(geometry: Geometry) -> float:
-    """Estimate the memory of a batch of windows, their transforms and their surfaces."""
-    window = geometry.chips[-1] + 2 * geometry.search
-    n = fft.next_fast_len(window, real=True)
-    return _ncc_fft._BATCH * (20 * window * window + 20 * n * n + 12 * (2 * geometry.search + 1) ** 2)
 
 
 def estimate_beside_gpu(pixels: int, windows: float, cells: int) -> float:

@@ -11,12 +11,13 @@ from ._contract import Displacements
 from ._correlation import reference
 from ._correlation.geometry import Geometry, Pass, SearchScene
 from ._correlation.quality import CLEAN, EMPTY, GRADIENT, MASKED, MIN_VALID, Rules, flag_peaks
-from ._correlation.search import Cells, Kinds, Pair, PairSearch, Peaks, search_stack
+from ._correlation.search import Cells, Pair, PairSearch, Peaks, search_stack
 from ._correlation.tables import erode
 from ._neighbours import REJECTED, agreement
 from ._refinement import refine
 from ._refinement import scene as _refine_scene
 
+Kinds = NDArray[np.uint8]
 Pairs = Sequence[tuple[SearchScene, SearchScene]]
 Fine = tuple[_refine_scene.RefinementScene, _refine_scene.RefinementScene]
 
@@ -60,7 +61,7 @@ class _Searches:
             return kind, search_stack(pairs, size, search, kind != EMPTY, rules)
         if self._slow:
             return kind, _slow(pairs[0], g, kind, int(rules.least[size]), centre, search.limit)
-        return kind, self._searches[index].find_peaks(size, kind, kind != EMPTY, still_open)
+        return kind, self._searches[index].find_peaks(size, kind != EMPTY, still_open)
 
 
 def _choose_chips(searches: _Searches) -> Displacements:

@@ -17,7 +17,6 @@ from ...core._jit.simd import (
     WIDTH,
     allocate_padded,
     double,
-    ensure_padded,
     like,
     load,
     multiply_add,
@@ -64,22 +63,6 @@ def allocate_table(image: NDArray[np.float32], chips: Sequence[int], precision: 
         allocate_padded((TILE_ROWS + 1, 2, round_to_vectors(TILE_COLUMNS + widest)), precision),
         allocate_padded((2, TILE_ROWS + widest, 2, WIDTH), precision),
     )
-
-
-def tabulate(image: NDArray[np.float32], chip: int) -> NDArray[np.float32]:
-    """Return the moments of all chips that fit into an image: (2, rows, columns).
-
-    Examples
-    --------
-    >>> tabulate(np.array([[1, 3, 3], [1, 3, 3]], np.float32), 2).tolist()
-    [[[4.0, 6.0]], [[0.5, 0.0]]]
-    """
-    table, (rows, columns) = (
-        allocate_table(ensure_padded(image, np.float32), [chip]),
-        (n - chip + 1 for n in image.shape),
-    )
-    fill_table(table, 0, chip, (0, 0), (rows, columns))
-    return table.values[0, :, :rows, :columns]
 
 
 @njit(**LEAN, forceinline=True)

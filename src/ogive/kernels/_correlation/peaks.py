@@ -11,7 +11,6 @@ from ...core._jit.simd import (
     WIDTH,
     absolute,
     allocate_padded,
-    lane,
     larger,
     largest,
     load,
@@ -31,49 +30,6 @@ SOMETHING = np.float32(-1.5)
 """Every correlation is larger."""
 
 
-@njit(**LEAN)
-def peaks(c: Any, place: Any, size: Any, corner: Any, out: Any) -> Any:
-    """Read the surfaces of up to `WIDTH` points that lie side by side, a lane for each.
-
-    Parameters
-    ----------
-    c : float32, flat
-        Correlations.
-    place : (int, int)
-        Position of the first point's first displacement, and distance between displacements.
-    size : int
-        Displacements along an axis.
-    corner : (int, int)
-        The first displacement (y, x) [px].
-    out : (8, points) float32
-        dy, dx, corr, second peak, mean |r|, rim, refined, share searched.
-    """
-    at, pitch = place
-    # 1. The highest value; of equal ones the first.
-    best = second = single(NOTHING)
-    peak_y = peak_x = magnitude = count = single(0)
-    for oy in range(size):
-        before, x = best, single(0)
-        for ox in range(size):
-            r = load(c, at + (oy * size + ox) * pitch)
-            peak_x, best = where(r > best, x, peak_x), larger(r, best)
-            magnitude += where(r > SOMETHING, absolute(r), 0)
-            count += where(r > SOMETHING, 1, 0)
-            x += 1
-        peak_y = where(best > before, oy, peak_y)
-    # 2. The highest outside of the 5 x 5 round it.
-    for oy in range(size):
-        near, x = where(absolute(peak_y - oy) > 2, -1, 2), peak_x
-        for ox in range(size):
-            second = larger(where(absolute(x) > near, load(c, at + (oy * size + ox) * pitch), NOTHING), second)
-            x -= 1
-    mean = magnitude / larger(count, 1)
-    for i in range(min(WIDTH, out.shape[1])):
-        place = int(lane(peak_y, i)), int(lane(peak_x, i))
-        heights = lane(best, i), lane(second, i), lane(mean, i), lane(count / (size * size), i)
-        _report(c, (at + i, size * pitch, pitch), size, corner, place, heights, out[:, i])
-
-
 def allocate_surface(size: int) -> NDArray[np.float32]:
     """Return room for a surface in rows of whole vectors, and for a vector of each row."""
     return allocate_padded(size * (round_to_vectors(size) + WIDTH))
@@ -81,7 +37,19 @@ def allocate_surface(size: int) -> NDArray[np.float32]:
 
 @njit(**LEAN)
 def read_peak(c: Any, size: Any, corner: Any, out: Any) -> Any:
-    """Read the surface of one point into `out` (8,), as `peaks` does; its rows are filled up with NOTHING."""
+    """Read the surface of one point into `out`.
+
+    Parameters
+    ----------
+    c : float32, flat
+        Correlations, from `allocate_surface`; the rows are filled up with NOTHING.
+    size : int
+        Displacements along an axis.
+    corner : (int, int)
+        The first displacement (y, x) [px].
+    out : (8,) float32
+        dy, dx, corr, second peak, mean |r|, rim, refined, share searched.
+    """
     pitch = (size + WIDTH - 1) & -WIDTH
     # 1. The highest value; of equal ones the first. The highest of each row are kept behind the surface.
     highest, best = size * pitch, single(NOTHING)
@@ -114,23 +82,21 @@ def read_peak(c: Any, size: Any, corner: Any, out: Any) -> Any:
         second = larger(load(c, highest + oy * WIDTH), second)
     searched = np.float32(total(count))
     mean, share = np.float32(total(magnitude)) / max(searched, np.float32(1)), searched / np.float32(size * size)
-    _report(
-        c, (np.int64(0), pitch, np.int64(1)), size, corner, (peak_y, peak_x), (top, largest(second), mean, share), out
-    )
+    _report(c, pitch, size, corner, (peak_y, peak_x), (top, largest(second), mean, share), out)
 
 
 @njit(**LEAN)
-def _report(c: Any, strides: Any, size: Any, corner: Any, place: Any, heights: Any, out: Any) -> Any:
+def _report(c: Any, pitch: Any, size: Any, corner: Any, place: Any, heights: Any, out: Any) -> Any:
     """Write the eight numbers of a peak, with its place below the pixel.
 
-    `strides` is the position of the first displacement, and the distances down and across. `heights` holds the peak,
-    the second peak, mean |r| and the share searched. Beside displacements without a value is a rim, too.
+    `pitch` is the distance between rows. `heights` holds the peak, the second peak, mean |r| and the share searched.
+    Beside displacements without a value is a rim, too.
     """
-    (at, down, across), (oy, ox) = strides, place
+    oy, ox = place
     rim, dy, dx, refined = True, 0.0, 0.0, False
     if 0 < oy < size - 1 and 0 < ox < size - 1:
-        top = at + oy * down + ox * across
-        nine = _levels(c, top - down, across) + _levels(c, top, across) + _levels(c, top + down, across)
+        top = oy * pitch + ox
+        nine = _levels(c, top - pitch) + _levels(c, top) + _levels(c, top + pitch)
         rim = False
         for value in nine:
             rim |= value != value
@@ -141,9 +107,9 @@ def _report(c: Any, strides: Any, size: Any, corner: Any, place: Any, heights: A
 
 
 @njit(**LEAN)
-def _levels(c: Any, at: Any, pitch: Any) -> Any:
+def _levels(c: Any, at: Any) -> Any:
     """Return the `level` of a correlation and of those on both sides; NaN where one is NOTHING."""
-    left, middle, right = c[at - pitch], c[at], c[at + pitch]
+    left, middle, right = c[at - 1], c[at], c[at + 1]
     if left > SOMETHING and middle > SOMETHING and right > SOMETHING:
         return level(left), level(middle), level(right)
     return np.nan, np.nan, np.nan

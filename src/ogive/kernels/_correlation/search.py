@@ -1,10 +1,9 @@
 """The whole-pixel search on the CPU: of one pair, around zero or around priors, or of the mean surface of a stack.
 
 The peaks of one chip size are (8, ny, nx) float32: dy, dx, corr, second peak, mean |r|, rim, refined, share searched
-(`peaks.peaks`), with the quadric's sub-pixel peak.
+(`peaks.read_peak`), with the quadric's sub-pixel peak.
 """
 
-import logging
 from collections.abc import Sequence
 from functools import cached_property
 
@@ -14,55 +13,20 @@ from numpy.typing import NDArray
 from ...core._jit.simd import allocate_padded, round_to_vectors
 from . import direct
 from .block_sums import Sums, allocate_sums
-from .dense import search_dense
 from .direct import DONE, OPEN, POWERS, SKIPPED, WANTED, Fallback, Points
-from .fft import search_fft
 from .geometry import Geometry, Pass, SearchScene
 from .moments import Table, allocate_columns, allocate_table
 from .peaks import allocate_surface
 from .products import Factor, make_factor
-from .quality import CLEAN, Rules
+from .quality import Rules
 from .sweep import Layout, plan_layout, sweep
 
-log = logging.getLogger("ogive")
 STACK_BYTES = 2_000_000
 """Summed surfaces of the cells of a stack that are searched together."""
 _NARROW_BLOCK_PX = 8
 """The narrowest block that chips share; narrower ones take longer to add up than to multiply."""
 Cells = NDArray[np.bool_]
-Kinds = NDArray[np.uint8]
 Peaks = NDArray[np.float32]
-
-
-def engine_of(geometry: Geometry, size: int = 0) -> str:
-    """Return the engine that is the fastest for the unmasked points of one chip size: "blocks", "dense" or "fft".
-
-    Masked points always go to the blocks, where they cost no other point anything, so masks do not bear on the choice.
-    Only parameters count, so that no tiling can change the engine, and with it the last bits. Times were measured on
-    one core with AVX2, for chips of 16 to 128 px, steps of 32 to 256 px and searches of 4 to 64 px.
-    """
-    if geometry.step == 1:
-        return "dense"
-    chip = geometry.chips[size]
-    step = geometry.step
-    rows = 2 * geometry.search + 1
-    # The first chip is needed everywhere, and a point adds one cell of blocks. A larger one is needed by a few cells
-    # and by the 5 x 5 that judge each: they share less.
-    side = min(step, chip) if size == 0 else min(chip, (4 * step + chip) / 5)
-    # Nanoseconds for a point: the table of image 2; then for each displacement products, the peak, sums of blocks.
-    blocks = 4 * step**2 + rows * (rows + 4) * (0.021 * side**2 + 0.5 + 0.15 * geometry.sizes[size].spans[0, 1])
-    transforms = 15_000 + 16 * (chip + 2 * geometry.search) ** 2
-    engine = "fft" if transforms < blocks else "blocks"
-    log.debug(
-        "chip %d, step %d, search %d: %s (about %.0f us a point by blocks, %.0f us by transforms)",
-        chip,
-        step,
-        geometry.search,
-        engine,
-        blocks / 1000,
-        transforms / 1000,
-    )
-    return engine
 
 
 def shares_blocks(geometry: Geometry) -> bool:
@@ -73,8 +37,6 @@ def shares_blocks(geometry: Geometry) -> bool:
     >>> [shares_blocks(Geometry(chips, 8, 16, 16)) for chips in ((16, 32, 64), (16, 36))]
     [True, False]
     """
-    if len(geometry.chips) > 1 and any(engine_of(geometry, k) != "blocks" for k in range(len(geometry.chips))):
-        return False
     return bool(geometry.cuts.size <= geometry.sizes[0].cuts.size or np.diff(geometry.cuts).min() >= _NARROW_BLOCK_PX)
 
 
@@ -126,20 +88,11 @@ class PairSearch:
         self._peaks = np.full((sizes, 8, ny, nx), np.nan, np.float32)
         self._done = np.zeros((sizes, ny, nx), np.bool_)
 
-    def find_peaks(self, size: int, kind: Kinds, wanted: Cells, still_open: Cells) -> Peaks:
+    def find_peaks(self, size: int, wanted: Cells, still_open: Cells) -> Peaks:
         """Return the peaks of one chip size; they have a meaning at the `wanted` cells.
 
-        `kind` is EMPTY at the other cells. Cells that are `still_open` take a larger chip if this one fails.
+        Cells that are `still_open` take a larger chip if this one fails.
         """
-        pair = self._pair
-        search = self._search
-        geometry = self._pair.first.geometry
-        engine = engine_of(geometry, size) if search.centre is None and not search.precise else "blocks"
-        if engine != "blocks":
-            # Masked points are left to the blocks.
-            search_clean = search_dense if engine == "dense" else search_fft
-            self._peaks[size] = search_clean(pair.first, pair.second, geometry.sizes[size], kind)
-            self._done[size] = kind == CLEAN
         if (wanted & ~self._done[size]).any():
             self._search_blocks(size, wanted, still_open)
         return np.asarray(self._peaks[size])

@@ -54,6 +54,7 @@ _SAME_MATCHES_SINCE, _SAME_RESULTS_SINCE = (0, 5, 0), (0, 7, 0)
 """The first releases that gave today's values, in raw matches and in all other results. Raise them with any change.
 
 Matches on striped ice have changed since, but have the same accuracy, so old and new ones may share a store.
+So may those of `NCC` with a step of 1 px or with chips far apart, which have changed only in their rounding.
 """
 
 
