@@ -393,7 +393,7 @@ def test_a_notebook_shows_an_estimate_in_words(inputs):
 def test_tab_completion_offers_what_is_ours():
     assert {"aoi", "flags", "measure", "methods"} <= set(dir(og))
     assert {"sunlight", "parallax", "stable_ground"} <= set(dir(og.correct))
-    for package in (og, og.view, og.elevation, og.structure):
+    for package in (og, og.view, og.elevation, og.structure, og.learn):
         assert dir(package) == sorted(package.__all__)
 
 

@@ -20,8 +20,9 @@ import numpy as np
 import xarray as xr
 from scipy import ndimage
 
-from . import elevation, filters, structure
+from . import filters
 from .clean._registration import drop_stuck_baselines, sample_ice
+from .core import registry
 from .core._jit.cache import PACKAGE
 from .core._jit.function import Compiled
 from .errors import OgiveError
@@ -33,7 +34,6 @@ from .kernels import KERNELS, NCC, Multipass
 from .products.flowline import flowline
 from .products.overview import coarse
 from .testing.correlated import Bend
-from .testing.fractures import crevasse_field
 from .testing.velocity_cubes import velocity_cube
 from .track.blocks import compile_kernel
 from .validate.glaft import spread
@@ -133,16 +133,11 @@ def _invert(velocity: xr.Dataset, **options: Any) -> None:
 
 def _list_map_steps() -> Steps:
     pairs = Bend(shape=(8, 16)).pairs(seed=0).chunk()
-    image = crevasse_field(size=64)["image"]
-    yield "strain rates", lambda: structure.strain_rates(pairs).compute()
-    yield "crevassing", lambda: structure.crevassing(pairs, temperature=0).compute()
-    yield "fractures", lambda: structure.fractures(image).compute()
     yield "flow lines", lambda: flowline(pairs, float(pairs["x"][8]), float(pairs["y"][4]))
     yield "overviews", lambda: coarse(pairs, 2).compute()
     yield "spread on rock", lambda: spread(*np.random.default_rng(0).standard_normal((2, 100)))
-    heights = image.expand_dims(time=np.array(["2016", "2018", "2020"], "M8[ns]")).assign_attrs(units="m")
-    dems = xr.Dataset({"elevation": heights}, {"shift_z": ("time", np.zeros(3))})
-    yield "elevation trend", lambda: elevation.trend(dems, errors=1.0).compute()
+    for subject in registry.ENTRIES["compile"]:
+        yield subject, registry.load("compile", subject)
 
 
 PARTS: dict[str, Callable[[], Steps]] = {

@@ -47,7 +47,8 @@ def test_every_other_method_has_its_sentence():
 
 
 def test_the_package_cites_all_its_references_and_no_others():
-    source = "".join(path.read_text(encoding="utf-8") for path in (ROOT / "src/ogive/run/_paper").glob("*.py"))
+    paths = [*ROOT.glob("src/ogive/run/_paper/*.py"), *ROOT.glob("src/ogive/*/_run/sentences.py")]
+    source = "".join(path.read_text(encoding="utf-8") for path in paths)
     of_sensors = {key for sensor in sensors().values() for key in parse_bibtex(sensor.citation.bibtex)}
     assert of_sensors >= {"drusch2012", "torres2012", "wulder2022"}
     assert set(re.findall(r'[@"]([a-z]+\d{4}|ogive)\b', source)) | of_sensors == set(load_references())

@@ -22,10 +22,10 @@ from ogive.core.kinds import kind_of
 from ogive.errors import OgiveError, ParameterError
 from ogive.run import summary
 from ogive.run._analyses.base import Results
-from ogive.run._analyses.structure import analysis, report
-from ogive.run._schema.structure import StructureSection
 from ogive.run._steps.checks import RunCheck
 from ogive.run.config import MATCHES
+from ogive.structure._run import analysis, report
+from ogive.structure._run.section import StructureSection
 from support import long
 from support.advice import assert_can_be_followed
 from support.runs import blank_pictures, plain_report
@@ -229,7 +229,7 @@ def test_fronts_of_another_method_are_found_again_with_the_raw_matches(restored:
     path = change(restored, FRONTS)
     other = og.update(path, progress=False).read_fronts().assign(error=77.0)
     with (
-        mock.patch("ogive.run._analyses.structure.analysis._FRONT_METHOD", 0),
+        mock.patch("ogive.structure._run.analysis._FRONT_METHOD", 0),
         mock.patch("ogive.structure.find_fronts", return_value=other) as find,
     ):
         assert (og.update(path, progress=False).read_fronts()["error"] == 77).all()

@@ -12,8 +12,8 @@ import yaml
 from ogive import run
 from ogive.errors import ParameterError
 from ogive.run import runfile
-from ogive.run._schema.structure import StructureSection
 from ogive.run.measure import make_config
+from ogive.structure._run.section import StructureSection
 
 LINE = [[8.0, 46.4], [8.1, 46.5]]
 

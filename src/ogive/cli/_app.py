@@ -29,7 +29,6 @@ from ._region import explain_region
 from ._result import show_answer_early, show_coverage, show_result
 from ._shell import Json, RunFile, StorePath, aside, console, show_table
 from ._stores import status, verify
-from ._training import finetune, train
 
 _CONTEXTS = "ogive.contexts"
 """The key in click's `ctx.meta` of an `ExitStack` that is closed when the command ends."""
@@ -365,7 +364,7 @@ def invert(
     show_coverage(output)
 
 
-for _command in (export, areas, change, train, finetune):
+for _command in (export, areas, change):
     app.command()(_command)
 app.add_typer(fetch, name="fetch")
 

@@ -30,6 +30,33 @@ ENTRIES = {
         "ogive.kernels.enhance.FILTERS": "ogive.kernels.enhance:FILTERS",
         "ogive.kernels.KERNELS": "ogive.kernels:KERNELS",
     },
+    # The parts of elevation, structure and training. The rest of ogive reaches them only through this table.
+    "sections": {"elevation": "ogive.elevation._run.section:", "structure": "ogive.structure._run.section:"},
+    "analyses": {
+        "elevation": "ogive.elevation._run.analysis:Elevation",
+        "structure": "ogive.structure._run.analysis:Structure",
+    },
+    "compile": {
+        "elevation": "ogive.elevation._compile:compile_trend",
+        "structure": "ogive.structure._compile:compile_maps",
+    },
+    "commands": {"learn": "ogive.learn._commands:"},
+    "figures": {
+        "plot_bands": "ogive.elevation._figures.graphs:plot_bands",
+        "plot_discharge": "ogive.elevation._figures.graphs:plot_discharge",
+        "plot_shifts": "ogive.elevation._figures.graphs:plot_shifts",
+        "balance_map": "ogive.elevation._figures.maps:balance_map",
+        "dhdt_map": "ogive.elevation._figures.maps:dhdt_map",
+        "thickness_map": "ogive.elevation._figures.maps:thickness_map",
+        "ice_profile": "ogive.elevation._figures.profile:ice_profile",
+        "front_map": "ogive.structure._figures.fronts:front_map",
+        "plot_fronts": "ogive.structure._figures.fronts:plot_fronts",
+        "plot_rift": "ogive.structure._figures.fronts:plot_rift",
+        "crevassing_map": "ogive.structure._figures.maps:crevassing_map",
+        "fracture_map": "ogive.structure._figures.maps:fracture_map",
+        "ice_cover_map": "ogive.structure._figures.maps:ice_cover_map",
+        "strain_map": "ogive.structure._figures.maps:strain_map",
+    },
     # A page opens sooner if it imports only the step that it shows.
     "explorer": {
         "explore": "ogive.explore:explore",

@@ -23,11 +23,8 @@ from ..products.flowline import flowline
 from ..run.script import View, name_dated_store
 from ..scenes.aoi import read_vector
 from ..validate._why import why
-from ..view import maps, style
-from ..view._ice_profile import ice_profile
+from ..view import ice_profile, maps, plot_discharge, plot_fronts, plot_rift, style
 from ..view._quantities import QUANTITIES
-from ..view.fronts import plot_fronts, plot_rift
-from ..view.ice_graphs import plot_discharge
 from ..view.series import pair_network, plot_series, speed_profile
 from ..view.spacetime import hovmoller
 from . import _bookmark

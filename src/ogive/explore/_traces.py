@@ -10,7 +10,7 @@ from ..core._storage.paths import AnyPath, reading
 from ..errors import ParameterError
 from ..scenes.aoi import read_vector
 from ..view import style
-from ..view.fronts import DATE_COLOURS, format_day, read_lines
+from ..view._dated import DATE_COLOURS, format_day, read_lines
 
 FRONTS = "fronts.gpkg"
 POSITIONS = "fronts.csv"

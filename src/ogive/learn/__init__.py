@@ -3,7 +3,6 @@
 Its modules `train` and `finetune` need the extra `ogive[train]`; nothing here loads PyTorch.
 """
 
-from ._dataset.sources import TileSource
-from .tiles import Tiles, export_tiles, read_tiles, tile_table, turn_tiles
+import lazy_loader
 
-__all__ = ["TileSource", "Tiles", "export_tiles", "read_tiles", "tile_table", "turn_tiles"]
+__getattr__, __dir__, __all__ = lazy_loader.attach_stub(__name__, __file__)

@@ -12,12 +12,12 @@ from dataclasses import asdict, fields
 from difflib import get_close_matches
 from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from pydantic import Field, ValidationError, field_validator, model_validator
 from pydantic_core import ErrorDetails
 
-from ..core import provenance
+from ..core import provenance, registry
 from ..core._files import expand_home
 from ..core._inputs.arguments import read_text
 from ..core._inputs.untrusted import wrap_parse_errors
@@ -34,16 +34,21 @@ from ..store.migrations.runs import find_former_file, upgrade_area
 from ..track import radar
 from ..track._rules import SHORT_DAYS
 from ..track.pairs import PairRules
-from ._schema.elevation import ElevationSection
 from ._schema.parsing import PATHS, read, several
 from ._schema.region import RegionSection
 from ._schema.sections import AnalysisSection, AreasSection, ChangeSection, CorrectSection, RunFile
 from ._schema.sections import Section as Section
-from ._schema.structure import StructureSection
 from ._schema.velocity import CubeSection as CubeSection
 from ._schema.velocity import InvertSection as InvertSection
 from ._schema.velocity import SearchSection as SearchSection
 from ._schema.velocity import StableSection as StableSection
+
+if TYPE_CHECKING:
+    from ..elevation._run.section import ElevationSection
+    from ..structure._run.section import StructureSection
+else:
+    ElevationSection = registry.load("sections", "elevation").ElevationSection
+    StructureSection = registry.load("sections", "structure").StructureSection
 
 log = logging.getLogger("ogive")
 

@@ -10,17 +10,20 @@ import xarray as xr
 
 from .. import store
 from .._advice import advise
+from ..core import registry
 from ..core._storage.paths import AnyPath, read_file
 from ..errors import ParameterError
 from ._display import embed_report, format_html, format_rows, shorten_path
 from ._guide import CONTRADICTED
 from ._own_files import is_own
 from ._replaced import StoreVersions
-from ._schema import elevation, structure
 from ._steps.exports import GLACIERS
 from ._steps.records import list_results, read_result_table
 from .config import MAP, SERIES, VELOCITY
 from .report import Chapter
+
+elevation = registry.load("sections", "elevation")
+structure = registry.load("sections", "structure")
 
 CHECK = "Errors"
 """Key of `RunResult.notes` for the test of whether the stated errors are realistic, unless that test failed."""

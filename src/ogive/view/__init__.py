@@ -1,4 +1,4 @@
-"""Maps and time series as matplotlib figures; the only place that imports matplotlib.
+"""Maps and time series as matplotlib figures. It also exports those of `elevation` and `structure`.
 
 Every function returns a `matplotlib.figure.Figure`: that of `ax=`, or a new one. It uses none of pyplot's global state,
 so it can be called from a Dask worker, a thread or a server; `path=` saves it (PNG, PDF or SVG, by suffix). The

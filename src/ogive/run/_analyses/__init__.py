@@ -5,6 +5,7 @@
     write_analyses      after the series: stores, tables and figures; also removes those of earlier settings
     report_analyses     the parts of the report, from what was written
 
-To add one, give `RunConfig` a field with an `AnalysisSection`, name its files in `PATHS`, and enter a subclass of
-`Analysis` in `steps._CLASSES`. Resuming, `update`, `overwrite`, `explain`, `init` and the report then know it.
+Each lies in the folder of its subject, as `elevation/_run` does. To add one, enter an `AnalysisSection` and a subclass
+of `Analysis` in `core/registry.py`, give `RunConfig` a field with that section, and name its files in `PATHS`.
+Resuming, `update`, `overwrite`, `explain`, `init` and the report then know it.
 """

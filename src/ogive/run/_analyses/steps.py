@@ -9,6 +9,7 @@ import xarray as xr
 
 from ... import store
 from ..._advice import advise
+from ...core import registry
 from ...core._storage import storage_of
 from ...core._storage._ledger import Ledger
 from ...core._storage.paths import as_path
@@ -25,10 +26,6 @@ from .._steps.writing import write_store
 from ..config import ANALYSES, VELOCITY, RunConfig
 from ..report import Chapter
 from .base import Analysis, Results
-from .elevation.analysis import Elevation
-from .structure.analysis import Structure
-
-_CLASSES: dict[str, type[Analysis]] = {"elevation": Elevation, "structure": Structure}
 
 
 def prepare_analyses(
@@ -49,7 +46,7 @@ def prepare_analyses(
     for name in _list_wanted(config):
         record = load_record(config.output, name)
         is_known = _has_same_inputs(config, name, record)
-        analyses[name] = _CLASSES[name](config, velocity, scenes, read_pixels=read_pixels and not is_known)
+        analyses[name] = _load_class(name)(config, velocity, scenes, read_pixels=read_pixels and not is_known)
         if record.scene_days and (days := analyses[name].list_scene_days()):
             _assert_scenes_remain(config, name, record, set(days.values()))
     return analyses
@@ -131,13 +128,18 @@ def report_analyses(config: RunConfig) -> list[Chapter]:
         record = load_record(config.output, name)
         topic = name.capitalize()
         if _is_current(config, name, record):
-            chapter = _CLASSES[name].report(config, record)
+            chapter = _load_class(name).report(config, record)
             chapters.append(replace(chapter, methods=record.methods, warnings=record.problems))
         else:
             fix = command("ogive", "update", config.output)
             warning = f"The results of the section {name} are unfinished or outdated, and are not shown. Fix: {fix}"
             chapters.append(Chapter(topic, topic, warnings=[warning]))
     return chapters
+
+
+def _load_class(name: str) -> type[Analysis]:
+    analysis: type[Analysis] = registry.load("analyses", name)
+    return analysis
 
 
 def _list_wanted(config: RunConfig) -> list[str]:

@@ -10,9 +10,8 @@ import shapely
 import xarray as xr
 from pydantic import BaseModel
 
-from ... import structure
 from ..._advice import advise_in
-from ...core import provenance
+from ...core import provenance, registry
 from ...core._runtime.quiet import suppress_log
 from ...core._storage.paths import delete_file, put_file
 from .._advice import name_keys
@@ -88,8 +87,10 @@ def flag_velocity(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
     fronts = load_fronts(config.output) if section.fronts and section.flag_velocity else None
     if fronts is None or fronts.table.is_empty.all():
         return velocity
+    structure = registry.load("steps", "structure")
     with advise_in(name_keys("structure", "centreline", "fronts")):
-        return structure.flag_beyond_front(velocity, fronts.table, fronts.centreline)
+        flagged: xr.Dataset = structure.flag_beyond_front(velocity, fronts.table, fronts.centreline)
+    return flagged
 
 
 def has_current_flags(config: RunConfig, velocity: xr.Dataset) -> bool:

@@ -7,22 +7,22 @@ import geopandas as gpd
 import pandas as pd
 import xarray as xr
 
-from .... import elevation, masks, view
-from ....core import grid, ground
-from ....core._runtime.words import format_count, format_size
-from ....elevation._flux.inputs import require_common_span, span_of
-from ....errors import ParameterError
-from ..._paper.elevation import ElevationProducts, describe_elevation
-from ..._paper.phrases import format_range, join
-from ..._schema import elevation as names
-from ..._steps.areas import choose_dataset, log_once
-from ..._steps.records import Record
-from ..._steps.scenes import Scenes
-from ...config import RunConfig
-from ...report import Chapter
-from ..base import Analysis, Results
+from ... import elevation, masks, view
+from ...core import grid, ground
+from ...core._runtime.words import format_count, format_size
+from ...errors import ParameterError
+from ...run._analyses.base import Analysis, Results
+from ...run._paper.phrases import format_range, join
+from ...run._steps.areas import choose_dataset, log_once
+from ...run._steps.records import Record
+from ...run._steps.scenes import Scenes
+from ...run.config import RunConfig
+from ...run.report import Chapter
+from .._flux.inputs import require_common_span, span_of
+from . import section as names
 from .inputs import KEYS, Inputs
 from .report import describe_results
+from .sentences import ElevationProducts, describe_elevation
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure

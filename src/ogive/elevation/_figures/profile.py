@@ -7,18 +7,18 @@ import pandas as pd
 import xarray as xr
 from matplotlib.axes import Axes
 
-from ..core import grid
-from ..core._datasets import When, standard_input
-from ..elevation._flux.resampling import sample_maps
-from ..errors import ParameterError
-from ..invert._apply_map import average_pairs
-from . import style
-from ._options import PageStyle, spell_out_options
-from ._panels import Panels
-from ._profile import ProfileFigure, draw_speed, sample_speed
-from ._quantities import QUANTITIES, assert_quantity
-from ._titles import title_text
-from ._units import read_unit
+from ...core import grid
+from ...core._datasets import When, standard_input
+from ...errors import ParameterError
+from ...invert._apply_map import average_pairs
+from ...view import style
+from ...view._options import PageStyle, spell_out_options
+from ...view._panels import Panels
+from ...view._profile import ProfileFigure, draw_speed, sample_speed
+from ...view._quantities import QUANTITIES, assert_quantity
+from ...view._titles import title_text
+from ...view._units import read_unit
+from .._flux.resampling import sample_maps
 
 _ICE, _ROCK, _BED = "#cfe6f5", "#d9cfc0", "#6b4f2a"
 _SAMPLED = ("thickness", "thickness_error", "surface", "bed")

@@ -7,28 +7,28 @@ import numpy as np
 import pandas as pd
 import xarray as xr
 
-from .... import store, structure, view
-from ...._advice import advise, advise_in, register_stored, translate
-from ....core import grid, ground
-from ....core._runtime.progress import begin_step
-from ....core._runtime.words import format_count
-from ....core._storage.paths import as_path
-from ....errors import OgiveError, get_message
-from ....structure._outlines.common import UNKNOWN
-from ..._html.background import read_run_background
-from ..._paper.phrases import join
-from ..._paper.structure import describe_structure
-from ..._schema import structure as names
-from ..._steps import records
-from ..._steps.areas import log_once
-from ..._steps.fronts import Fronts, load_fronts, remove_fronts, save_fronts
-from ..._steps.records import Record, is_finished_store
-from ..._steps.scenes import Scenes
-from ...config import MATCHES, RunConfig
-from ...report import Chapter
-from ..base import Analysis, Results, is_lasting
+from ... import store, structure, view
+from ..._advice import advise, advise_in, register_stored, translate
+from ...core import grid, ground
+from ...core._runtime.progress import begin_step
+from ...core._runtime.words import format_count
+from ...core._storage.paths import as_path
+from ...errors import OgiveError, get_message
+from ...run._analyses.base import Analysis, Results, is_lasting
+from ...run._html.background import read_run_background
+from ...run._paper.phrases import join
+from ...run._steps import records
+from ...run._steps.areas import log_once
+from ...run._steps.fronts import Fronts, load_fronts, remove_fronts, save_fronts
+from ...run._steps.records import Record, is_finished_store
+from ...run._steps.scenes import Scenes
+from ...run.config import MATCHES, RunConfig
+from ...run.report import Chapter
+from .._outlines.common import UNKNOWN
+from . import section as names
 from .inputs import KEYS, Inputs
 from .report import describe_results
+from .sentences import describe_structure
 
 _NO_ICE_FIX = register_stored(advise("set {stable.ice}"))
 _NO_ICE = f"the run has no outlines of the ice, so gullies and shadows on rock count as fractures. Fix: {_NO_ICE_FIX}"

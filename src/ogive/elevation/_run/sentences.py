@@ -9,9 +9,9 @@ import xarray as xr
 
 from ...core import provenance
 from ...core._runtime.words import format_count
-from .._schema.elevation import FROM_VELOCITY, TO_ALTIMETRY, ElevationSection
-from .document import quote
-from .phrases import format_dates
+from ...run._paper.document import quote
+from ...run._paper.phrases import format_dates
+from .section import FROM_VELOCITY, TO_ALTIMETRY, ElevationSection
 
 _MEANS = (
     "In the means of glaciers, voids took the mean of their elevation band or, in poorly covered bands, the value "

@@ -5,8 +5,8 @@ from typing import Any, ClassVar, Self
 
 from pydantic import Field, field_validator, model_validator
 
-from .parsing import several
-from .sections import AnalysisSection, has_named_places, parse_points
+from ...run._schema.parsing import several
+from ...run._schema.sections import AnalysisSection, has_named_places, parse_points
 
 DHDT = "dhdt.zarr"
 THICKNESS = "thickness.zarr"

@@ -9,16 +9,16 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 from matplotlib.ticker import MaxNLocator
 
-from .. import elevation
-from ..core._inputs.arguments import accepts_text
-from ..core._runtime.words import format_count
-from ..errors import ParameterError
-from . import style
-from ._areas import MOST_PLACES
-from ._options import PageStyle, spell_out_options
-from ._panels import Panels
-from ._quantities import QUANTITIES
-from ._tables import choose_names, escape, mark_partial, read_table, to_days
+from ... import elevation
+from ...core._inputs.arguments import accepts_text
+from ...core._runtime.words import format_count
+from ...errors import ParameterError
+from ...view import style
+from ...view._areas import MOST_PLACES
+from ...view._options import PageStyle, spell_out_options
+from ...view._panels import Panels
+from ...view._quantities import QUANTITIES
+from ...view._tables import choose_names, escape, mark_partial, read_table, to_days
 
 _GAP, _SHARED = "0.92", "#c7e0ee"
 _DISCHARGE_LABEL = "Discharge (Gt/yr)"

@@ -6,9 +6,9 @@ from pathlib import Path
 import xarray as xr
 
 from ...core._runtime.words import format_count
-from .._schema import structure as names
-from .document import quote
-from .phrases import format_dates
+from ...run._paper.document import quote
+from ...run._paper.phrases import format_dates
+from . import section as names
 
 _STRAIN = (
     "Strain rates came from planes fitted with Gaussian weights to {source}, with the smoothness of a difference over "

@@ -14,21 +14,21 @@ from matplotlib.patches import Patch
 from matplotlib.patheffects import withStroke
 from numpy.typing import NDArray
 
-from .._advice import advise
-from ..core import grid
-from ..core._affine import apply_affine
-from ..core._datasets import When, standard_input
-from ..errors import ParameterError, join_names
-from ..products._layers import period_of
-from ..store import open_store
-from . import style
-from ._background import read_background
-from ._draw import percent
-from ._one_date import select_date
-from ._options import ClassMapStyle, MapStyle, spell_out_options
-from ._quantities import QUANTITIES, Cells, Quantity, assert_quantity, describe_period
-from ._quantity_map import Marks, Show, draw_quantity
-from ._setting import Setting
+from ..._advice import advise
+from ...core import grid
+from ...core._affine import apply_affine
+from ...core._datasets import When, standard_input
+from ...errors import ParameterError, join_names
+from ...products._layers import period_of
+from ...store import open_store
+from ...view import style
+from ...view._background import read_background
+from ...view._draw import percent
+from ...view._one_date import select_date
+from ...view._options import ClassMapStyle, MapStyle, spell_out_options
+from ...view._quantities import QUANTITIES, Cells, Quantity, assert_quantity, describe_period
+from ...view._quantity_map import Marks, Show, draw_quantity
+from ...view._setting import Setting
 
 _ON_COLOURS, _ON_IMAGE = "#000000", "#e6002e"
 """Colours of fractures."""

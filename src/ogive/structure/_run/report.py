@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pandas as pd
 
-from ....core._runtime.words import format_count
-from ....core._storage.paths import AnyPath, as_path
-from ..._schema import structure as names
-from ..._steps.records import Record, read_result_table
-from ...config import RunConfig
-from ...report import Chapter, Exhibit
-from ..exhibits import format_with_error, join_notes, list_gaps, name_counted_area, show_table
+from ...core._runtime.words import format_count
+from ...core._storage.paths import AnyPath, as_path
+from ...run._analyses.exhibits import format_with_error, join_notes, list_gaps, name_counted_area, show_table
+from ...run._steps.records import Record, read_result_table
+from ...run.config import RunConfig
+from ...run.report import Chapter, Exhibit
+from . import section as names
 
 _MAX_RIFTS_IN_SUMMARY = 3
 _MIN_ROUGH_SHARE = 0.05

@@ -4,37 +4,33 @@ from collections.abc import Sequence
 from typing import Any, Unpack
 
 import geopandas as gpd
-import matplotlib as mpl
 import numpy as np
 import pandas as pd
 import shapely
 import xarray as xr
 from matplotlib.axes import Axes
 from matplotlib.collections import LineCollection
-from matplotlib.colors import ListedColormap, Normalize
-from matplotlib.dates import DateFormatter
+from matplotlib.colors import Normalize
 from matplotlib.figure import Figure
 from matplotlib.patheffects import withStroke
 from odc.geo.geobox import GeoBox
 
-from ..core._affine import apply_affine
-from ..core._datasets import standard_input
-from ..core._inputs.arguments import accepts_text
-from ..core._inputs.untrusted import wrap_parse_errors
-from ..errors import ParameterError
-from . import style
-from ._areas import MOST_PLACES
-from ._background import read_background
-from ._colours import Colours, choose_colours
-from ._draw import draw_grey, draw_outlines, finish_map
-from ._mosaic import GROUND
-from ._options import PageStyle, spell_out_options
-from ._panels import Panels
-from ._setting import Setting
-from ._tables import choose_names, escape, mark_partial, read_table, to_days
+from ...core._affine import apply_affine
+from ...core._datasets import standard_input
+from ...core._inputs.arguments import accepts_text
+from ...errors import ParameterError
+from ...view import style
+from ...view._areas import MOST_PLACES
+from ...view._background import read_background
+from ...view._colours import Colours, choose_colours
+from ...view._dated import DATE_COLOURS, format_day, read_dated, read_lines
+from ...view._draw import draw_grey, draw_outlines, finish_map
+from ...view._mosaic import GROUND
+from ...view._options import PageStyle, spell_out_options
+from ...view._panels import Panels
+from ...view._setting import Setting
+from ...view._tables import choose_names, escape, mark_partial
 
-DATE_COLOURS = ListedColormap(mpl.colormaps["plasma"](np.linspace(0.3, 1, 180)))
-"""The colours of dates: plasma without its dark end, which would vanish on water."""
 _FRAME_CELLS = 200
 """The cells along the longer side of the grid that stands for the map."""
 _MARGIN = 0.35
@@ -125,7 +121,7 @@ def plot_fronts(positions: Any, *, names: Sequence[str] | str | None = None, **o
     title, width_mm, path, ax
         As in `speed_map`.
     """
-    table = _read_dated(positions, "positions", ["position"], "structure.front_positions")
+    table = read_dated(positions, "positions", ["position"], "structure.front_positions")
     chosen, note = choose_names(list(table["name"].unique()), names, MOST_PLACES, "first")
     panels = Panels(options, (7.5, 1.2 + 2.1 * len(chosen)), len(chosen), sharex=True)
     for ax, name in zip(panels.axes, chosen, strict=True):
@@ -155,7 +151,7 @@ def plot_rift(table: Any, *, names: Sequence[str] | str | None = None, **options
     title, width_mm, path, ax
         As in `speed_map`.
     """
-    rifts = _read_dated(table, "table", ["length", "opening"], "structure.track_rift")
+    rifts = read_dated(table, "table", ["length", "opening"], "structure.track_rift")
     chosen, note = choose_names(list(rifts["name"].unique()), names, len(style.LINES), "first")
     panels = Panels(options, (7.5, 5.0), 2, sharex=True)
     for ax, column in zip(panels.axes, ("length", "opening"), strict=True):
@@ -166,25 +162,6 @@ def plot_rift(table: Any, *, names: Sequence[str] | str | None = None, **options
     panels.set_title(panels.choose_title(f"Rift{note}"))
     panels.add_legend(4)
     return panels.save()
-
-
-def _read_dated(source: Any, name: str, numbers: list[str], made_by: str) -> Any:
-    """Read a table in the order of time, with `day` for the axis, and a `name` that is empty if it had none."""
-    table = read_table(source, name, ["time", *numbers], made_by)
-    with wrap_parse_errors(name, ParameterError):
-        table = table.astype(dict.fromkeys(numbers, float)).assign(day=to_days(table["time"]))
-    if table["day"].isna().any():
-        raise ParameterError(name, rule="needs a time in every row", fix="drop the rows without one")
-    return table.assign(name=table.get("name", "")).sort_values("day", kind="stable")
-
-
-def read_lines(lines: Any, name: str) -> gpd.GeoDataFrame:
-    """Return dated lines in the order of time, with the column `day` for an axis; `name` is for errors."""
-    table = _read_dated(lines, name, [], "structure.find_fronts")
-    if not isinstance(table, gpd.GeoDataFrame) or table.crs is None:
-        fix = "pass what structure.find_fronts gives; plot_fronts draws positions"
-        raise ParameterError(name, rule="must be lines with a coordinate system", fix=fix)
-    return table
 
 
 def _make_frame(lines: gpd.GeoDataFrame) -> GeoBox:
@@ -216,11 +193,6 @@ def _draw_by_date(figure: Figure, ax: Axes, lines: gpd.GeoDataFrame, colours: Co
         style.date_axis(bar.ax, "y")
         if dates.size <= _DATED_TICKS and np.diff(dates).min() > 0.04 * np.ptp(dates):
             bar.set_ticks(list(dates), labels=[format_day(day) for day in dates])
-
-
-def format_day(day: float) -> str:
-    """Return the date of a number on an axis."""
-    return str(DateFormatter("%Y-%m-%d")(day))  # type: ignore[no-untyped-call]
 
 
 def _draw_series(ax: Axes, rows: pd.DataFrame, column: str, colour: str, label: str) -> None:

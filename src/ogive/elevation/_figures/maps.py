@@ -5,10 +5,10 @@ from typing import Unpack
 import xarray as xr
 from matplotlib.figure import Figure
 
-from ..core._datasets import standard_input
-from ._options import MapStyle, spell_out_options
-from ._quantities import QUANTITIES
-from ._quantity_map import Show, draw_quantity
+from ...core._datasets import standard_input
+from ...view._options import MapStyle, spell_out_options
+from ...view._quantities import QUANTITIES
+from ...view._quantity_map import Show, draw_quantity
 
 
 @standard_input(directions="unused")

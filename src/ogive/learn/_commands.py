@@ -1,4 +1,4 @@
-"""The commands that train a learned matcher."""
+"""The commands that train a learned matcher. `ogive --help` loads this file, so heavy imports wait."""
 
 import json
 from pathlib import Path
@@ -6,12 +6,14 @@ from typing import Annotated, Any
 
 import typer
 
-from ._shell import Json, RunFile, aside, console, show_table
+from ..cli._app import app
+from ..cli._shell import Json, RunFile, aside, console, show_table
 
 Minutes = Annotated[float | None, typer.Option(help="Stop after so long; the same line goes on [minutes].")]
 Device = Annotated[str, typer.Option(help="Where PyTorch computes: cpu or cuda.")]
 
 
+@app.command()
 def train(
     folder: Annotated[Path, typer.Argument(help="Where to put the checkpoint and the trained network.")],
     net: Annotated[str, typer.Option(help="Which network: flow_net or raft.")] = "flow_net",
@@ -26,9 +28,9 @@ def train(
     how = _training("ogive train", minutes, device)
     import pandas as pd
 
-    from ..learn.card import publish
-    from ..learn.train import recipe_of
-    from ..learn.train import train as learn
+    from .card import publish
+    from .train import recipe_of
+    from .train import train as learn
 
     recipe = recipe_of(net, seed=seed, **({} if steps is None else {"steps": steps}))
     trained = learn(recipe, folder, **how)
@@ -41,6 +43,7 @@ def train(
     show_table(console, f"Trained: kernel {net}, weights {path}", table, as_json)
 
 
+@app.command()
 def finetune(
     path: RunFile,
     output: Annotated[Path, typer.Option("--output", "-o", help="Name of the new network: NAME.json and its files.")],
@@ -62,8 +65,8 @@ def finetune(
     from ..track.pairs import make_pairs
 
     how = _training("ogive finetune", minutes, device)
-    from ..learn.finetune import Tuning
-    from ..learn.finetune import finetune as learn
+    from .finetune import Tuning
+    from .finetune import finetune as learn
 
     config = runs.load(path)
     kernel = named if isinstance(named := config.make_kernel(), FlowNet) else FlowNet()

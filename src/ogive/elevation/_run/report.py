@@ -6,13 +6,13 @@ from collections.abc import Iterator, Mapping
 
 import pandas as pd
 
-from ....core._runtime.words import format_count
-from ....core._storage.paths import as_path
-from ..._schema import elevation as names
-from ..._steps.records import Record, read_result_table
-from ...config import RunConfig
-from ...report import Chapter, Exhibit
-from ..exhibits import format_with_error, join_notes, list_gaps, show_table
+from ...core._runtime.words import format_count
+from ...core._storage.paths import as_path
+from ...run._analyses.exhibits import format_with_error, join_notes, list_gaps, show_table
+from ...run._steps.records import Record, read_result_table
+from ...run.config import RunConfig
+from ...run.report import Chapter, Exhibit
+from . import section as names
 
 _MAX_GATES_IN_SUMMARY = 3
 

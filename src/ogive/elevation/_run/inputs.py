@@ -10,23 +10,23 @@ import numpy as np
 import shapely
 import xarray as xr
 
-from .... import elevation, masks
-from ...._advice import advise
-from ....core import grid
-from ....core._crs import read_crs
-from ....core._runtime.extras import assert_installed
-from ....core._runtime.progress import begin_step
-from ....core._runtime.words import format_count
-from ....cube.places import as_point
-from ....elevation._flux.inputs import require_common_span, span_of
-from ....elevation._flux.resampling import require_overlap
-from ....elevation.altimetry import convert_points
-from ....elevation.gates import read_gates
-from ....errors import MaskError, ParameterError
-from ..._advice import name_keys
-from ..._schema.elevation import FROM_VELOCITY, TO_ALTIMETRY
-from ...config import RunConfig
-from ..inputs import RunInputs, name_errors
+from ... import elevation, masks
+from ..._advice import advise
+from ...core import grid
+from ...core._crs import read_crs
+from ...core._runtime.extras import assert_installed
+from ...core._runtime.progress import begin_step
+from ...core._runtime.words import format_count
+from ...cube.places import as_point
+from ...errors import MaskError, ParameterError
+from ...run._advice import name_keys
+from ...run._analyses.inputs import RunInputs, name_errors
+from ...run.config import RunConfig
+from .._flux.inputs import require_common_span, span_of
+from .._flux.resampling import require_overlap
+from ..altimetry import convert_points
+from ..gates import read_gates
+from .section import FROM_VELOCITY, TO_ALTIMETRY
 
 _DEM_FIELDS = ("dates", "datum", "to_datum", "geoid", "units", "resolution")
 _GROUND_KEYS = {"ice": "stable.ice", "stable": "stable.rock", "water": "stable.water", "buffer": "cube.buffer"}

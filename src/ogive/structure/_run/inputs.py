@@ -12,23 +12,23 @@ import pystac
 import shapely
 import xarray as xr
 
-from .... import masks, structure
-from ...._advice import advise
-from ....core._dates.values import parse_spans, parse_timestamp
-from ....core._runtime.extras import assert_installed
-from ....core._runtime.quiet import suppress_log
-from ....cube import usable_share
-from ....cube.places import as_point, name_places, read_line
-from ....errors import ItemError, MaskError, ParameterError, ReadError, join_names
-from ....scenes import sensors
-from ....scenes._places.files import POINTS_OR_LINES
-from ....structure._fronts.tables import read_fronts
-from ..._advice import name_keys
-from ..._schema.structure import ALL_SCENES, OF_SERIES
-from ..._steps.extent import ice_mask
-from ..._steps.scenes import Scenes
-from ...config import RunConfig
-from ..inputs import RunInputs, name_errors
+from ... import masks, structure
+from ..._advice import advise
+from ...core._dates.values import parse_spans, parse_timestamp
+from ...core._runtime.extras import assert_installed
+from ...core._runtime.quiet import suppress_log
+from ...cube import usable_share
+from ...cube.places import as_point, name_places, read_line
+from ...errors import ItemError, MaskError, ParameterError, ReadError, join_names
+from ...run._advice import name_keys
+from ...run._analyses.inputs import RunInputs, name_errors
+from ...run._steps.extent import ice_mask
+from ...run._steps.scenes import Scenes
+from ...run.config import RunConfig
+from ...scenes import sensors
+from ...scenes._places.files import POINTS_OR_LINES
+from .._fronts.tables import read_fronts
+from .section import ALL_SCENES, OF_SERIES
 
 _IMAGE_KEYS = {"band": "cube.band", "cloud_mask": "cube.cloud_mask", "sign": "cube.sign", "ice": "stable.ice"}
 KEYS = {

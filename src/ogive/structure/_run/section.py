@@ -6,8 +6,8 @@ from typing import Annotated, Any, ClassVar, Literal
 
 from pydantic import Field, field_validator
 
-from .parsing import FALSE, TRUE, several
-from .sections import AnalysisSection, has_named_places, parse_points
+from ...run._schema.parsing import FALSE, TRUE, several
+from ...run._schema.sections import AnalysisSection, has_named_places, parse_points
 
 STRAIN = "strain.zarr"
 CREVASSING = "crevassing.zarr"

@@ -1,1 +1,0 @@
-"""The section `structure`: its inputs, its steps, and its part of the report."""

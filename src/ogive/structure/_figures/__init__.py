@@ -1,0 +1,1 @@
+"""The figures of structure, which `view` exports."""

@@ -1,0 +1,14 @@
+from ..elevation._figures.graphs import plot_bands as plot_bands
+from ..elevation._figures.graphs import plot_discharge as plot_discharge
+from ..elevation._figures.graphs import plot_shifts as plot_shifts
+from ..elevation._figures.maps import balance_map as balance_map
+from ..elevation._figures.maps import dhdt_map as dhdt_map
+from ..elevation._figures.maps import thickness_map as thickness_map
+from ..elevation._figures.profile import ice_profile as ice_profile
+from ..structure._figures.fronts import front_map as front_map
+from ..structure._figures.fronts import plot_fronts as plot_fronts
+from ..structure._figures.fronts import plot_rift as plot_rift
+from ..structure._figures.maps import crevassing_map as crevassing_map
+from ..structure._figures.maps import fracture_map as fracture_map
+from ..structure._figures.maps import ice_cover_map as ice_cover_map
+from ..structure._figures.maps import strain_map as strain_map
