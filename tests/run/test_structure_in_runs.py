@@ -69,7 +69,7 @@ def times_of(folder: Path) -> dict[Path, int]:
 
 
 def results_in(output: Path) -> set[str]:
-    return {name for name in StructureSection.STORES + StructureSection.FILES if (output / name).exists()}
+    return {name for name in StructureSection.list_all_results() if (output / name).exists()}
 
 
 def count_beyond(velocity: xr.Dataset) -> int:

@@ -52,7 +52,7 @@ class Stage(NamedTuple):
 
 
 def _list_analysis_files(config: RunConfig) -> list[str]:
-    return [file for name, section in ANALYSES.items() if getattr(config, name).wanted for file in section.FILES]
+    return [file for name in ANALYSES for file in getattr(config, name).list_files()]
 
 
 def _list_report_files(config: RunConfig) -> list[str]:

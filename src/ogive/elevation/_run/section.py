@@ -17,8 +17,6 @@ BALANCE_TABLE = "mass_balance.csv"
 ALTIMETRY_TABLE = "altimetry.csv"
 DISCHARGE = "discharge.csv"
 GATES = "gates.gpkg"
-FIGURES = ("coregistration", "dhdt", "elevation_change", "thickness", "discharge", "mass_balance", "mass_balance_bands")
-"""The names of the figures that the section can write, without ".png"."""
 FROM_VELOCITY = "velocity"
 """The value of `thickness` that asks for an estimate from the velocity."""
 TO_ALTIMETRY = "altimetry"
@@ -52,15 +50,14 @@ class ElevationSection(AnalysisSection):
     """Thickness change, ice thickness, discharge and mass balance; needs the extra ogive[elevation]."""
 
     STORES: ClassVar = (DHDT, THICKNESS, BALANCE)
-    FILES: ClassVar = (
-        SHIFTS,
-        CHANGE_TABLE,
-        ALTIMETRY_TABLE,
-        GATES,
-        DISCHARGE,
-        BALANCE_TABLE,
-        *(f"{stem}.png" for stem in FIGURES),
-    )
+    FILES: ClassVar = {
+        "dems": (SHIFTS, CHANGE_TABLE, "coregistration.png", "dhdt.png", "elevation_change.png"),
+        "altimetry": (ALTIMETRY_TABLE,),
+        "thickness": ("thickness.png",),
+        "bed": ("thickness.png",),
+        "gates": (GATES, DISCHARGE, "discharge.png"),
+        "mass_balance": (BALANCE_TABLE, "mass_balance.png", "mass_balance_bands.png"),
+    }
     NEEDS: ClassVar = _NEEDS
 
     dems: str | list[str] | None = Field(None, description="folder, pattern, file, or a list; two dates give dh/dt")

@@ -68,7 +68,7 @@ def check_result_names(config: RunConfig) -> None:
     """Raise a ParameterError if the name of a result is taken, by an input or by something that cannot be replaced."""
     for name in _list_wanted(config):
         inputs = records.list_inputs(config)
-        for result in ANALYSES[name].STORES + ANALYSES[name].FILES:
+        for result in ANALYSES[name].list_all_results():
             path = as_path(config.output) / result
             is_foreign = path.suffix == ".zarr" and path.exists() and Ledger(storage_of(path)).plan() is None
             if is_foreign or path.resolve() in inputs:

@@ -35,8 +35,8 @@ class AnalysisSection(Section):
 
     STORES: ClassVar[tuple[str, ...]] = ()
     """The names of the stores that the analysis can write into a run's folder."""
-    FILES: ClassVar[tuple[str, ...]] = ()
-    """The names of the files other than stores that the analysis can write."""
+    FILES: ClassVar[Mapping[str, tuple[str, ...]]] = {}
+    """The names of the files other than stores that the analysis can write, by the field that asks for them."""
     NEEDS: ClassVar[Mapping[str, tuple[str, ...]]] = {}
     """Fields that have no effect alone, each with the other fields of which at least one must be given too."""
 
@@ -52,6 +52,16 @@ class AnalysisSection(Section):
             if name in self.NEEDS and not given.keys() & self.NEEDS[name]:
                 raise ValueError(f"{name} needs {' or '.join(self.NEEDS[name])}")
         return self
+
+    @classmethod
+    def list_all_results(cls) -> list[str]:
+        """Name all stores and files that any settings of this section can give."""
+        return [*cls.STORES, *(name for names in cls.FILES.values() for name in names)]
+
+    def list_files(self) -> list[str]:
+        """Name the files other than stores that these settings ask for."""
+        given = self.model_dump(exclude_defaults=True)
+        return [name for field, names in self.FILES.items() if field in given for name in names]
 
     def get_specified(self, *names: str) -> dict[str, Any]:
         """Return the named fields as keyword arguments. Fields that are None are omitted, so that defaults apply."""

@@ -81,7 +81,7 @@ def load_record(output: str | Path, name: str) -> Record:
         record = Record.model_validate_json(record_path(output, name).read_bytes())
     except (OSError, ValueError):
         return Record()
-    known_names = ANALYSES[name].STORES + ANALYSES[name].FILES
+    known_names = ANALYSES[name].list_all_results()
     record.results = [result for result in record.results if result in known_names]
     return record
 

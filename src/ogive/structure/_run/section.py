@@ -18,8 +18,6 @@ POSITIONS = "fronts.csv"
 RIFTS = "rifts.gpkg"
 OUTLINES = "mapped_outlines.gpkg"
 OUTLINE_CHECK = "outline_check.gpkg"
-FIGURES = ("strain", "crevassing", "fractures", "fronts", "front_positions", "rifts", "ice_cover")
-"""The names of the figures that the section can write, without ".png"."""
 OF_SERIES = "series"
 """The value of `strain` that asks for strain rates in each window of the time series."""
 ALL_SCENES = "all"
@@ -30,7 +28,15 @@ class StructureSection(AnalysisSection):
     """Strain rates, crevasses, rifts, calving fronts and outlines; images need the extra ogive[structure]."""
 
     STORES: ClassVar = (STRAIN, CREVASSING, FRACTURES, ICE_COVER)
-    FILES: ClassVar = (FRONTS, POSITIONS, RIFTS, OUTLINES, OUTLINE_CHECK, *(f"{stem}.png" for stem in FIGURES))
+    FILES: ClassVar = {
+        "strain": ("strain.png",),
+        "crevassing": ("crevassing.png",),
+        "fractures": ("fractures.png",),
+        "fronts": (FRONTS, POSITIONS, "fronts.png", "front_positions.png"),
+        "rifts": (RIFTS, "rifts.png"),
+        "outlines": (OUTLINES, "ice_cover.png"),
+        "check_outlines": (OUTLINE_CHECK,),
+    }
     NEEDS: ClassVar = {
         "width": ("strain", "crevassing"),
         "temperature": ("crevassing",),
