@@ -277,7 +277,8 @@ def count_blocks(total: int, done: int, threads: int | None = None) -> Callable[
     spent compiling. Returns None outside `show_steps`.
     """
     progress = _step_progress.get()
-    return None if progress is None else progress.count(total, done, " blocks", threads)
+    unit = " block" if total == 1 else " blocks"
+    return None if progress is None else progress.count(total, done, unit, threads)
 
 
 def count_parts(parts: Iterable[T], total: int, done: int = 0) -> Iterator[T]:
