@@ -10,7 +10,7 @@ from PIL import Image
 import ogive as og
 from support.runs import answer_only, counted_run, run_file
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("blank_charts")]
+pytestmark = pytest.mark.slow
 
 DATES = ["2021-07-01", "2021-07-11", "2021-07-21", "2021-07-31", "2021-08-10"]
 
@@ -30,6 +30,7 @@ def untick(app, position):
     return name
 
 
+@pytest.mark.usefixtures("blank_charts")
 def test_a_run_leaves_the_users_file_alone_and_every_choice_comes_back(tmp_path):
     file = run_file(tmp_path, DATES[:4]).rename(tmp_path / "result.yaml")
     file.write_text("# mine\n" + file.read_text())
@@ -59,6 +60,7 @@ def test_a_run_leaves_the_users_file_alone_and_every_choice_comes_back(tmp_path)
     assert og.view.explore(config=file).session.config == og.run.load(file)
 
 
+@pytest.mark.usefixtures("blank_charts")
 def test_a_reload_shows_no_result_of_other_choices_as_current(tmp_path):
     file = run_file(tmp_path, DATES[:4], invert=None)
     with counted_run(), answer_only():
@@ -80,6 +82,7 @@ def test_a_reload_shows_no_result_of_other_choices_as_current(tmp_path):
         assert og.view.explore(config=file, view="step=running").session.stores == {}
 
 
+@pytest.mark.usefixtures("blank_charts")
 def test_a_new_search_keeps_the_ticks_and_a_refused_one_the_settings(tmp_path):
     with counted_run():
         app = og.view.explore(config=run_file(tmp_path, DATES))
@@ -115,6 +118,7 @@ def test_downloads_with_dates_come_from_the_series_while_the_mean_map_is_shown(t
 
 
 @pytest.mark.long
+@pytest.mark.usefixtures("blank_charts")
 def test_an_outline_that_is_chosen_as_the_area_reaches_look_and_the_tables(tmp_path):
     file = run_file(tmp_path, DATES[:3], stable={})
     outline = gpd.read_file(tmp_path / "rock.gpkg").translate(600, 0).to_frame("geometry").assign(glac_name="Mine")
