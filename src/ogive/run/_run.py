@@ -121,7 +121,9 @@ def match_pairs(prepared: PreparedRun, **options: Any) -> xr.Dataset:
     except StoreError as error:
         if error.rule == OTHER_JOB:
             scenes = prepared.cube["scene_id"].values.tolist()
-            refuse_change(find_other_run(config, [MATCHING], scenes), StoreError)
+            change = find_other_run(config, [MATCHING], scenes)
+            if change is not None and change.key != "cube.resolution":  # `write` names the size that the run chose
+                refuse_change(change, StoreError)
         OUTPUT.translate_error(error)
         raise
     finally:

@@ -73,7 +73,8 @@ def _list_report_files(config: RunConfig) -> list[str]:
 
 
 MATCHING = Stage(
-    ("search", "cube", "pairs", "kernel", "all_cells", "stack", "max_backscatter_change", "unreadable"),
+    # The search comes last: it may differ and still give the same scenes, as after a move of the images.
+    ("cube", "pairs", "kernel", "all_cells", "stack", "max_backscatter_change", "unreadable", "search"),
     (MATCHES,),
     lambda _: [SETTINGS, CHOICES, LEFT_OUT, SCENE],
 )
@@ -164,7 +165,7 @@ def _describe(config: RunConfig) -> dict[str, Any]:
     """Return the settings as `run.json` holds them. The path of a source that is gone may have stayed relative."""
     settings: dict[str, Any] = json.loads(strip_secrets(config.model_dump_json()))
     make_paths_absolute(settings)
-    if not has_remote_source(config):
-        settings["search"]["source"] = str(Path(settings["search"]["source"]).resolve())
+    source = settings["search"].pop("source")  # it comes last, as the search does among the sections
+    settings["search"]["source"] = source if has_remote_source(config) else str(Path(source).resolve())
     settings["kernel"]["name"] = config.kernel_name()
     return settings
