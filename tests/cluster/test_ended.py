@@ -3,7 +3,7 @@
 import subprocess
 import sys
 import threading
-from contextlib import closing
+from contextlib import ExitStack, closing
 from types import SimpleNamespace
 
 import dask.array as da
@@ -11,6 +11,7 @@ import pytest
 import xarray as xr
 
 import ogive as og
+from ogive.cluster._patience import guard_cluster
 from ogive.errors import ClusterError, ParameterError
 from ogive.options import Options
 from support.error_fields import raises_with
@@ -80,6 +81,18 @@ def test_a_cluster_that_is_lost_between_two_stores_is_named(tmp_path, monkeypatc
         monkeypatch.setattr("ogive.cluster._patience.options", SimpleNamespace(current=lambda: Options(patience=0.1)))
         with raises_with(ClusterError, what="^cluster$", rule=rule, fix="what is done is kept"):
             og.run.run(config, client=client, progress=False)
+
+
+@pytest.mark.slow
+def test_an_inner_guard_names_the_reason_for_which_an_outer_one_gave_up(monkeypatch):
+    monkeypatch.setattr("ogive.cluster._patience._GRACE_S", 0)
+    with closing(og.cluster.connect("local", workers=1, processes=False)) as client, ExitStack() as guards:
+        client.cluster.scale(0)
+        wait_until(lambda: not client.cluster.scheduler.workers)
+        with og.options.using(patience=1):
+            guards.enter_context(guard_cluster(client))
+        with raises_with(ClusterError, rule="must have a worker"), guard_cluster(client):
+            da.ones(4).sum().compute()
 
 
 def test_a_slip_in_connecting_starts_no_cluster():

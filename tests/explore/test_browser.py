@@ -171,7 +171,7 @@ def stop_and_reload(seen: Watched) -> None:
     seen.page.locator(".ogive-stop").click()
     says(seen, ".ogive-status", "Stopped")
     settings = seen.page.locator(".ogive-run-file").inner_text()
-    seen.page.reload()
+    seen.reload()
     says(seen, ".ogive-price", "block")
     assert seen.page.locator(".ogive-run-file").inner_text().splitlines()[:2] == settings.splitlines()[:2]
 
@@ -252,7 +252,7 @@ def reload(seen: Watched, folder: Path) -> None:
     parts = [page.locator(f".ogive-{name}:visible") for name in ("map-title", "legend", "look-words")]
     says(seen, ".ogive-look-words", "from 2022-07")
     before, processes = [part.inner_text() for part in parts], running_in(folder)
-    page.reload()
+    seen.reload()
     drawn(seen, ".ogive-look-picture")
     assert [part.inner_text() for part in parts] == before
     until(lambda: len(running_in(folder)) == len(processes))
@@ -423,7 +423,7 @@ def test_from_a_folder_of_real_pictures_to_downloaded_charts(data: Path, tmp_pat
         drawn(seen, ".ogive-where-map .leaflet-image-layer")
         assert "°" not in page.locator(".ogive-page:visible").inner_text()
         inspect(seen, "folder")
-        page.reload()
+        seen.reload()
         drawn(seen, ".ogive-where-map .leaflet-image-layer")
         assert page.get_by_label("Pixel size").input_value() == "10"
         go_on(seen, r"\d images from 2020.*213.1 km²", "button.ogive-search")

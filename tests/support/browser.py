@@ -34,6 +34,7 @@ _NAMES = ("chromium-headless-shell", "chromium", "chromium-browser", "google-chr
 _FLAGS = ("--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--force-color-profile=srgb")
 """Needed by root, without a screen, in containers; the last for pictures that are alike everywhere."""
 _ELSEWHERE = re.compile(r"^https?://(?!127\.0\.0\.1[:/])")
+_UNSENT = "Could not send widget sync message"
 _CONTROLS = {"button", "checkbox", "combobox", "image", "link", "listbox", "progressbar", "slider", "spinbutton", "tab",
              "textbox", "application"}  # fmt: skip
 _CUT = """scrolls => [document.documentElement, document.body, ...document.querySelectorAll(
@@ -74,6 +75,12 @@ class Watched:
         """Note an error of the console."""
         if message.type == "error":
             self.errors.append(message.text)
+
+    def reload(self) -> None:
+        """Load the page again. The old one closes its connection first, so a widget may fail to send its state."""
+        n_before = len(self.errors)
+        self.page.reload()
+        self.errors[n_before:] = [text for text in self.errors[n_before:] if not text.startswith(_UNSENT)]
 
     def tab_to(self, selector: str, *, most: int = 60) -> None:
         """Press Tab until a control has the focus.

@@ -16,6 +16,8 @@ _POLLS_PER_LIMIT = 20
 """The watch needs few polls, and each lists all workers."""
 _GRACE_S = 3.0
 """The watch waits this much longer than `Dispatch`, whose error can say why workers are of no use [s]."""
+_NO_WORKER = "ogive-no-worker"
+"""The reason with which a watch cancels tasks. Guards may be nested, and the watch of any of them may be first."""
 _FIX = "what is done is kept: connect again and run the same line"
 
 
@@ -37,7 +39,7 @@ def guard_cluster(client: Any) -> Iterator[None]:
     except OgiveError:
         raise
     except Exception as error:
-        if watch.has_given_up:
+        if getattr(error, "reason", None) == _NO_WORKER:
             raise ClusterError("cluster", rule=f"must have a worker within {watch.limit_s:g} s", fix=_FIX) from None
         if isinstance(error, CancelledError) or client.status != "running":
             raise ClusterError("cluster", rule="has ended, or has cancelled the tasks", fix=_FIX) from error
@@ -55,7 +57,6 @@ class _Watch(Thread):
         self._earlier_keys = set(client.futures)
         self.limit_s = limit_s
         self.stop = Event()
-        self.has_given_up = False
 
     def run(self) -> None:
         """Poll the cluster until `stop` is set."""
@@ -69,9 +70,8 @@ class _Watch(Thread):
             elif deadline is None:
                 deadline = time.monotonic() + self.limit_s + _GRACE_S
             elif time.monotonic() > deadline:
-                self.has_given_up = True
                 for state in waiting:  # without the scheduler, which may be silent
-                    self._client.loop.add_callback(state.cancel)
+                    self._client.loop.add_callback(state.cancel, _NO_WORKER)
 
     def _has_worker(self) -> bool:
         """Test whether the scheduler answers, and has a worker that is not paused for lack of memory."""
