@@ -545,7 +545,8 @@ def test_a_folder_with_another_run_keeps_its_run_file(tmp_path: Path) -> None:
         assert app.session.progress["running"][0] == "outdated"
         app.running.start_button.click()
         app.finish()
-    assert "kernel.search" in app.running.notice.text
+    assert app.running.notice.text.startswith("“search range” in step 4: must be that of the run (found 4")
+    assert app.running.notice.text.count("another “folder”") == 1
     assert file.read_bytes() == before
 
 

@@ -125,12 +125,13 @@ def _name_control(key: str) -> str:
     return "“{}” in step {}".format(*CONTROLS[key])
 
 
+_NO_OVERWRITE = Vocabulary({}, lambda words, _: words, lambda mention: mention.name == "overwrite", in_python=True)
+"""The explorer replaces no results, so that alternative is dropped where a fix has others."""
 _OTHER_FOLDER = Vocabulary(
     {"overwrite": _name_control("overwrite"), "another output": f"another {_name_control('overwrite')}"},
     lambda words, _: words,
     verb="choose another",
 )
-"""The explorer replaces no results."""
 
 
 @cache
@@ -146,5 +147,6 @@ def translate(text: str) -> str:
     >>> translate("No stable ground. Name outlines in stable.ice.")
     'No stable ground. Name outlines in “glacier outlines” in step 4.'
     """
-    text = str(_load_vocabulary().translate(_OTHER_FOLDER.translate(text)))
+    text = _OTHER_FOLDER.translate(_NO_OVERWRITE.translate(text))
+    text = str(_load_vocabulary().translate(text))
     return _KEY.sub(lambda key: _name_control(key[0]) if key[0] in CONTROLS else key[0], text)
