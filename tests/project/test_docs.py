@@ -233,7 +233,8 @@ def test_the_table_of_flags_is_complete() -> None:
 def test_each_folder_has_a_row_in_the_architecture() -> None:
     text = (ROOT / "ARCHITECTURE.md").read_text()
     folders = [path.parent.name for path in (ROOT / "src" / "ogive").glob("*/__init__.py")]
-    assert sorted(re.findall(r"^\| `(\w+)` \| \S", text, re.MULTILINE)) == sorted(folders)
+    table = text.partition("## Folders of")[2]
+    assert sorted(re.findall(r"^\| `(\w+)` \| \S", table, re.MULTILINE)) == sorted(folders)
 
 
 def test_file_and_function_names_in_the_texts_exist() -> None:

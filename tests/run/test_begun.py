@@ -1,7 +1,6 @@
 """A run that was begun keeps its pixels: settings of the cube, shifts of own images, and the files themselves."""
 
 import shutil
-from importlib import import_module
 
 import geopandas as gpd
 import numpy as np
@@ -24,7 +23,6 @@ pytestmark = pytest.mark.slow
 def _without_report():
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(run._reporting, "_report_stores", lambda *_, **__: None)
-        patch.setattr(import_module("ogive.run.update"), "report", lambda *_, **__: None)
         yield
 
 

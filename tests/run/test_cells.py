@@ -16,7 +16,7 @@ from ogive.errors import ParameterError
 from ogive.run import summary
 from ogive.run._defaults.choices import Choices
 from ogive.run._defaults.thinning import thin_run_pairs
-from ogive.run._prepare import pairs_of
+from ogive.run._plan.pairs import pairs_of
 from ogive.run._steps.cells import ROCK_CELLS, choose_cells
 from ogive.run._steps.stable import stable_mask
 from ogive.track.ladder import ladder_pairs

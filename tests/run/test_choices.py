@@ -21,6 +21,7 @@ from ogive import run, store
 from ogive.errors import PairError, ParameterError, StoreError
 from ogive.run import runfile, summary
 from ogive.run._defaults import choices, survey
+from ogive.run._plan import evidence
 from ogive.run._steps.stable import find_ground, stable_mask
 from ogive.run.config import MAP, MATCHES, SERIES, VELOCITY, pair_rules
 from ogive.run.script import script
@@ -145,7 +146,7 @@ def test_a_scene_with_both_gets_both(tmp_path: Path) -> None:
 @pytest.mark.long
 def test_pairs_beyond_a_given_search_do_no_harm_and_given_pairs_stay(tmp_path: Path) -> None:
     write_images(tmp_path / "images", TWO_SUMMERS, valley(600.0))
-    with mock.patch.object(run._prepare, "survey_speed", side_effect=AssertionError("nothing to choose")):
+    with mock.patch.object(evidence, "survey_speed", side_effect=AssertionError("nothing to choose")):
         assert baselines(tmp_path, pairs={"days": [15, 25]}) == [20, 20]
     # The annual pairs are there for slower ice. This ice moves 60 px in them.
     measure(tmp_path, kernel={"search": 12})
@@ -289,7 +290,7 @@ def test_an_interrupted_run_keeps_its_choices(finished: Path, tmp_path: Path) ->
     with pytest.raises(KeyboardInterrupt):
         run.run(config_of(tmp_path), progress=False, watch=interrupt)
     assert not (tmp_path / "result" / "run.json").exists()
-    with mock.patch.object(run._prepare, "survey_speed", side_effect=AssertionError("chosen already")):
+    with mock.patch.object(evidence, "survey_speed", side_effect=AssertionError("chosen already")):
         measure(tmp_path)
     for name in (MATCHES, VELOCITY, SERIES):
         assert contents(tmp_path / "result" / name) == contents(finished / "result" / name)
@@ -314,7 +315,8 @@ def test_an_update_keeps_old_pairs_and_measures_a_surge(finished: Path, tmp_path
     assert speed_of(after.isel(mid_date=-1)) == pytest.approx(9000, rel=0.01)
     assert after["stable_shift_flag"].all()
     old, new = (json.loads((job / "result" / "choices.json").read_text()) for job in (finished, folder))
-    assert new == old | {"usable": old["usable"] | {"19900711": 1.0}}, "only the new scene's preview is added"
+    assert new["scenes"] == [*old["scenes"], "19900711"]
+    assert new["usable"] == old["usable"] | {"19900711": 1.0}
 
 
 @pytest.mark.long

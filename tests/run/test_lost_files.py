@@ -34,7 +34,7 @@ def keep_only(output, *names):
 
 
 def test_a_stopped_update_leaves_the_year_as_it_was(output):
-    with pytest.raises(KeyboardInterrupt), life.interrupt("choices.json", 1, life.press_ctrl_c):
+    with pytest.raises(KeyboardInterrupt), life.interrupt("matches.zarr", 1, life.press_ctrl_c):
         life.update(output, Settings(TWO_YEARS))
     assert life.run(output, Settings()).summary["Period"].startswith("2019-01-01 to 2019-12-31")
     assert_same_map(output, life.make_run(Settings()))

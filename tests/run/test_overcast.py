@@ -113,17 +113,23 @@ def count_pairs(config: run.RunConfig) -> int:
 
 
 @pytest.mark.long
-def test_a_run_says_why_it_left_a_scene_out_and_never_decides_again(tmp_path, caplog):
+def test_a_run_says_why_it_left_a_scene_out_and_decides_again_only_with_new_scenes(tmp_path, caplog):
     config = make_config(tmp_path)
     with answer_only():
         assert run.run(config, progress=False).open_velocity().sizes["mid_date"] == 3
         assert "left out 1 of 4 scenes as overcast" in caplog.text
-        with mock.patch("ogive.run._prepare.find_overcast", side_effect=AssertionError):
+        with mock.patch("ogive.run._plan.evidence.find_overcast", side_effect=AssertionError):
             assert count_pairs(config) == 3
             assert og.update(config, progress=False).open_velocity().sizes["mid_date"] == 3
     ((scene, reason),) = load_left_out(config.output).items()
     assert scene == name_of(10)
     assert reason.startswith("overcast")
+    write(tmp_path / "images", {40: cloud(1), 50: GROUND})
+    with answer_only():
+        updated = og.update(config, progress=False)
+    assert set(load_left_out(config.output)) == {name_of(10), name_of(40)}
+    fresh = config.model_copy(update={"output": str(tmp_path / "new")})
+    assert updated.open_velocity().sizes["mid_date"] == count_pairs(fresh)
 
 
 @pytest.mark.slow

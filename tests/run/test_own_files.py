@@ -32,8 +32,8 @@ def read_files(folder):
     return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
 
 
-def test_every_setting_that_changes_a_result_belongs_to_one_stage():
-    in_stages = [key for stage in STAGES for key in stage.settings]
+def test_every_setting_that_changes_a_result_belongs_to_a_stage():
+    in_stages = {key for stage in STAGES for key in stage.settings}
     assert sorted([*in_stages, "output", "region", "cluster", "workers"]) == sorted(og.run.RunConfig.model_fields)
 
 

@@ -197,4 +197,4 @@ def test_a_map_of_a_long_series_costs_sixteen_requests(tmp_path):
         server.requests.clear()
         np.testing.assert_array_equal(plain["vx"][7], np.broadcast_to(np.arange(256), (256, 256)))
         assert len(server.requests) == 16
-    assert not list((tmp_path / "internal").iterdir())
+    assert [path.name for path in (tmp_path / "internal").iterdir()] == ["stages.json"]

@@ -65,7 +65,7 @@ def test_the_program_repeats_the_run(tmp_path: Path) -> None:
     for name in ("matches.zarr", "velocity.zarr", "series.zarr"):
         assert contents(tmp_path / "again" / name) == contents(tmp_path / "result" / name)
     assert result.series == tmp_path / "result" / "series.zarr"
-    for name in ("speed.png", "series.png", "points.csv", "through-time.png"):
+    for name in ("speed.png", "points.png", "points.csv", "through-time.png"):
         assert (tmp_path / name).stat().st_size > 100
 
 

@@ -14,9 +14,9 @@ from scipy import ndimage
 import ogive as og
 from ogive.core import provenance
 from ogive.cube._any_array import as_cube
-from ogive.run import _prepare
 from ogive.run._defaults.choices import load_choices
 from ogive.run._defaults.survey import Survey
+from ogive.run._plan import evidence
 from ogive.store.migrations import find_obstacle
 from ogive.track._coarse import decide_relief, plan_relief
 from support.own_scenes import save
@@ -135,9 +135,16 @@ def test_an_update_of_a_single_pair_has_the_values_of_a_fresh_run(tmp_path, capl
 
 
 def test_a_run_of_fast_ice_keeps_the_plain_images(tmp_path, monkeypatch):
-    monkeypatch.setattr(_prepare, "_survey_scenes", lambda *_: Survey(fastest=400.0))
+    monkeypatch.setattr(evidence, "_survey_scenes", lambda *_: Survey(fastest=400.0))
     assert provenance.RELIEF not in provenance.read(measure(tmp_path, DATES[:4]).open_velocity())
     assert provenance.RELIEF not in provenance.read(measure(tmp_path, DATES[4:5]).open_velocity())
+
+
+@pytest.mark.long
+def test_an_update_that_finds_fast_ice_goes_back_to_the_plain_images(tmp_path, monkeypatch):
+    assert provenance.RELIEF in provenance.read(measure(tmp_path, DATES[:3]).open_velocity())
+    monkeypatch.setattr(evidence, "_survey_scenes", lambda *_: Survey(fastest=400.0))
+    assert provenance.RELIEF not in provenance.read(measure(tmp_path, DATES[3:4]).open_velocity())
 
 
 def make_drifting_image(date):

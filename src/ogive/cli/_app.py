@@ -289,7 +289,7 @@ def explain(
     else:
         console.print(str(cost))
         has_chosen_baselines = "rungs" in json.loads(matches.attrs["provenance"])["pairs"]
-        is_surveyed = prepared.choices.survey.pairs > 0
+        is_surveyed = prepared.plan.choices.survey.pairs > 0
         if has_chosen_baselines and matches.sizes["mid_date"] > 1 and not is_surveyed:
             console.print("These are the pairs for ice of unknown speed. A new run measures it first, and adapts them.")
         for name, text in analyses.items():

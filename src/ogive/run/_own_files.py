@@ -30,12 +30,9 @@ class FileRecord(BaseModel):
     ----------
     checksums : dict of str to list of str
         By the name of a file, the checksums of its last two versions: a run may be killed before the last is in place.
-    report_inputs : str
-        The checksum of what the report shows; empty if that is unknown.
     """
 
     checksums: dict[str, list[str]] = {}
-    report_inputs: str = ""
 
     def owns(self, name: str, content: bytes | None) -> bool:
         """Test whether the run has written this content under this name."""

@@ -28,7 +28,7 @@ from ..store.migrations.runs import ensure_corrected
 from . import summary
 from ._advice import RUN_FILE
 from ._analyses.steps import report_analyses
-from ._answer import list_histories, summarize, tabulate_speed
+from ._answer import Speed, list_histories, summarize, tabulate_speed
 from ._display import Receiver, get_receiver, is_answer_printed
 from ._guide import CONTRADICTED
 from ._html import reasons
@@ -165,18 +165,11 @@ def _report_stores(
     notes = reasons.list_reasons(config, raw, velocity, series, describe_ice(config, mean, glaciers))
     notes[MEAN_MAP] = summarize_map(config, mean)
     notes = {topic: RUN_FILE.translate(text) for topic, text in notes.items()}
-    if speed.stuck:
-        notes[STANDING_RELIEF] = f"{speed.stuck}."
-    if speed.contradiction:
-        notes[CONTRADICTED] = f"{speed.contradiction.capitalize()}."
     if glaciers is None:
         calving = describe_melange(config, mean, area, trunk)
-        advice = MELANGE_ADVICE
     else:
         calving = describe_calving(config, mean, glaciers)
-        advice = CALVING_ADVICE
-    if calving:
-        notes[CALVING] = f"{calving[0].upper()}{calving[1:]}. {advice}"
+    notes |= _note_doubts(speed, calving, MELANGE_ADVICE if glaciers is None else CALVING_ADVICE)
     level = logging.INFO if is_answer_printed() else logging.WARNING
     for topic in DOUBTS:
         if notes.get(topic):
@@ -224,6 +217,18 @@ def _report_stores(
     series_path = None if series is None else output / SERIES
     result = RunResult(output / MATCHES, output / VELOCITY, series_path, page, tables, notes, summary=rows)
     return result.add_chapters(chapters)
+
+
+def _note_doubts(speed: Speed, calving: str, advice: str) -> dict[str, str]:
+    """Return the notes on ice that may be stuck, on speeds that contradict each other, and on an unknown front."""
+    notes = {}
+    if speed.stuck:
+        notes[STANDING_RELIEF] = f"{speed.stuck}."
+    if speed.contradiction:
+        notes[CONTRADICTED] = f"{speed.contradiction.capitalize()}."
+    if calving:
+        notes[CALVING] = f"{calving[0].upper()}{calving[1:]}. {advice}"
+    return notes
 
 
 def _keep_matched(mask: xr.DataArray | None, matched: NDArray[np.bool_] | None) -> xr.DataArray | None:

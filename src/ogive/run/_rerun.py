@@ -34,8 +34,8 @@ from .config import LEFT_OUT, MATCHES, RunConfig, apply_stored_defaults, has_out
 log = logging.getLogger("ogive")
 
 
-class Rerun(NamedTuple):
-    """What the steps after the matching need; the fields are those of `PreparedRun`, but the matches are stored."""
+class Matched(NamedTuple):
+    """What the stages after the matching need: the settings of the plan, the stored matches, and the analyses."""
 
     config: RunConfig
     matches: xr.Dataset
@@ -61,7 +61,7 @@ def search_again(config: RunConfig) -> pystac.ItemCollection:
         return pystac.ItemCollection([])
 
 
-def prepare_rerun(config: RunConfig, items: pystac.ItemCollection) -> Rerun | None:
+def prepare_rerun(config: RunConfig, items: pystac.ItemCollection) -> Matched | None:
     """Check and save the settings of a run that `has_finished_matches`; None if it is to go on as any other run.
 
     A rerun is for matches that have lost scenes, and for outdated ones to which the items add no scene.
@@ -106,10 +106,10 @@ def prepare_rerun(config: RunConfig, items: pystac.ItemCollection) -> Rerun | No
     if gone:
         log.warning("%s: %s: %s. Their stored matches stay in the results", output, loss, join_names(sorted(gone)))
     warn_of_other_dates(config, matches)
-    return Rerun(config, matches, analyses)
+    return Matched(config, matches, analyses)
 
 
-def prepare_update_without_images(config: RunConfig) -> Rerun | None:
+def prepare_update_without_images(config: RunConfig) -> Matched | None:
     """Prepare a rerun in the place of an update whose local images are gone. An archive that fails stays an error."""
     if not has_remote_source(config) and has_finished_matches(config):
         with suppress(StoreError):  # the error of the update says more

@@ -4,6 +4,7 @@ Their released interface returns a cube and a velocity, and puts all other resul
 converts between that form and `PreparedRun`, which ogive uses internally.
 """
 
+from dataclasses import replace
 from typing import Any
 
 import pystac
@@ -50,8 +51,7 @@ def prepare(
         The run cannot start; nothing has been written.
     """
     prepared = prepare_matching(config, check=check, items=items, kernel=kernel)
-    _fill_encoding(prepared)
-    return prepared.cube, prepared.matches
+    return _describe_cube(prepared), prepared.matches
 
 
 def prepare_run(
@@ -73,8 +73,7 @@ def prepare_run(
         The analyses that the run file asks for, to be passed to `write_masks` and `write_analyses`.
     """
     prepared = prepare_for_output(config, items=items, kernel=kernel, overwrite=overwrite)
-    _fill_encoding(prepared)
-    return prepared.config, prepared.cube, prepared.matches, prepared.analyses
+    return prepared.plan.config, _describe_cube(prepared), prepared.matches, prepared.analyses
 
 
 def write_matches(
@@ -84,29 +83,24 @@ def write_matches(
 
     The settings that the run has chosen are saved first.
     """
-    prepared = PreparedRun(
-        config=config,
-        cube=cube,
-        matches=matching,
-        choices=cube.encoding["choices"],
-        alignment=cube.encoding["alignment"],
-        cells=cube.encoding["cells"],
-        left_out=cube.encoding["left_out"],
-        analyses=cube.encoding["analyses"],
-        obstacle=find_match_obstacle(config.output),
-    )
+    plan = replace(cube.encoding["plan"], config=config, cube=cube, obstacle=find_match_obstacle(config.output))
+    prepared = PreparedRun(plan, matching, cube.encoding["analyses"])
     with choose_destination(prepared, overwrite=overwrite) as destined:
         match_pairs(destined, **options)
     return store.open_velocity(as_path(config.output) / MATCHES)
 
 
-def _fill_encoding(prepared: PreparedRun) -> None:
-    """Put the results of a preparation into the `encoding` of its cube, in place."""
-    prepared.cube.encoding |= {
-        "choices": prepared.choices,
-        "alignment": prepared.alignment,
+def _describe_cube(prepared: PreparedRun) -> xr.Dataset:
+    """Return the cube of a run with the other results of its preparation in `encoding`."""
+    plan = prepared.plan
+    cube = plan.cube.copy()
+    cube.encoding |= {
+        "plan": replace(plan),  # without the lazy matches that it has cached
+        "choices": plan.choices,
+        "alignment": plan.alignment,
         "analyses": prepared.analyses,
-        "left_out": prepared.left_out,
-        "ice": prepared.config.stable.ice,
-        "cells": prepared.cells,
+        "left_out": plan.left_out,
+        "ice": plan.config.stable.ice,
+        "cells": plan.cells,
     }
+    return cube

@@ -1,6 +1,7 @@
-"""The stages of a run: the settings that each depends on, and the files that it writes.
+"""The stages of a run: the function of each, its inputs, its settings and its outputs.
 
-From this table follow the names that must be free before a run begins, and whether a folder shows given settings.
+`_chain.py` executes this table, and `script` prints it. From it also follow the names that must be free before a run
+begins, and whether a folder shows given settings.
 """
 
 import json
@@ -15,8 +16,9 @@ from ..core._storage._ledger import Ledger
 from ..core._storage.paths import AnyPath, as_path, read_file
 from ..errors import ParameterError, join_names
 from ..store._run_place import PLACE, SCENE
+from ._current import Checksums, is_current, read_inputs, record_stage
 from ._defaults.left_out import load_left_out
-from ._own_files import assert_free, load_file_record, save_file_record
+from ._own_files import assert_free
 from ._schema.parsing import make_paths_absolute
 from ._steps.changed_settings import SCENE_LIST, ChangedSetting, describe_change, read_saved_config
 from ._steps.exports import GEOTIFF, GLACIERS
@@ -37,18 +39,35 @@ from .config import (
     VELOCITY,
     RunConfig,
     apply_stored_defaults,
+    read_history,
 )
 
 
 class Stage(NamedTuple):
-    """A part of a run. Each depends on the stages before it, too."""
+    """One call of a function of `ogive.run`."""
 
+    function: str
+    inputs: tuple[str, ...]
+    """The names of the results of earlier stages that it gets."""
     settings: tuple[str, ...]
     """The fields and sections of the run file that change its results."""
+    result: str = ""
+    """The name under which later stages get what it returns."""
     stores: tuple[str, ...] = ()
     """The stores that the report shows. An analysis lists its own in its record."""
     list_files: Callable[[RunConfig], list[str]] = lambda _: []
     """Returns the names of the other files that it may write."""
+    takes_options: bool = False
+    """True if the function takes the options for writing, such as `client` and `progress`."""
+    spares: tuple[str, ...] = ()
+    """Further settings that it gets, only so that it deletes none of the files that they name."""
+
+    def select_settings(self, config: RunConfig) -> RunConfig:
+        """Return a config that has only the settings of this stage, the output and the number of workers."""
+        selected = config.model_copy()
+        for name in RunConfig.model_fields.keys() - {*self.settings, *self.spares, "output", "workers"}:
+            del vars(selected)[name]
+        return selected
 
 
 def _list_analysis_files(config: RunConfig) -> list[str]:
@@ -73,16 +92,40 @@ def _list_report_files(config: RunConfig) -> list[str]:
 
 
 MATCHING = Stage(
+    "write_matches",
+    inputs=(),
     # The search comes last: it may differ and still give the same scenes, as after a move of the images.
-    ("cube", "pairs", "kernel", "all_cells", "stack", "max_backscatter_change", "unreadable", "search"),
-    (MATCHES,),
-    lambda _: [SETTINGS, CHOICES, LEFT_OUT, SCENE],
+    settings=("cube", "pairs", "kernel", "all_cells", "stack", "max_backscatter_change", "unreadable", "search"),
+    result="matches",
+    stores=(MATCHES,),
+    list_files=lambda _: [SETTINGS, CHOICES, LEFT_OUT, SCENE],
 )
-CORRECTION = Stage(("stable", "filters", "correct"), (VELOCITY, MAP))
-INVERSION = Stage(("invert",), (SERIES,))
-ANALYSIS = Stage(tuple(ANALYSES), list_files=_list_analysis_files)
-REPORT = Stage(("title", "areas", "change", "points", "profile", "background"), list_files=_list_report_files)
-STAGES = (MATCHING, CORRECTION, INVERSION, ANALYSIS, REPORT)
+ANALYSIS = Stage(
+    "write_analyses",
+    inputs=("analyses", "series"),
+    settings=(*ANALYSES, "stable", "search", "invert"),
+    list_files=_list_analysis_files,
+    takes_options=True,
+    spares=("areas", "background", "kernel"),
+)
+AFTER_MATCHING = (
+    Stage("write_masks", ("analyses",), (*ANALYSES, "stable", "search")),
+    Stage("find_and_save_ground", ("matches",), ("stable", "filters")),
+    Stage("correct_and_filter", ("matches",), ("stable", "filters", "correct", "structure", "search"), "velocity"),
+    Stage("write_velocity", ("velocity",), ("stable", "search"), "velocity", (VELOCITY,), takes_options=True),
+    Stage("write_map", ("velocity",), ("stable", "search"), "mean", (MAP,), takes_options=True),
+    Stage("write_series", ("velocity", "mean"), ("invert",), "series", (SERIES,), takes_options=True),
+    ANALYSIS,
+)
+"""These stages are cheap beside the matching. `search` gives them the dates, and the outlines of an RGI id."""
+REPORT = Stage(
+    "report",
+    inputs=("matches", "velocity", "mean", "series"),
+    settings=("title", "areas", "change", "points", "profile", "background"),
+    list_files=_list_report_files,
+)
+"""The report also describes all other stages, and reads their settings from the folder."""
+STAGES = (MATCHING, *AFTER_MATCHING, REPORT)
 
 
 def assert_names_free(config: RunConfig, stages: Iterable[Stage] = STAGES) -> None:
@@ -119,7 +162,7 @@ def find_other_run(config: RunConfig, stages: Iterable[Stage], scenes: Iterable[
         saved = read_saved_config(as_path(config.output))
     if saved is None:
         return None
-    keys = [key for stage in stages for key in stage.settings]
+    keys = dict.fromkeys(key for stage in stages for key in stage.settings)
     config = apply_stored_defaults(config)
     if "stable" in keys and saved.stable.ice is None:
         config = withdraw_outlines(config)
@@ -138,27 +181,29 @@ def explain_outdated(config: RunConfig, stages: Iterable[Stage] = STAGES, scenes
         return "the run has not finished"
     if change := find_other_run(config, stages, scenes):
         return f"{change.key} is {change.values}"
-    if load_file_record(output).report_inputs not in ("", _hash_report_inputs(output)):
+    if read_inputs(output, "report") not in ({}, _hash_report_inputs(output)):
         return "its last run or update has not finished"
     return ""
 
 
 def is_report_current(output: AnyPath) -> bool:
     """Test whether the report is there, and shows the saved settings, the stores and the analyses as they are."""
-    return (output / "report.html").is_file() and load_file_record(output).report_inputs == _hash_report_inputs(output)
+    return is_current(output, "report", _hash_report_inputs(output), [output / "report.html"])
 
 
 def record_report(output: AnyPath) -> None:
     """Note that the report shows the folder as it is now."""
-    record = load_file_record(output)
-    record.report_inputs = _hash_report_inputs(output)
-    save_file_record(output, record)
+    record_stage(output, "report", _hash_report_inputs(output), [output / "report.html"])
 
 
-def _hash_report_inputs(output: AnyPath) -> str:
+def _hash_report_inputs(output: AnyPath) -> Checksums:
     writes = [Ledger(storage_of(output / name)).read_write_id() for stage in STAGES for name in stage.stores]
-    files = [output / SETTINGS, *(record_path(output, name) for name in ANALYSES)]
-    return hash_content([writes, [(read_file(path) or b"").hex() for path in files]])
+    files = [output / SETTINGS, output / CHOICES, *(record_path(output, name) for name in ANALYSES)]
+    return {
+        "stores": hash_content([writes, read_history(output)]),  # an append keeps the id of the write
+        "files": hash_content([(read_file(path) or b"").hex() for path in files]),
+        "analyses": hash_content([read_inputs(output, name) for name in ANALYSES]),
+    }
 
 
 def _describe(config: RunConfig) -> dict[str, Any]:

@@ -7,9 +7,9 @@ from textwrap import wrap
 from typing import Any
 
 from ..core._inputs.urls import strip_secrets
-from ._chain import STEPS_AFTER_MATCHING
 from ._defaults.choices import chooses_pairs, load_choices
 from ._schema.sections import AreasSection, ChangeSection, Section
+from ._stages import AFTER_MATCHING
 from ._steps.areas import CHANGE_BANDS
 from .config import RunConfig, apply_stored_defaults, read_history
 
@@ -150,12 +150,12 @@ def _format_run(config: RunConfig) -> list[str]:
     # These two are the public forms of the calls with which `run_area` begins.
     lines.append("config, cube, matching, analyses = run.prepare_run(config)")
     lines.append(f"matches = run.write_matches(config, cube, matching{write_options})")
-    for step in STEPS_AFTER_MATCHING:
-        arguments = ", ".join(["config", *step.arguments])
-        if step.writes_store:
+    for stage in AFTER_MATCHING:
+        arguments = ", ".join(["config", *stage.inputs])
+        if stage.takes_options:
             arguments += write_options
-        call = f"run.{step.function.__name__}({arguments})"
-        lines.append(call if step.result is None else f"{step.result} = {call}")
+        call = f"run.{stage.function}({arguments})"
+        lines.append(f"{stage.result} = {call}" if stage.result else call)
     if config.invert is not None:
         lines += ["if series is None:  # the pairs are too few, so show them instead", "    series = velocity"]
     return [*lines, ""]
@@ -200,7 +200,7 @@ def _format_pictures(view: View, stores: Collection[str]) -> list[str]:
         points = {name: _round_point(point) for name, point in view.points.items()}
         lines += [
             f"points = {points!r}",
-            f'og.view.plot_series({dated_store}, points, path="series.png")',
+            f'og.view.plot_series({dated_store}, points, path="points.png")',
             f'og.export.to_points({dated_store}, "points.csv", points, overwrite=True)',
         ]
     if view.line is not None:

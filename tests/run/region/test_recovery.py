@@ -20,6 +20,7 @@ from ogive.products.regional._table import FAILED
 from ogive.products.regional._vectors import UnitState
 from ogive.products.regional.layout import Quality
 from ogive.products.regional.outlines import Outlines
+from ogive.run._defaults.survey import Survey
 from ogive.run.region import read_status
 from ogive.run.region._units import load_unit
 from ogive.scenes.local import write_items
@@ -344,3 +345,25 @@ def test_filters_sunlight_and_invert_renew_just_what_depends_on_them(project, cl
 
     rerun("")
     assert_same({name: data for name, data in project.products().items() if "sunlight" not in name}, clean.products())
+
+
+@pytest.mark.long
+def test_a_unit_is_matched_again_if_new_scenes_need_a_wider_search(scenes, tmp_path, monkeypatch, caplog):
+    updated, fresh = (make_project(scenes, tmp_path / name) for name in ("updated", "fresh"))
+    for project in (updated, fresh):
+        path = project.folder / "run.yaml"
+        path.write_text(path.read_text().replace(" search: 6,", "").replace("pairs: {days: [5, 100]}\n", ""))
+    last = max(item.datetime.date() for item in og.search(None, source=updated.folder / "range" / "items.json"))
+
+    def survey(items, *_):
+        return Survey(pairs=1, fastest=2000.0 if any(item.datetime.date() == last for item in items) else 10.0)
+
+    monkeypatch.setattr("ogive.run.region._survey.survey_speed", survey)
+    updated.offer(lambda item: item.datetime.date() == last)
+    updated.run()
+    updated.offer()
+    assert updated.run().failed == fresh.run().failed == {}
+    assert "So all pairs are matched again" in caplog.text
+    ours, theirs = (og.open_store(project.output / "mosaic.zarr")["v"].values for project in (updated, fresh))
+    assert np.isfinite(ours).any()
+    np.testing.assert_array_equal(ours, theirs)

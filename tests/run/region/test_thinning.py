@@ -14,7 +14,7 @@ import ogive as og
 from ogive.run._defaults import thinning
 from ogive.run._defaults.choices import Choices, choose
 from ogive.run._defaults.survey import Survey
-from ogive.run._prepare import pairs_of
+from ogive.run._plan.pairs import pairs_of
 from ogive.run.region import _survey
 from ogive.run.region._ice import select_shapes
 from ogive.run.region._pairs import choose_pairs, list_candidates

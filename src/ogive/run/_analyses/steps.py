@@ -12,10 +12,10 @@ from ..._advice import advise
 from ...core import registry
 from ...core._storage import storage_of
 from ...core._storage._ledger import Ledger
-from ...core._storage.paths import as_path
+from ...core._storage.paths import AnyPath, as_path
 from ...errors import ParameterError, StoreError, command, join_names
-from ...store._lost import is_intact
 from ...store.migrations.runs import ensure_corrected
+from .._current import Checksums, is_current, read_inputs, record_stage
 from .._steps import records
 from .._steps.fronts import remove_fronts
 from .._steps.mean import renew_map
@@ -45,7 +45,7 @@ def prepare_analyses(
     scenes = Scenes(config, velocity, find_items)
     for name in _list_wanted(config):
         record = load_record(config.output, name)
-        is_known = _has_same_inputs(config, name, record)
+        is_known = _hash_settings(config, name).items() <= read_inputs(as_path(config.output), name).items()
         analyses[name] = _load_class(name)(config, velocity, scenes, read_pixels=read_pixels and not is_known)
         if record.scene_days and (days := analyses[name].list_scene_days()):
             _assert_scenes_remain(config, name, record, set(days.values()))
@@ -95,39 +95,35 @@ def write_analyses(
         if name not in analyses:
             records.remove_analysis(config, name)
             continue
-        scenes = analyses[name].hash_scenes()
-        is_same = _has_same_inputs(config, name, old) and old.scenes == scenes
-        if is_same and _is_current(config, name, old) and not old.problems:
+        inputs = {**_hash_settings(config, name), **_hash_velocity(config), "scenes": analyses[name].hash_scenes()}
+        if not old.problems and is_current(output, name, inputs, _list_outputs(output, name, old)):
             continue
         # Stores stay for now: `write` keeps the blocks of those that are still right.
         stores = [result for result in old.results if result in ANALYSES[name].STORES]
         records.remove_results(config, set(old.results) - set(stores))
         results = Results(output, name, Record(results=stores), partial(write_store, config, **options))
         save_record(output, name, results.record)
-        inputs = records.hash_inputs(config, name)
         mean = renew_map(config, store.open_store(output / VELOCITY), **options)
         velocity = ensure_corrected(store.open_velocity(output / VELOCITY), mean)
         with compute_here(config):
             analyses[name].write(velocity, mean, series, results)
         records.remove_results(config, set(results.record.results) - set(results.written))
-        finished = {
-            "results": results.written,
-            "settings": records.hash_settings(config, name),
-            "inputs": inputs,
-            "velocity": _hash_velocity(config),
-            "scenes": scenes,
-            "scene_days": analyses[name].list_scene_days(),
-        }
-        save_record(output, name, results.record.model_copy(update=finished))
+        finished = {"results": results.written, "scene_days": analyses[name].list_scene_days()}
+        record = results.record.model_copy(update=finished)
+        save_record(output, name, record)
+        record_stage(output, name, inputs, _list_outputs(output, name, record))
 
 
 def report_analyses(config: RunConfig) -> list[Chapter]:
     """Return the chapter of each analysis. If its results are unfinished or outdated, the chapter is only a warning."""
+    output = as_path(config.output)
     chapters = []
     for name in _list_wanted(config):
         record = load_record(config.output, name)
         topic = name.capitalize()
-        if _is_current(config, name, record):
+        # The images and other inputs need not be at hand.
+        inputs = {"settings": records.hash_settings(config, name), **_hash_velocity(config)}
+        if is_current(output, name, inputs, _list_outputs(output, name, record)):
             chapter = _load_class(name).report(config, record)
             chapters.append(replace(chapter, methods=record.methods, warnings=record.problems))
         else:
@@ -146,19 +142,13 @@ def _list_wanted(config: RunConfig) -> list[str]:
     return [name for name in ANALYSES if getattr(config, name).wanted]
 
 
-def _hash_velocity(config: RunConfig) -> str:
-    return records.hash_velocity(config.output, has_series=config.invert is not None)
+def _hash_velocity(config: RunConfig) -> Checksums:
+    return {"velocity": records.hash_velocity(config.output, has_series=config.invert is not None)}
 
 
-def _has_same_inputs(config: RunConfig, name: str, record: Record) -> bool:
-    return record.settings == records.hash_settings(config, name) and record.inputs == records.hash_inputs(config, name)
+def _hash_settings(config: RunConfig, name: str) -> Checksums:
+    return {"settings": records.hash_settings(config, name), "inputs": records.hash_inputs(config, name)}
 
 
-def _is_current(config: RunConfig, name: str, record: Record) -> bool:
-    """Return True if all results are there, and come from these settings and velocities."""
-    for result in record.results:
-        path = as_path(config.output) / result
-        is_there = is_intact(storage_of(path)) if path.suffix == ".zarr" else path.is_file()
-        if not is_there:
-            return False
-    return record.settings == records.hash_settings(config, name) and record.velocity == _hash_velocity(config)
+def _list_outputs(output: AnyPath, name: str, record: Record) -> list[AnyPath]:
+    return [records.record_path(output, name), *(output / result for result in record.results)]

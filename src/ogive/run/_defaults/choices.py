@@ -1,13 +1,13 @@
 """Settings that a run chooses when its file omits them: the baselines of its pairs, and the kernel's search range.
 
-The choices are saved before the first block is matched, so a resumed or updated run never chooses again.
+The choices are saved before the first block is matched, so a resumed run keeps them. An update may revise them.
 
 The `max_shift` of `Multipass` is 192 px, or up to 512 px on fast ice. A fixed `search` is widened to what the pairs
 need: up to 32 px, or up to 64 px for the shortest pair. Stacks of optical scenes take baselines of 5 to 100 days.
 """
 
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Annotated, Any
@@ -108,8 +108,7 @@ class Choices:
         The share of the area that is usable in the preview of each scene, by id. Thinning prefers clear scenes,
         and a resumed run skips these previews.
     overcast : tuple of str
-        The ids of the scenes without a cloud mask that were overcast. Only a new run looks for them, so that no later
-        scene changes its pairs.
+        The ids of the scenes without a cloud mask that were overcast.
     repeated : tuple of str
         The ids of the images that appeared under two dates.
     keeps_shortest : bool
@@ -121,6 +120,10 @@ class Choices:
     borrowed : tuple of str
         The ids of the scenes that a run borrows from other years. The saved ones are only a record: a begun run reads
         them from its matches.
+    scenes : tuple of str
+        The ids of the scenes from which the choices were made.
+    differences : tuple of str
+        In what an updated run differs from a new run of its scenes.
     """
 
     rungs: tuple[BaselineRange, ...] = DEFAULT_BASELINES
@@ -136,11 +139,17 @@ class Choices:
     native_pixels: dict[str, float] = field(default_factory=dict)
     search: int | None = None
     borrowed: tuple[str, ...] = ()
+    scenes: tuple[str, ...] = ()
+    differences: tuple[str, ...] = ()
 
     @property
     def screened(self) -> dict[str, str]:
         """The reason why a scene is left out although it has usable pixels, by its id."""
         return dict.fromkeys(self.overcast, _OVERCAST) | dict.fromkeys(self.repeated, _REPEATED)
+
+    def has_unseen(self, scenes: Iterable[str]) -> bool:
+        """Test whether the choices were made without some of these scenes."""
+        return not set(scenes) <= set(self.scenes)
 
     def keep_previews(self, shares: pd.Series) -> "Choices":
         """Return a copy that also records these scenes' shares of usable pixels; a tiny share is not rounded to 0."""
@@ -152,16 +161,18 @@ class Choices:
     def kernel(self, config: RunConfig, history: Mapping[str, Any] | None = None) -> Kernel:
         """Build the kernel of the run file, with the chosen search range and cell size.
 
-        For a begun run, `history` is the provenance of its matches. A `Multipass` takes from there what is left to the
+        For a begun run, `history` is the provenance of its matches. The kernel takes from there what is left to the
         run, so that all pairs of a store get the same kernel.
         """
-        if self.search and _may_widen_search(config):
-            config = config.model_copy(update={"kernel": config.kernel | {"search": self.search}})
+        recorded = migrate_kernel(history["kernel"]) if history else {}
+        is_recorded = recorded.get("name") == config.kernel_name()
+        search = recorded.get("search") if is_recorded else self.search
+        if search and _may_widen_search(config):
+            config = config.model_copy(update={"kernel": config.kernel | {"search": search}})
         kernel = config.make_kernel()
         if not isinstance(kernel, Multipass):
             return kernel
-        recorded = migrate_kernel(history["kernel"]) if history else {}
-        values = recorded if recorded.get("name") == "multipass" else {"max_shift": self.max_shift, "step": self.step}
+        values = recorded if is_recorded else {"max_shift": self.max_shift, "step": self.step}
         left_open = _LEFT_TO_THE_RUN - config.kernel.keys()
         changes: dict[str, Any] = {name: values[name] for name in left_open if values.get(name) is not None}
         return replace(kernel, **changes)

@@ -67,6 +67,7 @@ def list_reasons(
         SQUARE_CHIPS: narrow_ice.get(SQUARE_CHIPS),
         NARROW: narrow_ice.get(NARROW),
         "Pairs": f"{_describe_pairs(config, raw, choices)} {unpaired}".strip(),
+        "Update": _describe_update(choices),
         "Borrowed scenes": explain_borrowed(velocity),
         "Stable ground": stable_ground(config, velocity),
         "Registration": registration(velocity),
@@ -76,6 +77,13 @@ def list_reasons(
         "Time series": _describe_series(config, velocity, series),
     }
     return {topic: text for topic, text in notes.items() if text}
+
+
+def _describe_update(choices: Choices) -> str:
+    """Say why the values of an updated run may differ from those of a new run; "" if they are the same."""
+    if not choices.differences:
+        return ""
+    return f"The values may differ from those of a new run of these scenes: {'; '.join(choices.differences)}."
 
 
 def _describe_enlarged_files(raw: xr.Dataset, choices: Choices) -> str:

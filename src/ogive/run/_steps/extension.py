@@ -73,31 +73,28 @@ class StoredMatches:
         with matcher.share(matches):
             store.write(matches, self.path, **matcher.write_options, **options)
 
-    def extend(
-        self, matcher: Matcher, cube: xr.Dataset, choose: Callable[[IsMatched], PairIds], *, keep_begun: bool
-    ) -> None:
-        """Append pairs to the store.
+    def extend(self, matcher: Matcher, cube: xr.Dataset, wanted: PairIds, *, keep_begun: bool) -> None:
+        """Append those of the `wanted` pairs that the store lacks.
 
-        The pairs of an interrupted append are finished if `keep_begun` is true, and rolled back otherwise. Then
-        `choose` gets a test of which pairs are stored, and returns the wanted pairs. The missing ones are appended.
+        First, the pairs of an interrupted append are finished if `keep_begun` is true, and rolled back otherwise.
         """
         if keep_begun:
             self._append(matcher, cube, self.begun)
         elif self.begun:
             roll_back_append(self.path)
         is_matched = self.recognise_pairs(cube)
-        new_pairs = [pair for pair in choose(is_matched) if not is_matched(pair)]
+        new_pairs = [pair for pair in wanted if not is_matched(pair)]
         self._append(matcher, cube, new_pairs)
 
-    def recognise_pairs(self, cube: xr.Dataset) -> IsMatched:
-        """Return a test of whether the store holds a pair; a reprocessed scene counts as its stored version."""
+    def recognise_pairs(self, cube: xr.Dataset, further: PairIds = ()) -> IsMatched:
+        """Return a test for the stored and some `further` pairs; a reprocessed scene counts as its stored version."""
         current_dates = dict(zip(cube["scene_id"].values, cube["time"].values, strict=True))
         stored_version = find_replacements(read_scene_dates(self.dataset), current_dates)
 
         def to_stored_ids(pair: PairId) -> PairId:
             return tuple(stored_version.get(scene, scene) for scene in pair)
 
-        stored_pairs = {to_stored_ids(pair) for pair in self.pairs}
+        stored_pairs = {to_stored_ids(pair) for pair in (*self.pairs, *further)}
         return lambda pair: to_stored_ids(pair) in stored_pairs
 
     def _append(self, matcher: Matcher, cube: xr.Dataset, pairs: PairIds) -> None:

@@ -3,7 +3,7 @@
 import logging
 import zlib
 from collections.abc import Callable
-from importlib.metadata import version
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -11,24 +11,21 @@ import xarray as xr
 
 from ... import store
 from ...core._storage import storage_of
-from ...core._storage._ledger import attributes_of
 from ...core._storage.paths import as_path
 from ...core._velocity.map_variables import OUTLINE
 from ...cube._masks import as_mask, number_polygons
 from ...errors import command
 from ...invert import mean_map
 from ...invert._carried_map import read_carried_ice
-from ...store._lost import is_intact
+from .._current import is_current
 from ..config import MAP, VELOCITY, RunConfig
 from .ice import find_outlines, rasterize_ice
 from .memory import limit_threads
 from .records import hash_content
 from .stable import load_ground
+from .writing import hash_store_inputs, renew_store
 
 log = logging.getLogger("ogive")
-
-_INPUTS = "inputs_checksum"
-"""Name of the attribute with the checksum of the mean map's inputs: velocity, outlines and version of ogive."""
 
 
 def estimate_run_map(config: RunConfig, velocity: xr.Dataset) -> xr.Dataset:
@@ -44,20 +41,20 @@ def write_map(
 
     The options are those of `write_velocity`. `watch` is accepted, but is not called for this store.
     """
-    mean = estimate_run_map(config, velocity).assign_attrs({_INPUTS: _hash_inputs(config, velocity)})
+    mean = estimate_run_map(config, velocity)
     chunks = {axis: velocity["vx"].chunksizes.get(axis, (-1,))[0] for axis in ("y", "x")}
     path = as_path(config.output) / MAP
-    store.write(mean.chunk(chunks), path, overwrite=True, resume=True, **options)
+    write = partial(store.write, mean.chunk(chunks), path, overwrite=True, resume=True, **options)
+    renew_store(config, MAP, velocity, write, hash_ice(config, velocity))
     mean.encoding["source"] = storage_of(path).name  # as if opened, so that figures find the scene of the run
     return mean
 
 
 def renew_map(config: RunConfig, velocity: xr.Dataset, **options: Any) -> xr.Dataset:
     """Return the mean map of the run's stored pairs; write it first if it is missing or old."""
-    path = as_path(config.output) / MAP
-    target = storage_of(path)
-    if is_intact(target) and attributes_of(target).get(_INPUTS) == _hash_inputs(config, velocity):
-        return store.open_velocity(path).compute()
+    output = as_path(config.output)
+    if is_current(output, MAP, hash_store_inputs(velocity, hash_ice(config, velocity)), [output / MAP]):
+        return store.open_velocity(output / MAP).compute()
     return write_map(config, velocity, **options)
 
 
@@ -101,9 +98,3 @@ def hash_ice(config: RunConfig, velocity: xr.Dataset) -> str:
         return ""
     outline_checksum = zlib.crc32(ice[OUTLINE].values.tobytes()) if OUTLINE in ice.coords else None
     return hash_content([np.packbits(ice.values).tobytes().hex(), outline_checksum])
-
-
-def _hash_inputs(config: RunConfig, velocity: xr.Dataset) -> str:
-    """Return the checksum of everything that the mean map depends on."""
-    errors = velocity["vx_error"].values.tobytes().hex()
-    return hash_content([velocity.attrs.get("provenance"), errors, hash_ice(config, velocity), version("ogive")])

@@ -1,7 +1,7 @@
 """The outlines of a run, resolved once: every later step reads them from `stable.ice`.
 
 Without that setting they come from `search.outlines`, from the inventory of an RGI id, or from the area itself if it is
-a glacier. That last choice is saved with the others, so a resumed or updated run does not decide again.
+a glacier. That last choice is saved with the others, so a resumed run does not decide again.
 """
 
 import json

@@ -30,6 +30,7 @@ from ..config import (
     SERIES,
     SETTINGS,
     STABLE,
+    STAGE_RECORDS,
     VELOCITY,
     RunConfig,
     locate_internal,
@@ -102,6 +103,7 @@ def _clear_results(config: RunConfig) -> None:
     delete_own(output, [name for name in results if (output / name).resolve() not in inputs])
     for name in (STABLE, ICE, CELLS, ALIGNMENT):
         delete_file(locate_internal(output, name))
+    delete_file(output / STAGE_RECORDS)
     for path in _list_stores(output):
         back_up_if_edited(Ledger(storage_of(path)))
     for name in ANALYSES:

@@ -1,7 +1,6 @@
-"""The results of an analysis in a run's folder, and the record `<section>.json` of what they were made from.
+"""The results of an analysis in a run's folder, their record `<section>.json`, and the checksums of their inputs.
 
-The record names each result before the result is written, and gets the checksums of the inputs when all results are
-there. So an interrupted analysis is resumed, a finished one is skipped, and only files that a run wrote are deleted.
+The record names each result before the result is written, so only stores and files that a run wrote are deleted.
 """
 
 import hashlib
@@ -39,18 +38,14 @@ version of ogive: an update then renews the stored results."""
 
 
 class Record(BaseModel):
-    """The saved state of one analysis: which results it has written, and from which inputs.
+    """The saved state of one analysis: which results it has written, and what the report says of them.
 
     Attributes
     ----------
     results : list of str
         The names of its stores and files.
-    settings, inputs, velocity : str
-        Checksums of its settings, of its input files and of the run's velocities; empty until it is finished.
-    scenes : str
-        Checksum of the scenes, if it reads images.
     scene_days : dict of str to str
-        The day of each of those scenes, by id.
+        The day of each scene that it has read, by id.
     problems : list of str
         The results that could not be computed, and why.
     methods : str
@@ -60,10 +55,6 @@ class Record(BaseModel):
     """
 
     results: list[str] = []
-    settings: str = ""
-    inputs: str = ""
-    velocity: str = ""
-    scenes: str = ""
     scene_days: dict[str, str] = {}
     problems: list[str] = []
     methods: str = ""
@@ -154,7 +145,7 @@ def hash_settings(config: RunConfig, name: str) -> str:
 
 
 def hash_inputs(config: RunConfig, name: str) -> str:
-    """Hash the names, sizes and times of the local files that an analysis reads, and the version of ogive."""
+    """Hash the version of ogive, and the names, sizes and times of the local files of a section and of `stable`."""
     output = as_path(config.output).resolve()
     files: set[Path] = set()
     for path in list_inputs(config, (name, "stable")):

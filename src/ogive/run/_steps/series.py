@@ -1,6 +1,7 @@
 """The time series of a run, or the reason why it has none."""
 
 import sys
+from functools import partial
 from math import prod
 from typing import Any, NamedTuple
 
@@ -9,8 +10,10 @@ import pandas as pd
 import xarray as xr
 from numpy.typing import NDArray
 
+from ... import store
 from ...core._columns import widen_chunks
 from ...core._runtime.words import format_count
+from ...core._storage import storage_of
 from ...core._storage.paths import as_path
 from ...errors import ParameterError
 from ...invert import invert
@@ -20,7 +23,7 @@ from ...invert._windows import NO_WINDOW_FIX
 from ...store._schema import LEFT_OUT_VALUES, SERIES_CHUNK_CELLS
 from ..config import INVERTED, SERIES, RunConfig
 from .cells import find_matched_cells
-from .writing import write_in_two_steps, write_store
+from .writing import renew_store, write_in_two_steps, write_store
 
 _MAX_SMALL_BLOCKS = 16
 
@@ -93,9 +96,11 @@ def store_series(config: RunConfig, series: xr.Dataset, **options: Any) -> None:
     """Write a run's series. Its many small blocks keep all workers busy, but a map would cost a request for each."""
     vx = series["vx"].data
     if prod(vx.numblocks) > _MAX_SMALL_BLOCKS and max(vx.chunksize[1:]) < SERIES_CHUNK_CELLS:
-        write_in_two_steps(config, series, INVERTED, _join_blocks, SERIES, **options)
+        write = partial(write_in_two_steps, config, series, INVERTED, _join_blocks, SERIES, **options)
     else:
-        write_store(config, series, SERIES, overwrite=True, resume=True, **options)
+        write = partial(write_store, config, series, SERIES, overwrite=True, resume=True, **options)
+    renew_store(config, SERIES, series, write)
+    store.remove(storage_of(as_path(config.output) / INVERTED))
 
 
 def _join_blocks(config: RunConfig, series: xr.Dataset) -> xr.Dataset:

@@ -180,5 +180,11 @@ def load_ground(config: RunConfig, grid: xr.Dataset) -> xr.DataArray | None:
     return xr.DataArray(values, coords, dims=("y", "x"), name="stable", attrs=attrs)
 
 
+def hash_outlined_ground(config: RunConfig, grid: xr.Dataset) -> str:
+    """Return the checksum of `mask_outlined_ground`, which may come from files at any address; "" without ground."""
+    outlined = mask_outlined_ground(config, grid)
+    return "" if outlined is None else _hash_mask(outlined)
+
+
 def _hash_mask(mask: xr.DataArray) -> str:
     return IceMask(mask.values).checksum

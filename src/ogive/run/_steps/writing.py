@@ -9,14 +9,11 @@ from typing import Any
 import xarray as xr
 
 from ... import store
-from ...core._storage import storage_of
-from ...core._storage._ledger import Ledger
 from ...core._storage.paths import as_path
-from ...store._lost import is_intact
-from ...store._resume import identify_dataset, read_origin, write_origin
+from ...store._resume import identify_dataset
 from ...store._schema import IS_FLAT
+from .._current import Checksums, renew
 from ..config import RunConfig
-from .records import hash_content
 from .sharing import share_rasters
 
 
@@ -31,30 +28,35 @@ def write_store(
         store.write(dataset, path, watch=on_progress, **options)
 
 
+def renew_store(config: RunConfig, name: str, source: xr.Dataset, write: Callable[[], object], ice: str = "") -> None:
+    """Call `write`, unless the store `name` was made from the same `source` and the ice with the same checksum."""
+    output = as_path(config.output)
+    renew(output, name, hash_store_inputs(source, ice), [output / name], write)
+
+
+def hash_store_inputs(source: xr.Dataset, ice: str) -> Checksums:
+    """Return the inputs of a stage that computes a store from a lazy dataset."""
+    return {"source": identify_dataset(source), "ice": ice, "version": version("ogive")}
+
+
 def write_in_two_steps(
     config: RunConfig,
     dataset: xr.Dataset,
     temporary: str,
     finish: Callable[[RunConfig, xr.Dataset], xr.Dataset],
     name: str,
-    other_inputs: str = "",
     **options: Any,
 ) -> None:
-    """Write a dataset to the store `temporary`, and what `finish` makes of that to the store `name`.
+    """Write a dataset to the store `temporary`, and what `finish` makes of that to the store `name`; both resume.
 
-    Both writes resume. Nothing is written if the store was made from the same dataset and the same `other_inputs`.
+    The caller removes the temporary store, once the stage is recorded.
     """
     output = as_path(config.output)
-    ledger = Ledger(storage_of(output / name))
-    origin = hash_content([identify_dataset(dataset), other_inputs, version("ogive")])
-    if not is_intact(ledger.target) or read_origin(ledger) != origin:
-        if isinstance(output, Path):
-            (output / temporary).parent.mkdir(exist_ok=True)
-        flat = dataset.copy()
-        flat.encoding = {**dataset.encoding, IS_FLAT: True}
-        write_store(config, flat, temporary, overwrite=True, resume=True, **options)
-        finished = finish(config, store.open_store(output / temporary))
-        finished.encoding = dict(dataset.encoding)
-        write_store(config, finished, name, overwrite=True, resume=True, **options)
-        write_origin(ledger, origin)
-    store.remove(storage_of(output / temporary))
+    if isinstance(output, Path):
+        (output / temporary).parent.mkdir(exist_ok=True)
+    flat = dataset.copy()
+    flat.encoding = {**dataset.encoding, IS_FLAT: True}
+    write_store(config, flat, temporary, overwrite=True, resume=True, **options)
+    finished = finish(config, store.open_store(output / temporary))
+    finished.encoding = dict(dataset.encoding)
+    write_store(config, finished, name, overwrite=True, resume=True, **options)

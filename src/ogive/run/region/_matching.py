@@ -8,46 +8,39 @@ from collections.abc import Callable, Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from contextvars import copy_context
 from dataclasses import dataclass, replace
-from functools import partial
 from typing import Any
 
 import numpy as np
-import xarray as xr
-from numpy.typing import NDArray
 
 from ... import store
 from ..._advice import translate
 from ...cluster._turns import Turns
-from ...core import provenance
 from ...core._runtime.progress import begin_step, count_parts
 from ...core._runtime.words import format_count
 from ...core._storage import open_ledger, storage_of
 from ...core._storage._ledger import COMPLETE, STATUS, attributes_of, is_store
 from ...core._storage.drafts import DRAFT_SUFFIX, remove_draft
 from ...core._storage.objects import Storage, UnwritableError
-from ...errors import ClusterError, PairError, StoreError, join_names
-from ...kernels import Kernel
+from ...errors import ClusterError, StoreError, join_names
 from ...products.regional._registration.table import ROCK, read_table
 from ...products.regional._tasks import Executor, Failure, describe_error
 from ...products.regional.layout import MOSAIC
 from ...store._lost import is_intact
 from ...store._restore import recover
 from ...store._write import would_resume
-from ...store.migrations import find_obstacle
-from ...track import track
-from ...track._coarse import decide_relief
 from ...track.blocks import BATCH
 from .._fallbacks import warn_of_fallbacks
-from .._steps.extension import IsMatched, Matcher, StoredMatches
+from .._plan.plan import Plan
+from .._steps.extension import Matcher, StoredMatches
 from .._steps.only_copy import make_only_copy_error
 from .._steps.rematch import announce_rematch, assert_scenes_found, list_lost_scenes
-from .._steps.stored_pairs import PairIds, list_pair_ids
 from ..config import RunConfig
 from ._ice import select_shapes
 from ._logs import only_new_warnings
-from ._pairs import choose_pairs, select_scenes_on_ice, tabulate_pairs
+from ._pairs import select_scenes_on_ice
 from ._scenes import UnitScenes
 from ._survey import SurveyedUnit, sample_local_scenes, survey_unit
+from ._unit_plan import has_scenes_of, plan_unit
 from ._units import Unit, save_unit
 from .plan import RegionPlan
 
@@ -222,84 +215,52 @@ def match_unit(
 ) -> None:
     """Match the pairs that a unit's store lacks; `options` are those of `write`."""
     path = unit.store_in(output)
-    wanted = unit.unpack_wanted_cells()
     items = [item for item in select_scenes_on_ice(unit, scenes.unpack()) if item.id not in unreadable]
     if len(items) < 2:
         if overwrite:
             store.remove(storage_of(path))
         return
     cube = unit.open_cube(items, config)
-    matcher = Matcher(partial(_track_pairs, unit, config, unit.make_kernel(config)), options)
-    scene_ids = set(cube["scene_id"].values)
     recover(storage_of(path))
     stored = StoredMatches(path) if is_store(storage_of(path)) and not overwrite else None
     # An unfinished store starts anew if the source has lost one of its scenes.
-    if stored is not None and (stored.is_complete or scene_ids.issuperset(np.ravel(stored.pairs))):
-        choose = partial(_choose_pair_ids, unit, cube, config)
-        if find_obstacle(attributes_of(storage_of(path))):
-            _match_again(stored, matcher, cube, choose, wanted)
-            return
-        kernel = unit.make_kernel(config, provenance.read(stored.dataset))
-        matcher = replace(matcher, track=partial(_track_pairs, unit, config, kernel))
+    if stored is not None and not (stored.is_complete or has_scenes_of(cube, stored.pairs)):
+        stored = None
+    plan = plan_unit(unit, cube, config, stored)
+    matcher = Matcher(plan.track_pairs, options)
+    pairs = list(plan.rows)
+    if stored is not None and plan.obstacle:
+        _match_again(stored, plan, matcher)
+    elif stored is not None:
         if not stored.is_complete:
-            stored.finish(matcher, cube, where=wanted)
-        stored.extend(matcher, cube, choose, keep_begun=scene_ids.issuperset(np.ravel(stored.begun)))
-    elif pairs := _choose_pair_ids(unit, cube, config, lambda _: False):
+            stored.finish(matcher, cube, where=plan.cells)
+        stored.extend(matcher, cube, pairs, keep_begun=has_scenes_of(cube, stored.begun))
+    elif pairs:
         matches = matcher.track(cube, pairs, 0, BATCH)
         # The unit's record is that of the new matches already.
-        if overwrite and not would_resume(matches, storage_of(path), wanted):
+        if overwrite and not would_resume(matches, storage_of(path), plan.cells):
             store.remove(storage_of(path))
-        store.write(matches, path, where=wanted, overwrite=True, resume=overwrite, **options)
+        store.write(matches, path, where=plan.cells, overwrite=True, resume=overwrite, **options)
     elif overwrite:
         store.remove(storage_of(path))
 
 
-def _match_again(
-    stored: StoredMatches,
-    matcher: Matcher,
-    cube: xr.Dataset,
-    choose: Callable[[IsMatched], PairIds],
-    wanted: NDArray[np.bool_],
-) -> None:
-    """Replace an outdated store by one with its pairs and the new ones, unless it is complete and none is new."""
-    is_matched = stored.recognise_pairs(cube)
-    new_pairs = [pair for pair in choose(is_matched) if not is_matched(pair)]
+def _match_again(stored: StoredMatches, plan: Plan, matcher: Matcher) -> None:
+    """Replace a store that does not fit by one with its pairs and the new ones, unless no pair is missing."""
+    is_matched = stored.recognise_pairs(plan.cube)
+    new_pairs = [pair for pair in plan.rows if not is_matched(pair)]
     if stored.is_complete and not new_pairs:
         return
-    assert_scenes_found(stored.path, set(np.ravel(stored.pairs).tolist()) - set(cube["scene_id"].values))
-    matches = matcher.track(cube, [*stored.pairs, *new_pairs], 0, BATCH)
-    options = {"where": wanted, "overwrite": True, "resume": True, **matcher.write_options}
+    assert_scenes_found(stored.path, set(np.ravel(stored.pairs).tolist()) - set(plan.cube["scene_id"].values))
+    matches = matcher.track(plan.cube, [*stored.pairs, *new_pairs], 0, BATCH)
+    options = {"where": plan.cells, "overwrite": True, "resume": True, **matcher.write_options}
     draft = f"{stored.path}{DRAFT_SUFFIX}"
-    announce_rematch(stored.path, find_obstacle(attributes_of(storage_of(stored.path))))
+    announce_rematch(stored.path, plan.obstacle)
     store.write(matches, draft, **options)
     if lost := list_lost_scenes(stored.path, draft):
         remove_draft(storage_of(stored.path))
     assert_scenes_found(stored.path, lost)
     recover(storage_of(stored.path))
-
-
-def _choose_pair_ids(unit: Unit, cube: xr.Dataset, config: RunConfig, is_matched: IsMatched) -> PairIds:
-    try:
-        return list_pair_ids(choose_pairs(unit, cube, config, is_matched))
-    except PairError:  # clouds have left none
-        return []
-
-
-def _track_pairs(
-    unit: Unit, config: RunConfig, kernel: Kernel, cube: xr.Dataset, ids: PairIds, first_id: int, batch: int
-) -> xr.Dataset:
-    """Return the lazy matches of some pairs of a unit. With three arguments bound, it is a `Matcher.track`."""
-    return track(
-        decide_relief(cube, is_removed=True),  # also with one year of scenes, so that more can follow
-        tabulate_pairs(cube, ids, first_id, config),
-        kernel,
-        stack="none",
-        unreadable=config.unreadable,
-        batch=batch,
-        offset=first_id % batch,
-        where=unit.unpack_wanted_cells(),
-        ice=unit.unpack_ice_pixels(),
-    )
 
 
 def is_finished(path: str) -> bool:

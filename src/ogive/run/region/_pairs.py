@@ -171,7 +171,7 @@ def tabulate_pairs(cube: xr.Dataset, ids: PairIds, first_id: int, config: RunCon
     columns: dict[str, Any] = {"pair_id": np.arange(first_id, first_id + len(ids))}
     for k in (1, 2):
         scenes = [pair[k - 1] for pair in ids]
-        positions = np.array([position[scene] for scene in scenes])
+        positions = np.array([position[scene] for scene in scenes], np.int64)
         columns[f"id{k}"] = scenes
         columns[f"i{k}"] = positions
         columns[f"t{k}"] = cube["time"].values[positions]

@@ -75,7 +75,7 @@ def sample_local_scenes(units: Sequence[UnitScenes]) -> list[str]:
 def survey_unit(
     unit: Unit, scenes: UnitScenes, config: RunConfig, shapes: NDArray[np.object_] | None = None
 ) -> SurveyedUnit:
-    """Preview the new scenes of a unit, and choose its baselines and search range if it has none yet.
+    """Preview the new scenes of a unit, and with them choose its baselines and search range.
 
     If its pairs need thinning, also measure the missing monthly match rates. `shapes` are from `select_shapes`.
 
@@ -104,7 +104,7 @@ def survey_unit(
 
 
 def _complete_choices(unit: Unit, items: list[pystac.Item], config: RunConfig) -> Choices:
-    """Return a unit's baselines and search range, chosen now if it has none, with missing monthly match rates added."""
+    """Return a unit's choices with the missing monthly match rates. New scenes make it choose again."""
     cube = unit.open_cube(items, config)
     rates = unit.choices.survey.match_rates if unit.choices else ()
     # Use the default baselines, so that a resumed run looks at the same pairs.
@@ -112,7 +112,8 @@ def _complete_choices(unit: Unit, items: list[pystac.Item], config: RunConfig) -
         pairs = list_candidates(replace(unit, choices=None), cube, config)
         if needs_thinning(pairs, config):
             rates = _measure_match_rates(unit, items, pairs, rates, config)
-    if unit.choices is not None:
+    ids = tuple(sorted(item.id for item in items))
+    if unit.choices is not None and not unit.choices.has_unseen(ids):
         return replace(unit.choices, survey=replace(unit.choices.survey, match_rates=rates))
 
     def survey(candidates: pd.DataFrame) -> Survey:
@@ -125,7 +126,7 @@ def _complete_choices(unit: Unit, items: list[pystac.Item], config: RunConfig) -
         speed = survey_speed(pystac.ItemCollection(items), cube, candidates, usable, config.cube, wanted, ice)
         return replace(speed, match_rates=rates)
 
-    return choose(config, cube, None, survey, find_own_scenes(cube, config))
+    return replace(choose(config, cube, None, survey, find_own_scenes(cube, config)), scenes=ids)
 
 
 def _measure_match_rates(

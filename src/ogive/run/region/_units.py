@@ -35,6 +35,7 @@ from ...products.regional._matches import MATCHES, UNITS
 from ...products.regional._tasks import put_if_changed
 from ...products.regional.ownership import UnitArea
 from ...scenes import _acquisitions, _footprints, sensors
+from ...store.migrations.runs import upgrade_unit
 from .._defaults.choices import Choices, SavedChoices
 from ..config import RunConfig
 from ._scenes import list_image_keys
@@ -182,7 +183,7 @@ def load_unit(output: Storage, name: str) -> Unit | None:
         return None
     try:
         with wrap_parse_errors(key, StoreError):
-            return _ADAPTER.validate_python(unseal(data))
+            return _ADAPTER.validate_python(upgrade_unit(unseal(data)))
     except StoreError as error:
         fix = "delete the unit's folder to match it again"
         raise StoreError(f"{output.name}/{key}", rule="is damaged", value=error.value, fix=fix) from None

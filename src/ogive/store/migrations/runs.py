@@ -49,10 +49,24 @@ def list_former_results(output: AnyPath) -> list[str]:
     for kind in filter(section.get, ("polygons", "lines", "gates", "glaciers")):
         names.append(f"areas/{kind}.png")
         names += [f"areas/{table}.{suffix}" for table in (kind, f"{kind}-change") for suffix in section["formats"]]
-    for record in ("elevation.json", "structure.json"):
-        results = _read_object(find_former_file(output, record) or output / "internal" / record).get("results", [])
+    for analysis in ("elevation", "structure"):
+        results = _read_analysis(output, analysis).get("results", [])
         names += [name for name in results if name == PurePath(name).name and not name.endswith(".zarr")]
     return names
+
+
+def read_former_stages(output: AnyPath) -> dict[str, dict[str, str]]:
+    """Return the checksums of the inputs of finished analyses. Up to 0.7.0, each analysis kept them in its record."""
+    stages = {}
+    for name in ("elevation", "structure"):
+        record = _read_analysis(output, name)
+        if record.get("velocity"):
+            stages[name] = {key: str(record.get(key, "")) for key in ("settings", "inputs", "velocity", "scenes")}
+    return stages
+
+
+def _read_analysis(output: AnyPath, name: str) -> dict[str, Any]:
+    return _read_object(find_former_file(output, f"{name}.json") or output / "internal" / f"{name}.json")
 
 
 def _read_object(path: AnyPath) -> dict[str, Any]:
@@ -67,8 +81,19 @@ def find_former_file(output: AnyPath, name: str) -> AnyPath | None:
 
 
 def upgrade_choices(saved: Any) -> Any:
-    """Give the null entries of saved choices their defaults: up to 0.6.0, `borrowed` could be null."""
-    return {name: value for name, value in saved.items() if value is not None} if isinstance(saved, dict) else saved
+    """Complete saved choices. Up to 0.6.0, `borrowed` could be null; up to 0.7.0, only previews named the scenes."""
+    if not isinstance(saved, dict):
+        return saved
+    choices = {name: value for name, value in saved.items() if value is not None}
+    previewed = [scene for scene in choices.get("usable", ()) if scene not in choices.get("borrowed", ())]
+    return {"scenes": previewed} | choices
+
+
+def upgrade_unit(saved: dict[str, Any]) -> dict[str, Any]:
+    """Complete the record of a region's unit. Up to 0.7.0, only its previews named the scenes of its choices."""
+    if not saved.get("choices"):
+        return saved
+    return saved | {"choices": {"scenes": list(saved.get("usable", ()))} | saved["choices"]}
 
 
 def upgrade_area(aoi: Any) -> Any:
