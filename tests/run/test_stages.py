@@ -139,6 +139,23 @@ def test_an_update_without_an_old_scene_keeps_its_choices_and_says_so(folder, tm
     assert "it keeps its first choices" in " ".join(read_report(output)["differences"])
 
 
+@pytest.mark.slow
+def test_an_update_of_a_run_that_was_killed_while_it_created_its_store_points_to_the_run(folder, tmp_path):
+    config = configure(Job(), tmp_path / "out")
+    store = tmp_path / "out/matches.zarr"
+
+    def kill_once_it_exists():
+        if store.exists():
+            raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt), life.interrupt(store.name, 1, kill_once_it_exists, repeat=True):
+        call("run", config)
+    assert not (store / "zarr.json").exists()
+    assert "ogive run" in try_call("update", config).fix
+    call("run", config)
+    assert_as_new_or_explained(folder, Job(), tmp_path / "out")
+
+
 def test_a_stage_runs_if_an_input_has_changed_or_an_output_is_not_its_own(tmp_path):
     path = tmp_path / "result.txt"
 

@@ -11,7 +11,7 @@ from ..core._runtime.progress import begin_step
 from ..core._runtime.quiet import suppress_log
 from ..core._runtime.words import format_count
 from ..core._storage import storage_of
-from ..core._storage._ledger import Ledger
+from ..core._storage._ledger import Ledger, is_drafting
 from ..core._storage.paths import as_path
 from ..errors import ParameterError, StoreError
 from ..kernels import KERNELS
@@ -46,10 +46,11 @@ def check_updatable(config: RunConfig, kernel: UserKernel | None) -> None:
     """Refuse an output without matches, matches of a user's kernel that is not given, and stacks."""
     output = as_path(config.output)
     matches = storage_of(output / MATCHES)
-    if not matches.exists() and list_finished_results(output):
+    is_missing = not matches.exists() or is_drafting(matches)  # a run was killed while it created the store
+    if is_missing and list_finished_results(output):
         fix = f"put {MATCHES} and its ledger back, or make a new run in another folder; these results stay valid"
         raise ParameterError(str(output), rule=f"cannot be updated without its {MATCHES}", fix=fix)
-    if not matches.exists():
+    if is_missing:
         raise ParameterError(str(output), rule="holds no run", fix="ogive run run.yaml")
     history = read_history(output)
     if kernel is None and history and history["kernel"]["name"] not in KERNELS:

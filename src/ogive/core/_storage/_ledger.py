@@ -473,14 +473,14 @@ def has_lost_root(target: Storage) -> bool:
     """Return whether the storage holds nothing but objects of Zarr arrays, without a root and beside a ledger."""
     # The user's own folder may be huge, so it is listed only if a ledger is beside it.
     keys = target.objects() if _lies_beside_ledger(target) else []
-    return bool(keys) and all(map(_ARRAY_OBJECT.fullmatch, keys)) and not _is_drafting(target)
+    return bool(keys) and all(map(_ARRAY_OBJECT.fullmatch, keys)) and not is_drafting(target)
 
 
 def explain_missing_root(target: Storage) -> StoreError | None:
     """Return the error for a store that has lost its root, or has none yet; None if ogive did not write it."""
     if has_lost_root(target):
         return make_loss_error(target.name, ROOT)
-    if _lies_beside_ledger(target) and _is_drafting(target):
+    if _lies_beside_ledger(target) and is_drafting(target):
         return StoreError(target.name, rule="is not finished", value="no block done", fix="run the same write again")
     return None
 
@@ -489,7 +489,7 @@ def _lies_beside_ledger(target: Storage) -> bool:
     return isinstance(target, Folder | Bucket) and target.exists() and Ledger(target).storage.exists()
 
 
-def _is_drafting(target: Storage) -> bool:
+def is_drafting(target: Storage) -> bool:
     plan = Ledger(target).plan()
     return plan is not None and plan.drafting
 
