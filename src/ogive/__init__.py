@@ -12,7 +12,7 @@ from importlib import import_module
 import lazy_loader
 
 from .core._inputs import urls as _urls  # noqa: F401  # installs the log filters that hide secrets
-from .core._runtime.cupy_cache import choose_cupy_cache
+from .core._runtime.caches import choose_cupy_cache
 from .core._runtime.garbage import collect_less
 
 choose_cupy_cache()

@@ -1,5 +1,7 @@
 """The limit of memory is the lowest on the way from the process's own cgroup to the root."""
 
+import sys
+
 import pytest
 
 from ogive import run
@@ -33,6 +35,24 @@ def set_cgroups(tmp_path, monkeypatch):
 def test_a_job_has_the_limit_of_its_cgroup(set_cgroups, membership, limits, gigabytes):
     set_cgroups(membership, limits)
     assert memory.read_memory_limit() == gigabytes * 10**9
+
+
+@pytest.mark.parametrize(
+    ("granted", "mebibytes"),
+    [({"MEM_PER_NODE": "4096"}, 4096), ({"MEM_PER_CPU": "500", "CPUS_ON_NODE": "4"}, 2000), ({"MEM_PER_NODE": "0"}, 0)],
+)
+def test_a_job_without_a_cgroup_has_what_slurm_has_granted(set_cgroups, monkeypatch, granted, mebibytes):
+    for name, value in granted.items():
+        monkeypatch.setenv(f"SLURM_{name}", value)
+    assert memory.read_memory_limit() == (mebibytes * 2**20 or 500 * 10**9)
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows has no such limit")
+def test_the_limit_of_the_shell_counts(set_cgroups, monkeypatch):
+    import resource
+
+    monkeypatch.setattr(resource, "getrlimit", lambda kind: (10**9, -1) if kind == resource.RLIMIT_AS else (-1, -1))
+    assert memory.read_memory_limit() == 10**9
 
 
 @pytest.mark.parametrize(("gigabytes", "threads"), [(1, 1), (2, 2), (4, 6), (400, 64)])

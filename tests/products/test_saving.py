@@ -10,6 +10,7 @@ from matplotlib.figure import Figure
 
 import ogive as og
 from ogive.core import _files
+from ogive.core._runtime import caches
 from ogive.errors import StoreError
 from ogive.testing.velocity_cubes import velocity_cube
 from ogive.view import style
@@ -81,9 +82,11 @@ def test_inputs_stores_and_edited_exports_stay(pairs, tmp_path):
     assert all(file.read_bytes() == content for file, content in before.items())
 
 
-def test_without_a_cache_an_export_is_written_and_then_kept(pairs, tmp_path):
+def test_without_a_cache_an_export_may_be_replaced_only_while_the_process_lasts(pairs, tmp_path):
     (tmp_path / "cache").write_text("no folder")
     path = og.export.to_geotiff(pairs, tmp_path / "a.tif")
+    og.export.to_geotiff(pairs, path)
+    caches._make_temporary.cache_clear()
     with pytest.raises(StoreError, match="overwrite=True"):
         og.export.to_geotiff(pairs, path)
 

@@ -16,6 +16,7 @@ from typing import Any, Self, TypeVar
 
 from .._files import expand_home
 from .._inputs.urls import is_url, local_path, scheme_of
+from .._runtime.caches import choose_cache
 from .._runtime.interrupts import interruptible_pool
 from .objects import CONNECTIONS, Bucket, folder_or_bucket
 
@@ -197,6 +198,6 @@ def reading(path: AnyPath) -> Iterator[Path]:
 
 
 def locate_cache(kind: str, key: str | bytes) -> Path:
-    """Return a path in the user's cache, such as that of the inputs of one run; nothing is created."""
-    cache = os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache"
+    """Return a path in the user's cache, such as that of the inputs of one run. It need not exist."""
+    cache = choose_cache(os.environ.get("XDG_CACHE_HOME") or "~/.cache")
     return Path(cache, "ogive", kind, hashlib.sha256(os.fsencode(key)).hexdigest()[:32])

@@ -51,7 +51,8 @@ def list_inventories() -> list[Path]:
     """List the files of outlines on this machine: those at the paths of the catalog, then the fetched ones."""
     own = (Path(version["path"]).expanduser() for version in read_versions().values())
     # The cache is not searched in depth: a hidden folder holds what is still being written.
-    return [*(file for path in own for file in list_vector_files(path)), *sorted(locate_cache().glob("*.gpkg"))]
+    fetched = sorted(locate_cache().glob("*.gpkg")) if os.access(locate_cache(), os.X_OK) else []
+    return [*(file for path in own if os.access(path, os.R_OK) for file in list_vector_files(path)), *fetched]
 
 
 def advise_fetch(rgi_id: str = "", *, region: int | None = None) -> str:
