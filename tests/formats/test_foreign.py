@@ -1,6 +1,7 @@
 """Velocities of others: real files, and small files of each layout with every trap that is known."""
 
 import json
+import zipfile
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
@@ -582,3 +583,9 @@ def test_unknown_layouts_say_what_was_found(tmp_path: Path) -> None:
     cube.to_zarr(tmp_path / "c.zarr", zarr_format=2)
     with pytest.raises(GridError, match="has no coordinate system"):
         og.open_velocity(tmp_path / "c.zarr")
+
+
+def test_a_zipped_store_is_refused_as_such(tmp_path):
+    zipfile.ZipFile(tmp_path / "v.zarr.zip", "w").close()
+    with pytest.raises(StoreError, match=r"is a zip file.*unpack it"):
+        og.open_velocity(tmp_path / "v.zarr.zip")

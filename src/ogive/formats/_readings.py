@@ -154,6 +154,8 @@ def open_raw(name: str, store: Any = None) -> xr.Dataset:
         return raw
     except FileNotFoundError as error:
         if not is_url(name) and Path(name).exists():
+            if Path(name).suffix.lower() == ".zip":
+                raise StoreError(name, rule="is a zip file", fix="unpack it, and name the store in it") from error
             fix = f"choose another path; understood are {UNDERSTOOD}"
             raise StoreError(name, rule="is not an ogive store, nor any other Zarr store", fix=fix) from error
         raise StoreError(name, rule="does not exist", fix="choose another path") from error

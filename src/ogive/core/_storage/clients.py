@@ -24,6 +24,10 @@ _CONNECTION_OPTION = re.compile(
     r"|PROXY_(URL|CA_CERTIFICATE|EXCLUDES)|RANDOMIZE_ADDRESSES"
 )
 """The options of a connection that obstore takes from variables, after the prefix of their service."""
+_TRANSFER_TIMEOUTS = 10
+"""A request may last so many times `options.timeout`. By default, 16 parts of 5 MB at once then need 1.1 Mbit/s."""
+_SMALL_UPLOAD_BYTES = 2**16
+"""Up to this size, the time that an upload takes is negligible beside `options.timeout`."""
 _clients: LRUCache[tuple[Any, ...], Any] = LRUCache(64)
 _lock = Lock()
 _is_forked = False
@@ -48,6 +52,20 @@ def split_address(url: str) -> tuple[str, str]:
     return f"{parts.scheme}://{parts.netloc}", f"{folder}/"
 
 
+def list_timeouts(timeout: timedelta, upload_bytes: int = 0) -> dict[str, timedelta]:
+    """Return timeouts that spare a slow transfer. obstore's own allow 30 s for a request, whatever its size."""
+    timeouts = {"timeout": _TRANSFER_TIMEOUTS * timeout}
+    if upload_bytes <= _SMALL_UPLOAD_BYTES:  # obstore counts the time of an upload as a wait for the response
+        timeouts["read_timeout"] = timeout
+    return timeouts
+
+
+def add_timeouts(service: str, settings: Mapping[str, Any], timeouts: Mapping[str, timedelta]) -> dict[str, Any]:
+    """Return the settings of a client with these timeouts, unless the user has set others."""
+    connection = {**timeouts, **_read_connection_options(service), **settings.get("client_options", {})}
+    return {**settings, "client_options": connection}
+
+
 def get_client(
     url: str, service: str, settings: Mapping[str, Any], timeouts: Mapping[str, timedelta] | None = None
 ) -> Any:
@@ -64,9 +82,7 @@ def get_client(
     key = url, repr(settings), repr(timeouts), frozenset(variables.items()), key_time
     with _lock:
         if key not in _clients:
-            if timeouts:
-                connection = {**timeouts, **_read_connection_options(service), **settings.get("client_options", {})}
-                settings = {**settings, "client_options": connection}
+            settings = add_timeouts(service, settings, timeouts) if timeouts else settings
             _clients[key] = (HTTPStore.from_url if service == "http" else from_url)(url, **settings)
         return _clients[key]
 

@@ -33,17 +33,13 @@ from .._inputs.urls import local_path, scheme_of
 from .._runtime.interrupts import interruptible_pool
 from .._runtime.retries import BUSY_FIX, BUSY_STATUSES, BusyError, Retries
 from . import credentials
-from .clients import ForkedError, get_client, split_address
+from .clients import ForkedError, get_client, list_timeouts, split_address
 
 _MAX_OPEN_FILES = 14
 """Files that a thread writes in one batch, as many as a block has. macOS allows a process 256 open files."""
 _NEW_FILE_FLAGS = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | getattr(os, "O_BINARY", 0)
 CONNECTIONS = 16
 """Objects that are read from or written to a bucket at the same time."""
-_TRANSFER_TIMEOUTS = 10
-"""A request may last so many times `options.timeout`. By default, 16 parts of 5 MB at once then need 1.1 Mbit/s."""
-_SMALL_UPLOAD_BYTES = 2**16
-"""Up to this size, the time that an upload takes is negligible beside `options.timeout`."""
 Tag = dict[str, str]
 """The identifier of an object's version: the ETag for S3 and Azure, the generation for Google."""
 _Response = TypeVar("_Response")
@@ -235,11 +231,7 @@ class Bucket(Storage):
         return self._get_client()
 
     def _get_client(self, upload_bytes: int = 0) -> Any:
-        """Return the client for a request. obstore's own allows 30 s for each, however many bytes it carries."""
-        timeouts = {"timeout": _TRANSFER_TIMEOUTS * self._timeout}
-        if upload_bytes <= _SMALL_UPLOAD_BYTES:  # obstore counts the time of an upload as a wait for the response
-            timeouts["read_timeout"] = self._timeout
-        return get_client(self._root, self.service, self._settings, timeouts)
+        return get_client(self._root, self.service, self._settings, list_timeouts(self._timeout, upload_bytes))
 
     @property
     def store(self) -> Any:

@@ -4,6 +4,7 @@ import os
 import re
 import shutil
 from collections.abc import Iterable, Mapping
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 from urllib.error import HTTPError
@@ -13,6 +14,7 @@ from ... import options
 from ...core._inputs.urls import is_url
 from ...core._runtime.retries import raise_if_busy
 from ...core._storage import credentials
+from ...core._storage.clients import add_timeouts, list_timeouts
 from ...scenes._remote.endpoints import requester_pays_buckets
 from ...scenes._remote.signing import AWS_HOST
 
@@ -77,5 +79,6 @@ def _open_s3(href: str, settings: Mapping[str, str]) -> tuple[Iterable[Any], int
         store["aws_endpoint_url_s3"] = store["endpoint"]
     if "AWS_REQUEST_PAYER" in settings or "AWS_REQUEST_PAYER" in os.environ:
         store["request_payer"] = True
-    response = S3Store(bucket, **store).get(key)
+    timeout = timedelta(seconds=options.current().timeout)
+    response = S3Store(bucket, **add_timeouts("s3", store, list_timeouts(timeout))).get(key)
     return response.stream(), int(response.meta["size"])
