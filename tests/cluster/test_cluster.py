@@ -29,10 +29,10 @@ from odc.geo.geobox import GeoBox
 
 import ogive as og
 from ogive import cluster, options, store
-from ogive.cluster import _backlog, _connect, _dispatch, _gateway, _message_log
+from ogive.cluster import _backlog, _connect, _dispatch, _gateway, _placement, _versions
 from ogive.cluster._affinity import Rows
-from ogive.cluster._connect import SCHEDULER, differences
 from ogive.cluster._execute import execute
+from ogive.cluster._versions import SCHEDULER, differences
 from ogive.errors import ClusterError, ParameterError, StoreError
 from support import long
 from support.error_fields import raises_with
@@ -103,6 +103,30 @@ with og.cluster.connect("local", workers=1, timeout=60) as client:
     assert "Traceback" not in run.stderr
 
 
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows has no signals to a group of processes")
+def test_an_interrupt_spares_the_workers_of_an_open_cluster() -> None:
+    """A notebook sends it to the kernel and all its children."""
+    program = """
+import os, signal, time
+import ogive as og
+
+os.setsid()
+signal.signal(signal.SIGINT, signal.default_int_handler)
+with og.cluster.connect("local", workers=1, timeout=60) as client:
+    before = client.run(os.getpid)
+    try:
+        os.killpg(0, signal.SIGINT)
+        time.sleep(60)
+    except KeyboardInterrupt:
+        client.submit(time.sleep, 1).result(timeout=60)
+        print(client.run(os.getpid) == before)
+"""
+    run = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=180)
+    assert (run.returncode, run.stdout) == (0, "True\n"), run.stderr
+    assert "Traceback" not in run.stderr
+
+
 def test_a_wrong_number_of_workers_is_refused() -> None:
     for wrong in (0, (0, 2), (3, 2)):
         with pytest.raises(ParameterError, match=r"workers: .*at least 1, .*not below"):
@@ -136,7 +160,7 @@ def test_a_scheduler_of_others_retains_nothing_of_finished_blocks() -> None:
         late = client.cluster.sync(join)
         lengths = [stream.recent_message_log.maxlen for stream in scheduler.stream_comms.values()]
         client.cluster.sync(late.close)
-    assert lengths == 2 * [_message_log.MAX_MESSAGES]
+    assert lengths == 2 * [_placement.MAX_MESSAGES]
 
 
 @pytest.mark.slow
@@ -226,9 +250,9 @@ def die_at_query(package: str) -> None:
 def test_a_worker_that_dies_during_the_version_check_is_no_mismatch() -> None:
     """A run waits for the next worker. The check alone fails, and names the true cause."""
     with cluster.connect("local", workers=1, timeout=60, **QUIET) as client:
-        (first,) = client.run(by_value(die_at_query), _connect.PACKAGES[-1])
+        (first,) = client.run(by_value(die_at_query), _versions.PACKAGES[-1])
         assert dict(execute(abs, iter([("a", (-1,))]), client=client)) == {"a": 1}
-        (second,) = client.run(by_value(die_at_query), _connect.PACKAGES[-1])
+        (second,) = client.run(by_value(die_at_query), _versions.PACKAGES[-1])
         assert second != first
         with raises_with(ClusterError, rule="must answer", value=f"^no answer.* on {second}$", fix="try again"):
             cluster.check_versions(client)
@@ -242,12 +266,13 @@ def test_an_existing_scheduler_is_used(client) -> None:
 
 
 @pytest.mark.slow
-def test_a_scheduler_without_enough_workers_is_refused(client, monkeypatch, caplog) -> None:
+def test_connect_goes_on_with_fewer_workers_than_it_asked_for(client, monkeypatch, caplog) -> None:
     monkeypatch.setattr(_connect, "_NOTICE_INTERVAL_S", 0.05)
-    monkeypatch.setattr(_connect, "_connect_to_scheduler", lambda at, *_, **__: distributed.Client(at, timeout=60))
-    with raises_with(ClusterError, what="^cluster$", rule="9 workers.* 1 s", fix="scheduler's log"):
-        cluster.connect(client.scheduler.address, workers=9, timeout=1)
-    assert re.search(r"waiting for 9 workers: \d+ s of at most 1 s", caplog.text)
+    monkeypatch.setattr(_connect, "_LATE_WORKERS_S", 0.5)
+    with cluster.connect(client.scheduler.address, workers=9) as second:
+        assert len(second.nthreads()) == 2
+    assert re.search(r"waiting for 9 workers: \d+ s of at most 600 s", caplog.text)
+    assert "going on with 2 of 9 workers" in caplog.text
 
 
 @pytest.mark.slow
@@ -372,44 +397,40 @@ def test_without_a_gpu_such_a_run_ends() -> None:
         list(execute(abs, iter([("a", (-1,))]), client=client, resources={"GPU": 1}))
 
 
-def test_tasks_whose_workers_are_all_gone_go_to_those_that_came_instead(monkeypatch, tmp_path) -> None:
+@pytest.mark.parametrize("allowed_deaths", [0, 1])
+def test_tasks_whose_workers_are_all_gone_go_to_those_that_came_instead(monkeypatch, tmp_path, allowed_deaths) -> None:
+    """Dask's count of deaths decides whether a task is tried again."""
     monkeypatch.setattr(_dispatch, "_POLL_INTERVAL_S", 0.05)
-    monkeypatch.setattr(_dispatch, "_FETCH_TIMEOUT_S", 1.0)  # for a result that died with its worker
+    monkeypatch.setattr(_placement, "REVIEW_S", 0.05)
+    monkeypatch.setattr(_dispatch, "FETCH_TIMEOUT_S", 1.0)  # for a result that died with its worker
+    permit, begun = tmp_path / "permit", tmp_path / "begun"
+    with workers_of_kinds({}) as client:
+        client.cluster.scheduler.allowed_failures = allowed_deaths
+        (first,) = client.nthreads()
+        new: list[Any] = []
 
-    def all_replaced(lives: int) -> dict[str, Any]:
-        monkeypatch.setattr(_dispatch, "MAX_WORKER_LOSSES", lives)
-        permit, begun = tmp_path / f"permit {lives}", tmp_path / f"begun {lives}"
-        with workers_of_kinds({}) as client:
-            (first,) = client.nthreads()
-            new: list[Any] = []
+        def slow(k: int) -> int:
+            while k == 1 and distributed.get_worker().address == first and not permit.exists():
+                begun.touch()
+                time.sleep(0.05)
+            return k
 
-            def slow(k: int) -> int:
-                while k == 1 and distributed.get_worker().address == first and not permit.exists():
-                    begun.touch()
-                    time.sleep(0.05)
-                return k
+        async def replace() -> None:
+            await client.cluster.workers[0].close(executor_wait=False)
+            new.append(await distributed.Worker(client.scheduler.address, nthreads=1))
 
-            async def replace() -> None:
-                await client.cluster.workers[0].close(executor_wait=False)
-                new.append(await distributed.Worker(client.scheduler.address, nthreads=1))
+        def tasks() -> Iterator[Any]:
+            yield from (("0", (0,)), ("1", (1,)))
+            wait_until(begun.exists)  # only the loss of a worker that has the task counts
+            client.cluster.sync(replace)
+            yield from (("2", (2,)), ("3", (3,)))
 
-            def tasks() -> Iterator[Any]:
-                yield from (("0", (0,)), ("1", (1,)))
-                while not begun.exists():  # only the loss of a worker that has the task counts
-                    time.sleep(0.01)
-                client.cluster.sync(replace)
-                yield from (("2", (2,)), ("3", (3,)))
-
-            found = dict(execute(slow, tasks(), client=client))
-            permit.touch()
-            client.cluster.sync(new[0].close)
-            return found
-
-    assert all_replaced(3) == {"0": 0, "1": 1, "2": 2, "3": 3}
-    found = all_replaced(1)
-    del found["0"]  # its result may have died with the worker, or not
-    assert re.match("block: lost .*workers 1 times", str(found.pop("1")))
-    assert found == {"2": 2, "3": 3}
+        found = dict(execute(slow, tasks(), client=client))
+        permit.touch()
+        client.cluster.sync(new[0].close)
+    outcome = found.pop("1")
+    assert outcome == 1 if allowed_deaths else isinstance(outcome, distributed.KilledWorker)
+    assert found == {"0": 0, "2": 2, "3": 3}
 
 
 @pytest.mark.long

@@ -16,10 +16,11 @@ import pytest
 import xarray as xr
 
 import ogive as og
-from ogive.cluster import _dispatch, _fitness
+from ogive.cluster import _dispatch, _fitness, _placement
 from ogive.cluster._affinity import Rows
 from ogive.cluster._execute import assert_fit, execute
 from ogive.cluster._fitness import Fitness
+from ogive.cluster._patience import guard_cluster
 from ogive.core.blocks import BlockCost, BlockJob
 from ogive.errors import ClusterError, ParameterError, StoreError
 from support import long
@@ -36,6 +37,8 @@ TRIED: list[int] = []
 @pytest.fixture(autouse=True)
 def _quick_polls(monkeypatch) -> None:
     monkeypatch.setattr(_dispatch, "_POLL_INTERVAL_S", 0.05)
+    monkeypatch.setattr(_placement, "REVIEW_S", 0.05)
+    monkeypatch.setattr(_fitness, "_FILE_POLL_S", 0.05)
     TRIED.clear()
 
 
@@ -143,7 +146,7 @@ def test_only_workers_with_the_user_s_resources_are_tried_and_used(tmp_path) -> 
 
 @pytest.mark.long
 def test_a_trial_that_kills_its_workers_ends_the_run(monkeypatch) -> None:
-    monkeypatch.setattr(_fitness, "MAX_WORKER_LOSSES", 2)
+    monkeypatch.setattr(_fitness, "MAX_CRASHES", 2)
     with og.cluster.connect("local", workers=1, timeout=TIMEOUT_S, silence_logs=50) as client:
         with raises_with(ClusterError, rule="survive the trial", value="^2 "):
             assert_fit(Fitness([lambda: os._exit(1)]), client, None)
@@ -151,7 +154,7 @@ def test_a_trial_that_kills_its_workers_ends_the_run(monkeypatch) -> None:
 
 
 def test_workers_that_retire_in_turn_fail_no_block(tmp_path) -> None:
-    last, permit = _fitness.MAX_WORKER_LOSSES, tmp_path / "permit"
+    last, permit = 5, tmp_path / "permit"
 
     def outlast_workers() -> int:
         (tmp_path / f"begun {name_worker()}").touch()
@@ -179,10 +182,18 @@ def fail_on(block: Any, names: tuple[int, ...]) -> Any:
     return block + name_worker()
 
 
+def fail_on_0_or_work(block: Any) -> Any:
+    """The others begin once worker 0 has failed twice: its first failure takes as long as many of these blocks."""
+    result = fail_on(block, (0,))
+    wait_until(lambda: len(TRIED) >= 2)
+    time.sleep(0.02)
+    return result
+
+
 @pytest.mark.parametrize("name", ["a.zarr", *long("a.icechunk")])
 def test_a_worker_that_alone_fails_is_named_and_its_blocks_are_computed_by_others(tmp_path, caplog, name) -> None:
     with workers_of_kinds({}, {}) as client:
-        assert write_names(make_blocks(partial(fail_on, names=(0,)), 24), tmp_path / name, client) == {1}
+        assert write_names(make_blocks(fail_on_0_or_work, 24), tmp_path / name, client) == {1}
         assert list_warned(caplog, client) == [0]
     assert "OSError: stale file handle" in caplog.text
     assert og.status(tmp_path / name) == {"blocks": 24, "done": 24, "failed": 0}
@@ -202,33 +213,87 @@ def test_a_block_that_fails_everywhere_fails_and_blames_no_worker(tmp_path, capl
         with raises_with(StoreError, rule="^8 of 8 blocks failed", value="stale file handle"):
             write_names(make_blocks(partial(fail_on, names=(0, 1, 2, 3))), tmp_path / "a.zarr", client)
         assert list_warned(caplog, client) == []
-    assert len(TRIED) == 8 * _dispatch.MAX_ATTEMPTS
+    assert len(TRIED) == 8 * _placement.MAX_ATTEMPTS
     assert list(tmp_path.iterdir()) == []
 
 
+def test_plain_computations_of_a_run_avoid_a_bad_worker_too(caplog) -> None:
+    """Outside the run, Dask's own rules hold again."""
+    blocks = make_blocks(fail_on_0_or_work, 40)
+    with workers_of_kinds({}, {}, {}) as client:
+        with guard_cluster(client):
+            assert set(blocks.compute()["worker"].values.ravel()) == {1, 2}
+            assert list_warned(caplog, client) == [0]
+            n_failures = len(TRIED)
+            (blocks + 1).compute()
+            assert len(TRIED) == n_failures
+        with pytest.raises(OSError, match="stale"):
+            make_blocks(fail_on_0_or_work, 41).compute()
+
+
+def test_a_failed_block_waits_for_a_worker_that_is_still_on_trial(tmp_path) -> None:
+    """The bad worker may be the first to pass."""
+    permit = tmp_path / "permit"
+
+    def fail_on_1() -> Any:
+        permit.touch()
+        return fail_on(0, (1,))
+
+    fitness = Fitness([partial(hold_worker_0, str(permit))])
+    with workers_of_kinds({}, {}) as client:
+        results = execute(fail_on_1, [(str(k), ()) for k in range(6)], client=client, fitness=fitness)
+        assert [name for _, name in results] == 6 * [0]
+    assert TRIED
+
+
+def test_a_task_is_not_handed_through_workers_that_have_died_together(tmp_path) -> None:
+    """The scheduler learns of their deaths one after the other."""
+    permit = tmp_path / "permit"
+
+    def outlast_workers() -> int:
+        (tmp_path / "begun").touch()
+        wait_until(lambda: name_worker() == 6 or permit.exists())
+        return name_worker()
+
+    async def end_jobs(scheduler: Any) -> None:
+        while scheduler.workers:
+            busiest = max(scheduler.workers.values(), key=lambda worker: len(worker.processing))
+            await scheduler.remove_worker(busiest.address, stimulus_id="time limit")
+
+    def replace_workers() -> None:
+        wait_until((tmp_path / "begun").exists)
+        client.cluster.sync(end_jobs, client.cluster.scheduler)
+        add_worker(client, 6)
+
+    with workers_of_kinds(*6 * [{}]) as client, ThreadPoolExecutor(1) as pool:
+        replaced = pool.submit(replace_workers)
+        results = dict(execute(outlast_workers, [("block", ())], client=client))
+        permit.touch()
+        replaced.result()
+    assert results == {"block": 6}
+
+
 def test_a_worker_that_recovers_stays_fit() -> None:
-    fitness, slots = Fitness(), {"a": 4, "b": 4}
+    job = _placement.Job()
 
     def fail_on_a(n_tasks: int) -> None:
         for _ in range(n_tasks):
-            fitness.record_failure("a")
-            fitness.record_success("b", {"a": "OSError"}, slots)
+            job.n_faults.setdefault("a", 0)
+            job.record_success("b", {"a": 4})
 
     for _ in range(3):
-        fail_on_a(slots["a"])
-        fitness.record_success("a", {}, slots)
-    assert fitness.unfit == {}
-    fail_on_a(2 * slots["a"])
-    assert list(fitness.unfit) == ["a"]
+        fail_on_a(4)
+        job.record_success("a", {})
+    assert job.dropped == set()
+    fail_on_a(8)
+    assert job.dropped == {"a"}
 
 
 def test_a_failed_task_goes_to_a_sound_worker_on_another_machine() -> None:
-    fitness = Fitness()
     failed, neighbour, failing, sound = workers = ["tcp://a:1", "tcp://a:2", "tcp://b:1", "tcp://c:1"]
-    fitness.record_failure(failing)
-    assert fitness.choose_others(workers, [failed]) == [sound]
-    assert fitness.choose_others(workers, [failed, sound]) == [neighbour]
-    assert fitness.choose_others([failed], [failed]) == []
+    job = _placement.Job(n_faults={failing: 0})
+    assert job.choose_others(set(workers), {failed}) == {sound}
+    assert job.choose_others(set(workers), {failed, sound}) == {neighbour}
 
 
 def is_seen_late(file: str, n_refusals: float) -> bool:
@@ -237,7 +302,7 @@ def is_seen_late(file: str, n_refusals: float) -> bool:
 
 
 def test_workers_are_asked_again_for_a_new_folder(tmp_path, monkeypatch, caplog) -> None:
-    monkeypatch.setattr(_dispatch, "exists", partial(is_seen_late, n_refusals=3))
+    monkeypatch.setattr(_fitness, "exists", partial(is_seen_late, n_refusals=3))
     with workers_of_kinds({}) as client:
         assert write_names(make_blocks(NameWorker()), tmp_path / "a.zarr", client) == {0}
         assert list_warned(caplog, client) == []
@@ -246,8 +311,8 @@ def test_workers_are_asked_again_for_a_new_folder(tmp_path, monkeypatch, caplog)
 
 @pytest.mark.parametrize("is_new", [False, *long(True)])
 def test_a_folder_that_stays_hidden_is_refused_and_an_old_one_at_once(tmp_path, monkeypatch, is_new) -> None:
-    monkeypatch.setattr(_dispatch, "exists", partial(is_seen_late, n_refusals=np.inf))
-    monkeypatch.setattr(_dispatch, "NEW_FILE_S", 2 * is_new)
+    monkeypatch.setattr(_fitness, "exists", partial(is_seen_late, n_refusals=np.inf))
+    monkeypatch.setattr(_fitness, "NEW_FILE_S", 2 * is_new)
     with workers_of_kinds({}) as client, raises_with(ClusterError, rule="must see this folder"):
         (file := tmp_path / "scene.tif").touch()
         list(execute(abs, [("block", (0,))], client=client, files=lambda: [str(file)]))

@@ -64,6 +64,15 @@ def test_a_running_cluster_is_used_by_its_name_and_outlives_the_client(server, c
     assert server.clusters() == [name]
 
 
+@pytest.mark.parametrize("is_attached", [False, True])
+def test_shutdown_ends_a_cluster_whoever_has_started_it(server, is_attached) -> None:
+    before = server.clusters()
+    with cluster.connect("gateway", workers=1, timeout=WAIT, worker_memory=1.0, **server.options) as first:
+        (name,) = set(server.clusters()) - set(before)
+        (cluster.connect("gateway", name=name, timeout=WAIT, **server.options) if is_attached else first).shutdown()
+        assert server.clusters() == before
+
+
 PROGRAM = """
 import ogive as og
 client = og.cluster.connect("gateway", workers=1, worker_memory=1.0)

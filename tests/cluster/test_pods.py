@@ -7,6 +7,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import icechunk
 import numpy as np
@@ -16,11 +17,12 @@ import xarray as xr
 
 import ogive as og
 from ogive import flags, run
-from ogive.cluster import _dispatch
+from ogive.cluster import _fitness
 from ogive.core._runtime import unreadable
 from ogive.errors import ClusterError, StoreError
 from ogive.run import summary
 from ogive.run.config import FILTERED, MATCHES, SERIES, VELOCITY
+from ogive.testing.velocity_cubes import velocity_cube
 from support.chaos import archive
 from support.pods import HOME, pods, worker
 from support.runs import plain_report
@@ -49,7 +51,7 @@ def shared(client) -> Iterator[Path]:
 
 @pytest.fixture(autouse=True)
 def _no_wait_for_new_folders(monkeypatch) -> None:
-    monkeypatch.setattr(_dispatch, "NEW_FILE_S", 0)
+    monkeypatch.setattr(_fitness, "NEW_FILE_S", 0)
 
 
 @pytest.fixture
@@ -109,7 +111,7 @@ def test_workers_that_do_not_see_the_scenes_get_no_block_where_others_do(client,
     with worker(Path.cwd(), client.scheduler.address), caplog.at_level(logging.WARNING, "ogive"):
         client.wait_for_workers(2, timeout=120)
         path = og.write(lazy, shared / "v.zarr", client=client, progress=False)
-    assert re.search(f"{blind} gets no block: .*not see {HOME}.* {CURE}", caplog.text)
+    assert re.search(f"{blind} gets no block: {HOME}: workers must see .*{CURE}", caplog.text)
     assert "unreadable" not in og.status(path)
 
 
@@ -172,6 +174,22 @@ def test_a_store_that_workers_do_not_see_is_no_store_without_values(client, shar
         velocity["vx"].mean().compute()
     with pytest.raises(ClusterError, match=f"^{path}: workers must see"):
         og.write(velocity, shared / "copy.zarr", client=client, progress=False)
+
+
+@pytest.mark.slow
+def test_a_store_that_plain_xarray_has_opened_is_refused_where_workers_would_read_nan(client, shared, caplog) -> None:
+    pairs = velocity_cube("100")[0].isel(mid_date=slice(8), y=slice(4), x=slice(4)).chunk()
+    hidden, seen = (xr.open_zarr(og.write(pairs, folder / "v.zarr", progress=False)) for folder in (HOME, shared))
+    assert hidden["vx"].isnull().all()
+    for step in (og.mean_map, og.invert):
+        with pytest.raises(StoreError, match=f"{HOME / 'v.zarr'}: .*not see it.* {CURE}"):
+            step(hidden.isel(x=slice(3)))
+    assert og.filters.local_median(seen)["vx"].notnull().any()
+    for folder, is_hidden in ((shared, False), (HOME, True)):
+        caplog.clear()
+        with mock.patch.object(Path, "cwd", return_value=folder):
+            og.cluster.connect(client.scheduler.address, timeout=60).close()
+        assert (f"workers do not see {folder}: " in caplog.text) == is_hidden
 
 
 @pytest.mark.long

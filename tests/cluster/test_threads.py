@@ -8,7 +8,7 @@ import pytest
 import xarray as xr
 
 import ogive as og
-from ogive.cluster import _connect, _execute
+from ogive.cluster import _execute, _local
 from ogive.core._runtime import cores
 from ogive.errors import ParameterError
 from ogive.run._steps import memory
@@ -53,6 +53,14 @@ def test_threads_follow_the_job_and_dask_s_setting(monkeypatch, tmp_path, grante
 
 
 @pytest.mark.usefixtures("_large_node")
+@pytest.mark.parametrize("variable", ["SLURM_CPUS_ON_NODE", "NCPUS", "NSLOTS", "LSB_DJOB_NUMPROC"])
+def test_the_client_of_many_workers_keeps_to_the_cores_of_its_own_job(monkeypatch, variable) -> None:
+    monkeypatch.setenv(variable, "2")
+    with memory.limit_threads(RunConfig(cluster="slurm", workers=40)):
+        assert dask.config.get("num_workers") == 2
+
+
+@pytest.mark.usefixtures("_large_node")
 def test_the_memory_of_a_run_s_later_steps_does_not_limit_its_matching(monkeypatch) -> None:
     monkeypatch.delenv("SLURM_CPUS_PER_TASK", raising=False)
     monkeypatch.setattr(memory, "read_memory_limit", lambda: 2 * 10**9)
@@ -63,7 +71,7 @@ def test_the_memory_of_a_run_s_later_steps_does_not_limit_its_matching(monkeypat
 @pytest.mark.usefixtures("_large_node")
 def test_a_local_cluster_shares_out_the_cores_and_the_memory_of_its_job(monkeypatch) -> None:
     monkeypatch.setenv("SLURM_CPUS_PER_TASK", "8")
-    monkeypatch.setattr(_connect, "read_memory_limit", lambda: 4000)
+    monkeypatch.setattr(_local, "read_memory_limit", lambda: 4000)
     monkeypatch.setattr("distributed.Client", start := mock.Mock())
-    _connect._start_local(None, None, 2, {})
+    _local.start_local(None, None, 2, {})
     assert (start.call_args.kwargs["n_workers"], start.call_args.kwargs["memory_limit"]) == (4, 1000)

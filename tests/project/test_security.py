@@ -276,7 +276,7 @@ NEVER = {
     "os.system", "os.popen", "subprocess.getoutput", "dill.loads", "joblib.load", "torch.load", "pd.read_pickle",
     "yaml.load", "yaml.load_all", "yaml.full_load", "yaml.unsafe_load", "shelve.open", "cloudpickle.load",
 }  # fmt: skip
-OWN_TASKS = ("_tasks.py", "_snapshots.py", "_execute.py", "cluster.py", "_gateway_keeper.py", "disk_cache.py")
+OWN_TASKS = ("_tasks.py", "_snapshots.py", "_fitness.py", "cluster.py", "_gateway_keeper.py", "disk_cache.py")
 """Where tasks and messages that this very run has made are unpacked, and ogive's own compiled code."""
 
 

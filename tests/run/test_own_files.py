@@ -34,7 +34,9 @@ def read_files(folder):
 
 def test_every_setting_that_changes_a_result_belongs_to_a_stage():
     in_stages = {key for stage in STAGES for key in stage.settings}
-    assert sorted([*in_stages, "output", "region", "cluster", "workers"]) == sorted(og.run.RunConfig.model_fields)
+    assert sorted([*in_stages, "output", "region", "cluster", "workers", "jobs", "patience"]) == sorted(
+        og.run.RunConfig.model_fields
+    )
 
 
 def test_a_file_stays_the_runs_own_if_it_is_killed_while_replacing_it(tmp_path):

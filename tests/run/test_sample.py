@@ -97,9 +97,10 @@ def test_a_second_process_starts_only_for_compiling_and_ends_with_the_run(monkey
         started.append(popen([sys.executable, "-c", "import time; time.sleep(600)"], **options))
         return started[-1]
 
-    monkeypatch.setattr(warmup, "CPU_COUNT", 2)
+    monkeypatch.setenv("SLURM_CPUS_PER_TASK", "2")
+    monkeypatch.setattr("ogive.core._runtime.cores.CPU_COUNT", 64)
     monkeypatch.setattr(subprocess, "Popen", start)
-    with pytest.raises(KeyboardInterrupt), warmup.compile_in_background(has_series=True):
+    with pytest.raises(KeyboardInterrupt), warmup.compile_in_background(has_series=True, threads=4):
         assert started == []
         compile_something()
         raise KeyboardInterrupt
@@ -110,7 +111,8 @@ def test_a_second_process_starts_only_for_compiling_and_ends_with_the_run(monkey
 def test_any_run_has_later_steps_compiled_from_its_start(tmp_path, monkeypatch, has_series):
     config = runs.load(shared_sample().folder / "run.yaml")
     config = config.model_copy(update={"output": str(tmp_path / "result"), **({} if has_series else {"invert": None})})
-    monkeypatch.setattr(warmup, "CPU_COUNT", 2)
+    monkeypatch.setenv("SLURM_CPUS_PER_TASK", "2")
+    monkeypatch.setattr("ogive.core._runtime.cores.CPU_COUNT", 64)
     monkeypatch.setattr(warmup, "_COMMAND", [sys.executable, "-c", "import time; time.sleep(600)"])
 
     def helpers():

@@ -1,16 +1,12 @@
 """Dask workers that are threads of this process."""
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from typing import Any
-from unittest import mock
 
 import distributed
 
 import ogive as og
-from ogive.cluster import _connect, _dispatch
-
-from .waiting import LIMIT_S
 
 
 def _specify_worker(**options: Any) -> dict[str, Any]:
@@ -38,11 +34,6 @@ def add_worker(client: Any, name: int) -> None:
     cluster.sync(cluster._correct_state)
 
 
-@contextmanager
-def short_wait_for_workers() -> Iterator[None]:
-    """Runs give up after 1 s without a usable worker, but the scheduler may take its time to answer."""
-    with (
-        og.options.using(patience=0.5),
-        mock.patch.object(_dispatch, "workers_of", lambda client, *_, **__: _connect.workers_of(client, LIMIT_S)),
-    ):
-        yield
+def short_wait_for_workers() -> AbstractContextManager[Any]:
+    """Runs give up after 1 s without a usable worker."""
+    return og.options.using(patience=0.5)

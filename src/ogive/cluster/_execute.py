@@ -13,7 +13,8 @@ from ..core._runtime.cores import count_cores
 from ..core._runtime.interrupts import interruptible_pool
 from ._affinity import Rows, Task
 from ._dispatch import Dispatch
-from ._fitness import Fitness, run_checks
+from ._fitness import Fitness
+from ._steering import steer
 
 
 def execute(
@@ -49,8 +50,8 @@ def execute(
     fitness : Fitness, optional
         On a cluster, only workers that pass its trial get tasks.
     find_error : callable, optional
-        Returns the error that a result reports, or "". On a cluster, a failed task is then tried on other workers, and
-        only its last result is yielded. A worker that keeps failing tasks which others finish gets no more.
+        Returns the error that a result reports, or "". On a cluster, such a task, and one that returns an exception, is
+        tried on other workers, and only its last result is yielded.
 
     Yields
     ------
@@ -66,15 +67,17 @@ def execute(
     if client is None:
         yield from _run_in_threads(function, tasks, workers)
     else:
-        dispatch = Dispatch(function, client, resources or {}, files(), fitness, find_error)
-        yield from dispatch.run(tasks, n_tasks or length_hint(tasks))
+        with steer(client) as group:
+            dispatch = Dispatch(function, client, group, resources or {}, files(), fitness or Fitness(), find_error)
+            yield from dispatch.run(tasks, n_tasks or length_hint(tasks))
 
 
 def assert_fit(fitness: Fitness, client: Any, resources: dict[str, float] | None) -> None:
     """Wait until one worker has passed a trial, or run it here if there is no client. Raise its error if all fail."""
     if client is None:
-        if (error := run_checks(fitness.checks)) is not None:
-            raise error
+        for check in fitness.checks:
+            if (error := check()) is not None:
+                raise error
     elif fitness.checks:
         list(execute(abs, [("first", (0,))], client=client, resources=resources, fitness=fitness))
 

@@ -1,25 +1,49 @@
-"""Which workers are fit for a job: those that pass its trial, and do not fail blocks that others can compute."""
+"""The trial that a worker must pass before it gets a block: the client's versions, its files, and the job's checks.
+
+A worker with other versions may crash on a task, and one with another disk would report scenes as unreadable.
+"""
 
 import logging
 import pickle
-from collections.abc import Callable, Collection, Mapping, Sequence
-from typing import Any
-from urllib.parse import urlsplit
+import time
+from collections import defaultdict
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass, field
+from os.path import exists
+from pathlib import Path
+from typing import Any, NamedTuple
+from uuid import uuid4
 
 import cloudpickle
 
+from .. import options
+from ..core._runtime.interrupts import pause
+from ..core._runtime.retries import IS_WAITING
 from ..errors import ClusterError
+from ._messages import listen_to_task
+from ._versions import SameVersions, check_versions, some_of
 
 log = logging.getLogger("ogive")
 
 Check = Callable[[], Exception | None]
-"""Returns the reason why this process cannot compute the blocks of a job, or None if it can."""
-MAX_WORKER_LOSSES = 3
-"""A task or a trial that has lost its workers in this many crashes counts as their cause."""
-_SPARE_FAULTS = 2
-"""A passing fault can spoil one task on each thread. A worker that alone fails this many more in a row is unfit."""
-_FETCH_TIMEOUT_S = 10.0
-"""Longest wait for the outcome of a finished trial [s]; its worker may have died since."""
+"""Returns the reason why this process cannot compute the blocks of a job, or None if it can. Must be hashable."""
+MAX_CRASHES = 3
+"""A trial in which this many workers have died, and which none has passed, counts as the cause."""
+NEW_FILE_S = 60.0
+"""Longest time until a worker sees a new file in a shared folder [s]: by default, NFS caches a folder for that long."""
+SHARED_FOLDER_FIX = "put it into a folder that all workers share, or into a bucket"
+"""The fix for a folder that workers do not see."""
+FETCH_TIMEOUT_S = 10.0
+"""Longest wait for a result that a worker has reported [s]; it may have died since."""
+_TRIAL_S = 600.0
+"""Longest time of a trial, with its wait for a free thread [s]."""
+_FILE_POLL_S = 0.5
+
+
+class _Trial(NamedTuple):
+    future: Any
+    checks: list[Check]
+    deadline: float
 
 
 class Fitness:
@@ -28,128 +52,152 @@ class Fitness:
     Parameters
     ----------
     checks : sequence of callables
-        The trial that each worker must pass before it gets a task.
+        The job's own part of the trial.
 
     Attributes
     ----------
-    unfit : dict of str to str
-        The workers that get no task, and why.
-    trials : dict of str to distributed.Future
+    unfit : dict of str to (callable, Exception)
+        The workers that get no task, with the check that they failed and its error.
+    trials : dict
         The trials that have not ended, by worker.
-    refusal : Exception or None
-        The error of the last failed trial, as long as no worker has passed.
     """
 
     def __init__(self, checks: Sequence[Check] = ()) -> None:
         self.checks = checks
-        self.unfit: dict[str, str] = {}
-        self.trials: dict[str, Any] = {}
-        self.refusal: Exception | None = None
-        self._passed: set[str] = set()
-        self._has_any_passed = False
+        self.unfit: dict[str, tuple[Check, Exception]] = {}
+        self.trials: dict[str, _Trial] = {}
+        self._passed: dict[str, set[Check]] = defaultdict(set)
+        self._proven: set[Check] = set()
+        """The checks that any worker has passed, even one that has left since."""
         self._n_crashes = 0
         self._reported: set[str] = set()
-        self._n_faults: dict[str, int] = {}
-        """The workers whose last task has failed, and how many of their failures in a row others have made good."""
 
-    def select(self, client: Any, candidates: set[str], present: Collection[str], timeout: float) -> set[str]:
-        """Return the candidates that may get tasks now, and start the trials of new ones. Never waits for a trial."""
+    def list_checks(self, files: Sequence[str]) -> list[Check]:
+        """Return the whole trial of workers that must see these files."""
+        return [SameVersions.as_here(), *self.checks, *([SeesFiles.as_here(files)] if files else [])]
+
+    def select(self, client: Any, checks: list[Check], candidates: set[str], present: Collection[str]) -> set[str]:
+        """Return the candidates that have passed the checks, and start the trials of new ones. Never waits for one."""
         # A new worker may get the address of one that has left.
-        self.unfit = {worker: reason for worker, reason in self.unfit.items() if worker in present}
-        self._passed.intersection_update(present)
-        self._reported.intersection_update(present)
-        if not self.checks:
-            return candidates - self.unfit.keys()
-        lost = [self.trials.pop(worker) for worker in self.trials.keys() - present]
-        self._n_crashes += len(find_crashed(client, [trial.key for trial in lost], timeout))
-        if self._n_crashes >= MAX_WORKER_LOSSES:
-            self.refusal = self.refusal or ClusterError(
-                "workers",
-                rule="must survive the trial before their first block",
-                value=f"{self._n_crashes} that died in it",
-                fix="look at their logs",
-            )
-        for worker in [worker for worker, trial in self.trials.items() if trial.done()]:
+        for worker in self._passed.keys() - present:
+            del self._passed[worker]
+            self.unfit.pop(worker, None)
+            self._reported.discard(worker)
+            if (trial := self.trials.pop(worker, None)) is not None:
+                call = (_count_crashes, trial.future.key)
+                self._n_crashes += client.run_on_scheduler(*call, callback_timeout=options.current().timeout)
+        for worker in list(self.trials):
             self._collect(worker)
-        for worker in candidates - self._passed - self.unfit.keys() - self.trials.keys():
-            blob = cloudpickle.dumps(_Trial(self.checks))
-            self.trials[worker] = client.submit(pickle.loads, blob, workers=[worker], pure=False, priority=1)
-        if self._has_any_passed:
-            self.refusal = None
-        return (candidates & self._passed) - self.unfit.keys()
+        for worker in candidates - self.unfit.keys() - self.trials.keys():
+            if left := [check for check in checks if check not in self._passed[worker]]:
+                blob = cloudpickle.dumps(_PackedChecks(left))
+                future = client.submit(pickle.loads, blob, key=("trial", uuid4().hex), workers=[worker], priority=1)
+                self.trials[worker] = _Trial(future, left, time.monotonic() + _TRIAL_S)
+        return {worker for worker in candidates - self.unfit.keys() if self._passed[worker].issuperset(checks)}
 
-    def record_failure(self, worker: str) -> None:
-        """Note that a task has failed on a worker. Whose fault that is shows only when another worker tries it."""
-        self._n_faults.setdefault(worker, 0)
-
-    def record_success(self, worker: str, failures: Mapping[str, str], slots: Mapping[str, int]) -> None:
-        """Note that a worker has finished a task, and blame those on which it had failed with these errors."""
-        self._n_faults.pop(worker, None)
-        for other in failures.keys() & self._n_faults.keys() & slots.keys():
-            self._n_faults[other] += 1
-            if (n_faults := self._n_faults[other]) >= slots[other] + _SPARE_FAULTS:
-                self.unfit[other] = f"it failed {n_faults} blocks that others then computed, with {failures[other]}"
-                self.report()
-
-    def choose_others(self, workers: Collection[str], failed: Collection[str]) -> list[str]:
-        """Return the best workers for a task that has failed: those that are not failing, and on other machines."""
-        hosts = {urlsplit(worker).hostname for worker in failed}
-        ranks = {
-            worker: (worker in self._n_faults, urlsplit(worker).hostname in hosts)
-            for worker in workers
-            if worker not in failed
-        }
-        best = min(ranks.values(), default=None)
-        return [worker for worker, rank in ranks.items() if rank == best]
+    def refuse_if_hopeless(self, client: Any, checks: list[Check]) -> None:
+        """Raise the error of a check that workers have failed, and that none has ever passed."""
+        for check, error in self.unfit.values():
+            if check not in self._proven:
+                if isinstance(check, SameVersions):
+                    check_versions(client)  # it names all differences
+                raise error
+        if self._n_crashes >= MAX_CRASHES and not self._proven.issuperset(checks):
+            rule = "must survive the trial before their first block"
+            raise ClusterError("workers", rule=rule, value=f"{self._n_crashes} that died in it", fix="read their logs")
 
     def report(self) -> None:
         """Name each unfit worker in one warning."""
         for worker in sorted(self.unfit.keys() - self._reported):
-            log.warning("%s gets no block: %s", worker, self.unfit[worker])
+            log.warning("%s gets no block: %s", worker, self.unfit[worker][1])
             self._reported.add(worker)
 
     def _collect(self, worker: str) -> None:
-        try:
-            error = self.trials[worker].result(timeout=_FETCH_TIMEOUT_S)
-        except Exception as raised:
-            if self.trials[worker].status != "error":  # the outcome was lost with its worker or the scheduler
+        future, checks, deadline = self.trials[worker]
+        error: Exception | None
+        if future.status == "error":
+            n_passed, error = 0, future.exception()
+        elif future.status == "finished":
+            try:
+                n_passed, error = future.result(timeout=FETCH_TIMEOUT_S)
+            except TimeoutError:  # the outcome was lost with its worker
                 return
-            error = raised
-        del self.trials[worker]
-        if error is None:
-            self._passed.add(worker)
-            self._has_any_passed = True
+        elif time.monotonic() > deadline:
+            rule = f"must finish its trial within {_TRIAL_S:g} s"
+            n_passed, error = 0, ClusterError("worker", rule=rule, value=worker, fix="end its other tasks")
         else:
-            self.unfit[worker] = str(error)
-            self.refusal = error
+            return
+        del self.trials[worker]
+        self._passed[worker].update(checks[:n_passed])
+        self._proven.update(checks[:n_passed])
+        if error is not None:
+            self.unfit[worker] = checks[n_passed], error
 
 
-class _Trial:
+class _PackedChecks:
     """Runs checks when it is unpickled.
 
-    A worker unpickles the function of a task in its event loop, and is silent while that imports anything. With
-    `pickle.loads` as the function, the imports too take place in the task's thread.
+    A worker unpickles the function of a task in its event loop: it is silent while that imports anything, and it drops
+    off the scheduler if that fails. With `pickle.loads` as the function, all this happens within the task.
     """
 
     def __init__(self, checks: Sequence[Check]) -> None:
-        self._checks = checks
+        self._blobs = [cloudpickle.dumps(check) for check in checks]
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return run_checks, (self._checks,)
+        return _run_trial, (self._blobs,)
 
 
-def run_checks(checks: Sequence[Check]) -> Exception | None:
-    """Return the error of the first check that fails in this process."""
-    return next((error for check in checks if (error := check()) is not None), None)
+def _run_trial(blobs: list[bytes]) -> tuple[int, Exception | None]:
+    """Return how many checks pass, and the error of the next. Each is unpickled only after those before have passed."""
+    with listen_to_task():
+        for n_passed, blob in enumerate(blobs):
+            try:
+                error = cloudpickle.loads(blob)()
+            except Exception as raised:
+                error = raised
+            if error is not None:
+                return n_passed, error
+    return len(blobs), None
 
 
-def find_crashed(client: Any, keys: list[Any], timeout: float) -> list[Any]:
-    """Return the keys of the tasks that a worker had when it died. One that retires in good order does not count."""
-    if not keys:
-        return []
-    counts = client.run_on_scheduler(_count_crashes, keys, callback_timeout=timeout)
-    return [key for key, n_crashes in zip(keys, counts, strict=True) if n_crashes]
+def _count_crashes(key: Any, dask_scheduler: Any) -> int:
+    """Return 1 if a worker has died with this task. One that retires in good order does not count."""
+    return int(key in dask_scheduler.tasks and dask_scheduler.tasks[key].suspicious > 0)
 
 
-def _count_crashes(keys: list[Any], dask_scheduler: Any) -> list[int]:
-    return [dask_scheduler.tasks[key].suspicious if key in dask_scheduler.tasks else 0 for key in keys]
+@dataclass(frozen=True)
+class SeesFiles:
+    """The check that a worker sees files. It waits for new ones, which a shared file system may still hide."""
+
+    files: tuple[str, ...]
+    lags_s: tuple[float, ...] = field(compare=False)
+
+    @classmethod
+    def as_here(cls, files: Sequence[str]) -> "SeesFiles":
+        """Return the check of files that this process sees."""
+        return cls(tuple(files), tuple(map(_estimate_lag, files)))
+
+    def __call__(self) -> ClusterError | None:
+        start, has_waited = time.monotonic(), False
+        while missing := {file: lag_s for file, lag_s in zip(self.files, self.lags_s) if not exists(file)}:  # noqa: PTH110
+            folders = some_of(sorted({str(Path(file).parent).removesuffix(".ledger") for file in missing}))
+            if time.monotonic() >= start + min(missing.values()):
+                return ClusterError(
+                    folders, rule="workers must see this folder, as the client does", fix=SHARED_FOLDER_FIX
+                )
+            if not has_waited:
+                text = "waiting up to a minute for workers to see %s. If they have other disks, %s"
+                log.warning(text, folders, SHARED_FOLDER_FIX, extra={IS_WAITING: True})
+            has_waited = True
+            pause(_FILE_POLL_S)
+        return None
+
+
+def _estimate_lag(file: str) -> float:
+    """Return how much longer a shared file system may hide a file from other machines [s]; 0 or less for an old one."""
+    try:
+        age_s = max(time.time() - Path(file).stat().st_ctime, 0)
+    except OSError:
+        return 0
+    return min(NEW_FILE_S - age_s, options.current().patience)

@@ -11,18 +11,19 @@ import weakref
 from collections.abc import Callable, Coroutine, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import cloudpickle
 import dask
-from distributed import Client
 
 from .._advice import advise
 from ..core._runtime.extras import assert_installed
 from ..core._runtime.progress import IS_PROGRESS
 from ..errors import ClusterError
 from ._dashboard import complete_link
+from ._owner import OwningClient
 
 log = logging.getLogger("ogive")
 
@@ -34,10 +35,10 @@ _SIZE_OPTIONS = ("worker_cores", "worker_memory")
 """The options with which most other Gateways set the size of a worker."""
 
 
-class GatewayClient(Client):
-    """A client that stops the cluster that was started for it: when it is closed, or else when the program ends."""
+class GatewayClient(OwningClient):
+    """A client of a Gateway's cluster."""
 
-    stop_cluster: Callable[[], object] | None = None
+    start_keeper: Callable[[], "Keeper"]
     public_dashboard: str | None = None
 
     @property
@@ -45,13 +46,11 @@ class GatewayClient(Client):
         """The dashboard's URL through the Gateway, because the scheduler's own address is private."""
         return self.public_dashboard
 
-    def close(self, *arguments: Any, **options: Any) -> None:
-        """Close the client, and then its cluster."""
-        try:
-            super().close(*arguments, **options)  # type: ignore[no-untyped-call]
-        finally:
-            if self.stop_cluster is not None:
-                self.stop_cluster()
+    def shutdown(self) -> None:
+        """Have the Gateway stop the cluster, whoever has started it. It would replace what Dask alone stops."""
+        if self.stop_cluster is None:
+            self.stop_cluster = weakref.finalize(self, self.start_keeper().stop_cluster)
+        self.close()
 
 
 def connect(min_workers: int | None, max_workers: int | None, timeout: float, options: dict[str, Any]) -> GatewayClient:
@@ -79,6 +78,7 @@ def connect(min_workers: int | None, max_workers: int | None, timeout: float, op
         raise
     if keeper is not None:
         client.stop_cluster = weakref.finalize(client, keeper.stop_cluster)
+    client.start_keeper = partial(Keeper, server, report.name)
     client.public_dashboard = report.dashboard_link and complete_link(report.dashboard_link)
     log.info("gateway cluster %s", report.name, extra=IS_PROGRESS)
     return client

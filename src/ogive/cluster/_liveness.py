@@ -16,9 +16,11 @@ from ..errors import ClusterError, ParameterError
 
 _RECONNECT_S = 3.0
 """How long a client may try to reconnect [s]. It has lost its tasks by then, whether it succeeds or not."""
-_ANSWER_S = 4.0
+ANSWER_S = 4.0
 """Longest wait for the first answer of a scheduler to a run [s]."""
 _POLL_S = 0.25
+RECONNECT_FIX = "what is done is kept: connect again and run the same line"
+PATIENCE_FIX = "read the logs of the scheduler and its jobs; to wait longer in a queue, raise the option `patience`"
 
 
 def close_when_lost(client: Any) -> None:
@@ -70,9 +72,9 @@ def assert_answers(client: Any) -> None:
     """Refuse as `assert_client` does, and also a scheduler that is silent."""
     assert_client(client)
     try:
-        client.sync(client.scheduler.identity, n_workers=0, callback_timeout=_ANSWER_S)
+        client.sync(client.scheduler.identity, n_workers=0, callback_timeout=ANSWER_S)
     except OSError:  # TimeoutError is one
-        raise _make_error(f"has not answered for {_ANSWER_S:.0f} s, and may have ended") from None
+        raise _make_error(f"has not answered for {ANSWER_S:.0f} s, and may have ended") from None
 
 
 def _make_error(rule: str) -> ClusterError:

@@ -9,8 +9,8 @@ from typing import Any
 
 from .. import options
 from ..errors import ClusterError, OgiveError
-from ._connect import workers_of
-from ._liveness import assert_answers
+from ._liveness import PATIENCE_FIX, RECONNECT_FIX, assert_answers
+from ._steering import list_workers, steer
 
 _POLLS_PER_LIMIT = 20
 """The watch needs few polls, and each lists all workers."""
@@ -18,12 +18,11 @@ _GRACE_S = 3.0
 """The watch waits this much longer than `Dispatch`, whose error can say why workers are of no use [s]."""
 _NO_WORKER = "ogive-no-worker"
 """The reason with which a watch cancels tasks. Guards may be nested, and the watch of any of them may be first."""
-_FIX = "what is done is kept: connect again and run the same line"
 
 
 @contextmanager
 def guard_cluster(client: Any) -> Iterator[None]:
-    """Let Dask compute on this client.
+    """Let Dask compute on this client, away from bad workers.
 
     Raises
     ------
@@ -34,15 +33,16 @@ def guard_cluster(client: Any) -> Iterator[None]:
     watch = _Watch(client, 2 * options.current().patience)
     watch.start()
     try:
-        with client.as_current():
+        with steer(client), client.as_current():
             yield
     except OgiveError:
         raise
     except Exception as error:
         if getattr(error, "reason", None) == _NO_WORKER:
-            raise ClusterError("cluster", rule=f"must have a worker within {watch.limit_s:g} s", fix=_FIX) from None
+            rule = f"must have a worker within {watch.limit_s:g} s"
+            raise ClusterError("cluster", rule=rule, fix=f"{PATIENCE_FIX}; {RECONNECT_FIX}") from None
         if isinstance(error, CancelledError) or client.status != "running":
-            raise ClusterError("cluster", rule="has ended, or has cancelled the tasks", fix=_FIX) from error
+            raise ClusterError("cluster", rule="has ended, or has cancelled the tasks", fix=RECONNECT_FIX) from error
         raise
     finally:
         watch.stop.set()
@@ -74,7 +74,7 @@ class _Watch(Thread):
                     self._client.loop.add_callback(state.cancel, _NO_WORKER)
 
     def _has_worker(self) -> bool:
-        """Test whether the scheduler answers, and has a worker that is not paused for lack of memory."""
+        """Test whether the scheduler answers, and has a worker that is neither paused nor dropped."""
         with suppress(Exception):  # the client may close at any moment
-            return any(worker.get("status") != "paused" for worker in workers_of(self._client, self.limit_s).values())
+            return any(worker["status"] == "running" for worker in list_workers(self._client).values())
         return False

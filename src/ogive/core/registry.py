@@ -15,6 +15,7 @@ ENTRIES = {
         "plain": "ogive.store._plain:accept_plain",
         "cube": "ogive.cube._any_array:as_cube",
     },
+    "checks": {"workers": "ogive.store._preflight.shared_files:assert_workers_see"},
     # For the argument `when`.
     "maps": {"period": "ogive.areas._period_map:map_period"},
     # By the prefix in the provenance: the step "filters.fill" has the defaults of that module's `fill`.

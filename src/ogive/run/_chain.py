@@ -32,6 +32,7 @@ from ._stages import AFTER_MATCHING, assert_names_free, is_report_current
 from ._steps.cleaning import correct_and_filter
 from ._steps.extension import StoredMatches
 from ._steps.mean import write_map
+from ._steps.memory import count_threads
 from ._steps.output import hold_output
 from ._steps.previews import GetClient
 from ._steps.sharing import compute_here, has_remote_source
@@ -79,10 +80,10 @@ def run_area(
     check_output(config)
     output = as_path(config.output)
     with ExitStack() as stack:
-        stack.enter_context(compute_on(client))
+        stack.enter_context(compute_on(client, config.patience))
         stack.enter_context(hold_output(output))
         # Planning already matches a few pairs, to learn the speed of the ice.
-        stack.enter_context(compile_in_background(has_series=config.invert is not None))
+        stack.enter_context(compile_in_background(has_series=config.invert is not None, threads=count_threads(config)))
         stack.enter_context(keep_searches(config.output, renew=overwrite or is_update))
         # The cluster starts with its first work, which is either many previews or the matching.
         get_client = cache(lambda: stack.enter_context(client_of(config, client)))

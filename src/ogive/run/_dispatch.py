@@ -101,7 +101,7 @@ def analyse(config: RunConfig, *, client: "Client | None" = None, progress: bool
     OgiveError
         The velocity is missing or unfinished, or an input is wrong.
     """
-    with compute_on(client):
+    with compute_on(client, config.patience):
         _analyse(restore_outlines(config), client=client, progress=progress)
 
 

@@ -2,11 +2,13 @@
 
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import dask.config
 
+from .. import options
 from ..cluster import connect
+from ..cluster._batch import BATCH_SYSTEMS
 from ..cluster._liveness import forget_closed_clients
 from ..cluster._patience import guard_cluster
 from ._steps.memory import limit_threads
@@ -17,8 +19,10 @@ if TYPE_CHECKING:
 
 
 @contextmanager
-def compute_on(client: "Client | None") -> Iterator[None]:
+def compute_on(client: "Client | None", patience: float | None = None) -> Iterator[None]:
     """Let Dask compute on this client; without one, in this process, whatever clients are open.
+
+    `patience` is that of a run file, and replaces the option.
 
     Raises
     ------
@@ -27,6 +31,8 @@ def compute_on(client: "Client | None") -> Iterator[None]:
     """
     with ExitStack() as stack:
         stack.callback(forget_closed_clients)  # a cluster may end during the run
+        if patience is not None:
+            stack.enter_context(options.using(patience=patience))
         if client is not None:
             stack.enter_context(guard_cluster(client))
         elif dask.config.get("scheduler", None) in (None, "distributed", "dask.distributed"):
@@ -42,7 +48,15 @@ def client_of(config: RunConfig, client: "Client | None" = None) -> Iterator["Cl
     """
     with ExitStack() as stack:
         if client is None and config.cluster:
-            client = stack.enter_context(connect(str(config.cluster), workers=config.workers))
+            client = stack.enter_context(
+                connect(config.cluster, workers=config.workers, **list_cluster_options(config))
+            )
         stack.enter_context(limit_threads(config))
         stack.enter_context(compute_on(client))
         yield client
+
+
+def list_cluster_options(config: RunConfig) -> dict[str, Any]:
+    """Return the arguments of `connect` that a run file sets, other than `workers`."""
+    jobs = config.jobs.model_dump(exclude_none=True) if config.cluster in BATCH_SYSTEMS else {}
+    return jobs | ({} if config.patience is None else {"timeout": 2 * config.patience})

@@ -34,6 +34,7 @@ from ..store.migrations.runs import find_former_file, upgrade_area
 from ..track import radar
 from ..track._rules import SHORT_DAYS
 from ..track.pairs import PairRules
+from ._schema.jobs import JobsSection
 from ._schema.parsing import PATHS, read, several
 from ._schema.region import RegionSection
 from ._schema.sections import AnalysisSection, AreasSection, ChangeSection, CorrectSection, RunFile
@@ -131,8 +132,14 @@ class RunConfig(RunFile):
     )
     profile: list[tuple[float, float]] = Field(default_factory=list, description="line of [x, y] for a speed profile")
     background: str | None = Field(None, description="raster under the map: an image, a hillshade, a DEM")
-    cluster: str | None = Field(None, description="scheduler address, local or gateway; empty: threads of this process")
+    cluster: str | None = Field(
+        None, description="local, gateway, slurm, oar, pbs, or a scheduler's address or file; empty: threads here"
+    )
     workers: int | None = Field(None, description="threads or workers; empty: one per core, if memory allows")
+    jobs: JobsSection = JobsSection()
+    patience: float | None = Field(
+        None, gt=0, description="longest wait for a busy archive [s], and half that for a worker; empty: 300"
+    )
 
     @field_validator("kernel", mode="before")
     @classmethod

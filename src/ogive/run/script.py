@@ -8,6 +8,7 @@ from typing import Any
 
 from ..core._inputs.urls import strip_secrets
 from ._defaults.choices import chooses_pairs, load_choices
+from ._scheduler import list_cluster_options
 from ._schema.sections import AreasSection, ChangeSection, Section
 from ._stages import AFTER_MATCHING
 from ._steps.areas import CHANGE_BANDS
@@ -145,7 +146,8 @@ def _format_run(config: RunConfig) -> list[str]:
     lines = ["config = run.RunConfig(", *_format_settings(config), ")", *_describe_choices(config)]
     write_options = ""
     if config.cluster:
-        lines.append("client = og.cluster.connect(config.cluster, workers=config.workers)")
+        keywords = "".join(f", {name}={value!r}" for name, value in list_cluster_options(config).items())
+        lines.append(f"client = og.cluster.connect(config.cluster, workers=config.workers{keywords})")
         write_options = ", client=client"
     # These two are the public forms of the calls with which `run_area` begins.
     lines.append("config, cube, matching, analyses = run.prepare_run(config)")

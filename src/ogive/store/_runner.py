@@ -34,6 +34,7 @@ from .explain import Explanation, read_first_pair
 log = logging.getLogger("ogive")
 Watch = Callable[[dict[str, Any] | None], None]
 """A callback that gets the row of each block as it ends, and may stop the run by raising."""
+_FIXES = {"MemoryError": MEMORY, "KilledWorker": "give the workers more memory, or their jobs more time"}
 
 
 class Runner:
@@ -220,7 +221,7 @@ def make_failure_error(name: str, failures: list[dict[str, Any]], count: int, le
         name,
         rule=f"{len(failures)} of {format_count(count, 'block')} failed ({left})",
         value=f"block {failures[0]['block']}: {first}",
-        fix=MEMORY if first.startswith("MemoryError") else "",
+        fix=_FIXES.get(first.partition(":")[0], ""),
     )
 
 

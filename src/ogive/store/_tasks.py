@@ -24,7 +24,7 @@ from zarr.storage import ObjectStore
 from .. import options
 from .._advice import advise
 from ..cluster._affinity import Task
-from ..cluster._dispatch import SHARED_FOLDER_FIX
+from ..cluster._fitness import SHARED_FOLDER_FIX
 from ..core._runtime.unreadable import collect_unreadable
 from ..core._storage import storage_of
 from ..core._storage._ledger import (

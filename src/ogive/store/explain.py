@@ -13,8 +13,8 @@ from dask.local import get_sync
 
 from .._advice import advise
 from ..cluster import assert_room
-from ..cluster._connect import least_memory
 from ..cluster._liveness import assert_client
+from ..cluster._room import least_memory
 from ..core._inputs.arguments import accepts_text
 from ..core._runtime.cores import count_cores
 from ..core._runtime.memory import read_memory_limit

@@ -227,7 +227,7 @@ def run_and_kill_a_worker(config, client):
 @pytest.mark.parametrize("hidden", ["scenes", "output"])
 def test_a_folder_that_workers_do_not_see_is_one_error(world, client, hidden, tmp_path, monkeypatch):
     """Below /proc/self/cwd each process finds its own working folder."""
-    monkeypatch.setattr("ogive.cluster._dispatch.NEW_FILE_S", 0)
+    monkeypatch.setattr("ogive.cluster._fitness.NEW_FILE_S", 0)
     monkeypatch.chdir(tmp_path)
     home, settings = Path("/proc/self/cwd/home"), make_settings(world, tmp_path / "out")
     home.mkdir()

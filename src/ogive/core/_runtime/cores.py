@@ -34,6 +34,8 @@ _EMPTY_SHARE = 0.05
 MIN_PAIRS = 3
 """Pairs in a part. Each part reads and prepares its scenes anew, which takes about as long as one pair."""
 _SERIAL_SCHEDULERS = ("sync", "synchronous", "single-threaded")
+_JOB_CORES = ("SLURM_CPUS_PER_TASK", "SLURM_CPUS_ON_NODE", "NCPUS", "NSLOTS", "LSB_DJOB_NUMPROC")
+"""The variables in which SLURM, PBS, Grid Engine and LSF state the cores of a job. OAR always binds its jobs."""
 _CORES = "ogive.cores"
 """The key of Dask's settings under which `limit_dask` keeps the number of cores."""
 _opened_pool: ContextVar[Pool | None] = ContextVar("ogive_opened_pool", default=None)
@@ -44,7 +46,7 @@ def count_cores() -> int:
     if chosen := dask.config.get(_CORES, None) or dask.config.get("num_workers", None):
         return int(chosen)
     # Dask counts the cores to which a process is bound, but some sites do not bind their jobs.
-    granted = os.environ.get("SLURM_CPUS_PER_TASK", "")
+    granted = next(filter(None, map(os.environ.get, _JOB_CORES)), "")
     return min(int(granted) or CPU_COUNT, CPU_COUNT) if granted.isdecimal() else CPU_COUNT
 
 

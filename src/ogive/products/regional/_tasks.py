@@ -67,7 +67,15 @@ class Executor:
         """
         settings = asdict(options.current())
         calls = ((name, (function, settings, *arguments)) for name, arguments in tasks)
-        results = execute(_call, calls, client=self.client, workers=self.workers, files=self.files.copy, n_tasks=count)
+        results = execute(
+            _call,
+            calls,
+            client=self.client,
+            workers=self.workers,
+            files=self.files.copy,
+            n_tasks=count,
+            find_error=_find_error,
+        )
         with closing(results):
             for name, result in results:
                 self.check_lock()
@@ -80,6 +88,10 @@ def _call(function: Callable[..., Any], settings: dict[str, float], *arguments: 
             return function(*arguments)
     except Exception as error:  # a task must not raise, and the error itself may not be picklable
         return Failure(describe_error(error))
+
+
+def _find_error(result: Any) -> str:
+    return result.message if isinstance(result, Failure) else ""
 
 
 def read_state(output: Storage, name: str) -> dict[str, Any]:

@@ -106,6 +106,11 @@ def _resolve_paths(settings: dict[str, Any], run_file: Path) -> None:
             always = name in _ONLY_PATHS.get(section, ())
             resolve = partial(_resolve_path, folder=folder, always=always, what=f"{run_file}: {key}")
             convert_paths(fields, name, resolve)
+    # Only a batch job knows these, so they may hold its variables. A cluster called "local" is no folder of that name.
+    for name in ("cluster", "workers"):
+        text = settings.get(name)
+        if isinstance(text, str) and ("$" in text or text.endswith(".json")):
+            settings[name] = _resolve_path(text, folder, text.endswith(".json"), f"{run_file}: {name}")
 
 
 def make_paths_absolute(settings: dict[str, Any]) -> None:

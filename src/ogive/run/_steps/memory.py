@@ -45,7 +45,7 @@ def count_threads(config: RunConfig) -> int:
 
 def limit_threads(config: RunConfig) -> AbstractContextManager[Any]:
     """Return a context in which Dask, maps and series use no more threads of this machine than `count_threads`."""
-    threads = min(count_threads(config), CPU_COUNT)
+    threads = min(count_threads(config), count_cores())  # `workers` may count those of a cluster
     if config.workers is None and threads >= (dask.config.get("num_workers", None) or CPU_COUNT):
         return nullcontext()
     return limit_dask(threads)

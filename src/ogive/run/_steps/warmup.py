@@ -12,9 +12,9 @@ from typing import Any
 
 import numpy as np
 import xarray as xr
-from dask.system import CPU_COUNT
 
 from ... import filters
+from ...core._runtime.cores import count_cores
 from ...core._runtime.progress import on_compiling
 from ...invert import invert
 from ...invert._end_windows import quiet_windows
@@ -25,13 +25,14 @@ _COMMAND = [sys.executable, "-P", "-c", f"import sys, {__name__} as module; modu
 
 
 @contextmanager
-def compile_in_background(*, has_series: bool) -> Iterator[None]:
+def compile_in_background(*, has_series: bool, threads: int) -> Iterator[None]:
     """Start compiling the later steps on spare cores, as soon as this process has to compile anything.
 
-    If the other processes fail, this one compiles everything itself. They are ended when the context is left.
+    `threads` is what the run may use, by its cores and its memory. If the other processes fail, this one compiles
+    everything itself. They are ended when the context is left.
     """
     needed = [name for name in PARTS if has_series or name != "series"]
-    n_processes = min(CPU_COUNT - 1, len(needed))
+    n_processes = min(threads - 1, count_cores() - 1, len(needed))
     waiting = [",".join(needed[k::n_processes]) for k in range(n_processes)]
     processes: list[subprocess.Popen[bytes]] = []
 

@@ -199,7 +199,9 @@ def _count_units_at_once(plan: RegionPlan, executor: Executor) -> int:
     if executor.client is None:
         return 1
     blocks_per_unit = max(1.0, float(np.median(plan.units["blocks"])))
-    n_threads = sum(executor.client.nthreads().values())
+    # Workers that were asked for may still wait in a queue.
+    n_requested = (plan.config.workers or 1) * (plan.config.jobs.cores or 1) if plan.config.cluster else 0
+    n_threads = max(sum(executor.client.nthreads().values()), n_requested)
     return min(_MAX_UNITS_AT_ONCE, 2 + int(n_threads / blocks_per_unit))
 
 

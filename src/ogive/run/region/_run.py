@@ -112,7 +112,7 @@ def run_region(
     if is_being_replaced(as_path(config.output)):
         with _hold(open_output(config)):
             finish_replacement(as_path(config.output), clear_region)
-    with compute_on(client), keep_searches(config.output, renew=overwrite) as searches:
+    with compute_on(client, config.patience), keep_searches(config.output, renew=overwrite) as searches:
         plan = make_plan(config, outlines=outlines, source=source, overwrite=overwrite)
         searches.will_resume = plan.grid is not None
         return _run_plan(plan, client, watch, overwrite=overwrite)

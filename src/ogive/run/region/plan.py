@@ -10,12 +10,12 @@ import geopandas as gpd
 import numpy as np
 import pandas as pd
 import shapely
-from dask.system import CPU_COUNT
 from numpy.typing import NDArray
 from odc.geo.geobox import GeoBox
 
 from ..._advice import advise_in
 from ...core import ground
+from ...core._runtime.cores import count_cores
 from ...core._runtime.progress import begin_step, count_parts
 from ...core._runtime.words import format_count, format_size
 from ...core._storage import storage_of
@@ -118,7 +118,7 @@ class RegionPlan:
     def summarise(self) -> list[str]:
         """Return the sentences of the summary."""
         total = self.totals()
-        threads = self.config.workers or CPU_COUNT
+        threads = self.config.workers or count_cores()
         area = self.outlines.table["area_km2"].sum()
         monthly_eur = total["stored_gb"] / 1000 * RATES.terabyte_month_eur
         share_of_tiles = total["blocks"] / max(total["tile_blocks"], 1)

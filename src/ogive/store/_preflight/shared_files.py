@@ -17,7 +17,8 @@ from zarr.storage import LocalStore
 
 from ... import options
 from ..._advice import advise
-from ...cluster._dispatch import SHARED_FOLDER_FIX
+from ...cluster._fitness import SHARED_FOLDER_FIX
+from ...cluster._versions import run_on_nodes, workers_of
 from ...core._inputs.urls import is_url
 from ...core._runtime.words import format_count
 from ...core._storage._ledger import PLAN, ROOT
@@ -52,16 +53,28 @@ class SharedStore(LocalStore):
 
     def _assert_store_exists(self, data: Any) -> Any:
         if data is None and not (self.root / ROOT).exists():
-            raise StoreError(
-                str(self.root),
-                rule="is not there, or this worker does not see it",
-                fix=advise(
-                    SHARED_FOLDER_FIX,
-                    "compute here: {dask.config.set(scheduler='threads')}",
-                    "open it again, if it is being replaced",
-                ),
-            )
+            raise _make_unseen_error(self.root)
         return data
+
+
+def _make_unseen_error(store: Path) -> StoreError:
+    fix = advise(
+        SHARED_FOLDER_FIX,
+        "compute here: {dask.config.set(scheduler='threads')}",
+        "open it again, if it is being replaced",
+    )
+    return StoreError(str(store), rule="is not there, or a worker does not see it", fix=fix)
+
+
+def assert_workers_see(ds: xr.Dataset, client: Any) -> None:
+    """Refuse a dataset that plain xarray has opened from a folder which a worker does not see: it would read NaN."""
+    stores = map(_find_store, _lazy_sources(ds))
+    for root in {store.root for store in stores if type(store) is LocalStore}:
+        if file := _find_root_file(root):
+            timeout = options.current().timeout
+            answers = run_on_nodes(client, (os.path.exists, file), set(workers_of(client, timeout)), timeout)
+            if False in answers.values():
+                raise _make_unseen_error(root)
 
 
 def sample_shared_files(ds: xr.Dataset, target: Storage) -> list[str]:
@@ -174,9 +187,13 @@ def _sample_input_files(ds: xr.Dataset) -> Iterator[str]:
         for file in [] if options.current().copies else list_local_files(value):
             folders.setdefault(Path(file).parent, []).append(file)
         if (root := _zarr_folder(value)) is not None:
-            yield _first_existing(str(root / file) for file in (ROOT, ".zmetadata", ".zgroup"))
+            yield _find_root_file(root)
     for files in list(folders.values())[:: max(1, -(-len(folders) // _MAX_FOLDERS))]:
         yield _first_existing(files)
+
+
+def _find_root_file(store: Path) -> str:
+    return _first_existing(str(store / file) for file in (ROOT, ".zmetadata", ".zgroup"))
 
 
 def _first_existing(files: Iterable[str]) -> str:
@@ -190,6 +207,10 @@ def _zarr_folder(value: Any) -> Path | None:
         return _zarr_folder(value.own)
     if isinstance(value, FolderArray):
         return value.folder.parent
-    wrapped = unwrap_lazy(value)
-    store = wrapped.get_array().store if hasattr(wrapped, "get_array") else None
+    store = _find_store(value)
     return store.root if isinstance(store, LocalStore) else None
+
+
+def _find_store(value: Any) -> Any:
+    wrapped = unwrap_lazy(value)
+    return wrapped.get_array().store if hasattr(wrapped, "get_array") else None
