@@ -5,7 +5,7 @@ import pytest
 from support import chaos, long
 
 ROWS = ["objects", "disk", "again", *long("drivers", "workers", "read-only", "clock", "writers", "replaced")]
-ROWS += long("update", "reads", "documents", "tilings")
+ROWS += long("nodes", "update", "reads", "documents", "tilings")
 
 
 @pytest.mark.slow

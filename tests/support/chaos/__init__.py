@@ -24,6 +24,7 @@ from ..markdown import to_markdown
 ROWS = [
     ("drivers", "support.chaos.drivers:killed_drivers"),
     ("workers", "support.chaos.workers:killed_workers"),
+    ("nodes", "support.chaos.nodes:bad_nodes"),
     ("objects", "support.chaos.objects:damaged_objects"),
     ("disk", "support.chaos.machine:full_disks"),
     ("read-only", "support.chaos.machine:read_only_targets"),
