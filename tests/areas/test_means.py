@@ -66,10 +66,10 @@ def test_the_error_is_that_of_the_covariance_with_registration_added_whole(side)
 
 
 @pytest.mark.slow
-def test_noise_does_not_inflate_the_speed_and_a_bend_does_not_deflate_it():
+def test_noise_averages_out_of_the_speed_and_a_bend_does_not():
     slow = Bend(speed=0.0, shift=0.0, cloudy=0.0, longest=50.0).pairs(0)
     means = mean(slow, Bend().geobox.extent.geom)
-    assert means["v"].mean() < 0.2 * np.hypot(slow["vx"], slow["vy"]).mean()
+    assert means["v"].values.mean() == pytest.approx(np.hypot(means["vx"], means["vy"]).values.mean(), rel=0.1)
     assert (means["v"] < 1.96 * means["v_error"]).mean() > 0.9
     # An ice cap: its mean vector is zero.
     angle, noise = np.arctan2(15.5 - ROWS, COLUMNS - 15.5), np.random.default_rng(0).normal(0, 10, (2, 24, SIDE, SIDE))

@@ -79,7 +79,8 @@ def test_a_series_has_the_speed_of_its_map_where_the_images_may_have_drifted(spe
     summer = series["time_bnds"].values[[0, -1], [0, 1]]
     (of_map,) = og.areas.table(og.mean_map(pairs), BOX, crs=32632).itertuples()
     (of_series,) = og.areas.table(series, BOX, crs=32632, every=summer).itertuples()
-    assert np.hypot(of_map.vx, of_map.vy) > of_map.v + 3
+    assert of_map.v == pytest.approx(np.hypot(of_map.vx, of_map.vy), rel=0.01)
+    assert "no significant motion" in of_map.note
     assert of_series.v == pytest.approx(of_map.v, abs=0.3)
 
 

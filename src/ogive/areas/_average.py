@@ -15,7 +15,7 @@ from ._gaps import Pattern, fill_variance, fit_pace, fit_pattern, misfit, unseen
 from ._pace import read_pace_gain
 from ._periods import Average, Errors, Period, change_errors, estimate_season_bias, match_months, mean_errors
 from ._source import AreaInput, Vectors
-from ._speed import Squares, widening, without_noise
+from ._speed import Squares, widening
 from ._variance import Coupling, coupling_of, split_series
 
 Float = NDArray[np.float64]
@@ -30,10 +30,6 @@ RARELY = 0.1
 """Cells that are valid less often than this share of the best cell count as never seen: they hold chance matches."""
 _ALIKE = 3
 """Pairs or windows that count as one where their mean shows the bends: they share images."""
-_NEGLIGIBLE = 1e-3
-"""Share of a mean speed by which noise must have inflated it, before the motion within the place is worth computing."""
-_ROUNDING = 1e-9
-"""A smaller speed is what rounding leaves of zero [meter/year]."""
 _MAX_EXTENSION = 2.0
 """The cells that were seen say too little about a place that is so many times faster or slower than they are."""
 _UNSEEN_CHANGE = 0.25
@@ -201,12 +197,9 @@ class Place:
                 average.all_pairs,
             )
             sizes = np.sqrt(values**2 @ weights)
-            of_pace = np.minimum(gain.error**2, variance)
             lasting = (self._average_level(vectors, divisor), average.common_level, average.timing)
-            rows.append(
-                (cover, *means, average.displacement * scale, memory, persistence, *lasting, sizes, filling, of_pace)
-            )
-        self._cover, *layers, self._sizes, self._filling, self._pace_variance = (
+            rows.append((cover, *means, average.displacement * scale, memory, persistence, *lasting, sizes, filling))
+        self._cover, *layers, self._sizes, self._filling = (
             np.concatenate(layer, axis=-1)[..., None] for layer in zip(*rows, strict=True)
         )
         self._series = Vectors(self._cover > 0, *layers)
@@ -228,24 +221,11 @@ class Place:
     def _straighten(self, flow: Float, noise: Float) -> None:
         """Learn the bends of the place from the mean map, so that all windows share them; or else from its own flow."""
         mean = self._source.times.read_mean_flow(self._block)[:, self._seen]
-        self._inflation = 0.0
         # The noise that a cell has in all its windows alike does not show in them, and would pass for bends.
         if mean.any():
-            self._inflation = self._measure_inflation(mean[:2, None], mean[2:])
             self._squares.straighten(mean[:2], mean[2], is_complete=True)
         elif np.count_nonzero(self._cover) > _ALIKE:
             self._squares.straighten(flow, noise)
-
-    def _measure_inflation(self, field: Float, noise: Float) -> float:
-        """Return by how much its error makes the speed of the mean map too large. All windows share that error."""
-        cover = self._cover[:, 0]
-        variance = (self._series.level[..., 0] ** 2).sum(axis=0) @ cover / max(cover.sum(), 1e-300)
-        speed = self._squares.speed(field, noise)[0]
-        return float((speed - self._reduce(speed, variance, field, noise))[0])
-
-    def _deflate(self, speed: Float) -> Float:
-        """Lower speeds to the level of the mean map. A change needs no such step: the level cancels in it."""
-        return np.maximum(speed - self._inflation, 0.0)
 
     def at_times(self) -> Columns:
         """The means at each time."""
@@ -255,10 +235,8 @@ class Place:
         drift = (drift_fraction(np.diff(spans)) * series.season) ** 2
         lasting = series.all_pairs**2 + series.level**2
         noise = (series.noise**2 + series.image**2 + drift + lasting + series.timing**2)[..., 0]
-        # The errors of pace and timing lie along the flow, so they make no speed too large.
-        removed = (drift * (series.persistence[1] > 0) + self._pace_variance + series.timing**2)[..., 0]
         for part in self._parts:
-            errors = Errors(noise[:, part], series.neighbours[:, part, 0] ** 2, removed[:, part])
+            errors = Errors(noise[:, part], series.neighbours[:, part, 0] ** 2)
             rows.append(self._columns(*self._fill_gaps(self._vectors(part), part), errors, self._filling[:, part, 0]))
         columns = {name: np.concatenate([row[name] for row in rows]) for name in rows[0]}
         return columns | {"cover": self._share * self._cover[:, 0]}
@@ -291,7 +269,7 @@ class Place:
         errors = change_errors(first.average, second.average)
         weights = self._cells.weights
         (speed_before, bends), (speed_after, later_bends) = (
-            place._speed(m.field, m.noise, m.errors) for place, m in ((self, first), (later, second))
+            place._speed(m.field, m.noise) for place, m in ((self, first), (later, second))
         )
         channels = [self._channels(m.field) for m in (first, second)]
         difference = channels[1] - channels[0]
@@ -302,13 +280,13 @@ class Place:
         errors = errors._replace(flow=errors.flow + first.filling + second.filling)
         share_x = _share_x(np.hstack([first.field, second.field]), weights).mean()
         means = difference @ weights
-        variances = [m.errors.inflating() for m in (first, second)]
-        along = errors.along(share_x) * widening([speed_before, speed_after], variances)
+        variances = np.array([m.errors.noise.sum(axis=0) for m in (first, second)])
+        along = errors.along(share_x) * widening(np.array([speed_before, speed_after]), variances).mean(axis=0)
         dropped = ", ".join(calendar.month_abbr[k + 1] for k in range(12) if not months[:, k].all())
         columns: Columns = {
             "note": dropped and f"compared without {dropped}",
-            "v_before": self._deflate(speed_before),
-            "v_after": later._deflate(speed_after),
+            "v_before": speed_before,
+            "v_after": speed_after,
             "cover": np.array([min(first.cover, second.cover)]),
         }
         columns |= {"dv": speed_after - speed_before, "dv_error": np.sqrt(along**2 + unseen[2])}
@@ -341,10 +319,7 @@ class Place:
         # A gap may recur or not: take the mean of the variances for independent and for fully correlated fills.
         filling = shares**2 @ self._filling[:, at] + (shares @ np.sqrt(self._filling[:, at])) ** 2
         cover = self._share * float(average.seen[0] * (shares @ self._cover[at, 0]))
-        errors = mean_errors(average)
-        pace_share = shares @ self._pace_variance[:, at] / np.maximum(shares @ series.noise**2, 1e-300)
-        errors = errors._replace(removed=errors.removed + pace_share * average.variance)
-        return _PeriodMean(average, errors, field, noise, filling / 2, cover)
+        return _PeriodMean(average, mean_errors(average), field, noise, filling / 2, cover)
 
     def _channels(self, field: Float) -> Float:
         """vx, vy, speed and, of a line, the normal component, (3 or 4, t, n)."""
@@ -352,17 +327,10 @@ class Place:
         across = [] if normals is None else [np.einsum("cn,ctn->tn", normals, field)]
         return np.stack([*field, np.hypot(*field), *across])
 
-    def _speed(self, field: Float, noise: Float, errors: Errors) -> tuple[Float, Float]:
+    def _speed(self, field: Float, noise: Float) -> tuple[Float, Float]:
         """The mean speed (t,), and the variance that bends below the noise add to it."""
         speed, unresolved = self._squares.speed(field, noise)
-        return self._reduce(speed, errors.inflating(), field, noise), unresolved**2
-
-    def _reduce(self, speed: Float, variance: Float, field: Float, noise: Float) -> Float:
-        """Remove from the mean speeds (t,) of `field` what errors of this variance have added."""
-        reduced = without_noise(speed, variance)
-        if (is_reduced := reduced < (1 - _NEGLIGIBLE) * speed).any():
-            reduced = np.where(is_reduced, np.clip(self._squares.measure_least(field, noise), reduced, speed), reduced)
-        return np.where(reduced < _ROUNDING, 0.0, reduced)
+        return speed, unresolved**2
 
     def _columns(self, field: Float, noise: Float, errors: Errors, filling: Float) -> Columns:
         """Means and errors (t,) of fields (2, t, n) without gaps."""
@@ -373,9 +341,9 @@ class Place:
         components = np.sqrt(errors.components() ** 2 + filling + unseen[:2])
         gaps = filling.sum(axis=0) + unseen[2:]
         columns = {"vx": means[0], "vy": means[1], "vx_error": components[0], "vy_error": components[1]}
-        speed, bends = self._speed(field, noise, errors)
-        columns |= {"v": self._deflate(speed), "v_gap_error": np.sqrt(gaps[0])}
-        columns["v_error"] = np.sqrt(errors.along(_share_x(field, weights)) ** 2 + gaps[0] + bends)
+        speed, bends = self._speed(field, noise)
+        along = errors.along(_share_x(field, weights)) * widening(speed, errors.noise.sum(axis=0))
+        columns |= {"v": speed, "v_gap_error": np.sqrt(gaps[0]), "v_error": np.sqrt(along**2 + gaps[0] + bends)}
         if self._cells.normals is not None:
             error = np.sqrt(errors.along(_share_x(self._cells.normals, weights)) ** 2 + gaps[1])
             columns |= {"v_normal": means[3], "v_normal_error": error}

@@ -21,7 +21,7 @@ from ._means import MIN_COVER, attributes_of, check_cover, describe_marks, over_
 from ._periods import Period, change_errors, match_months, mean_errors, period, period_text
 from ._selection import within
 from ._source import AreaInput, Times, source_of, with_time
-from ._speed import widening, without_noise
+from ._speed import widening
 
 LEVEL = 0.05
 """Significance level: a change is significant if its p-value is below this."""
@@ -121,7 +121,6 @@ def change_table(
     GeoDataFrame
         A row for each place: `name`, the variables of `change`, with lines `dv_normal` and its error, `area` or
         `length`, `note`, `geometry`. `cover` is the share of the place and of the days, in the period that has less.
-        Where a speed is 0 because it lies within its error, `dv` may exceed the difference of both speeds.
 
     Raises
     ------
@@ -207,13 +206,12 @@ def _change_cells(block: NDArray[np.float32], times: Times, periods: list[Period
     after = periods[1].average(vectors[1], months=months[1])
     errors = change_errors(before, after)
     cover = np.minimum(np.minimum(before.seen, after.seen).round(5), 1.0)
-    variances = np.array([mean_errors(before).inflating(), mean_errors(after).inflating()])
-    raw_speeds = np.array([np.hypot(*before.values), np.hypot(*after.values)])
-    speeds = without_noise(raw_speeds, variances)
+    variances = np.array([mean_errors(mean).noise.sum(axis=0) for mean in (before, after)])
+    speeds = np.array([np.hypot(*before.values), np.hypot(*after.values)])
     # To first order, only the error along the flow changes a speed. The tiny term weighs x and y alike at rest.
     squares = before.values**2 + after.values**2 + 1e-100
     x_share = squares[0] / squares.sum(axis=0)
-    dv_error = errors.along(x_share) * widening(speeds, variances)
+    dv_error = errors.along(x_share) * widening(speeds, variances).mean(axis=0)
     sigmas = np.stack([dv_error, *errors.components()])
     if "vx_error" not in times.layers:
         sigmas = np.full(sigmas.shape, np.nan)

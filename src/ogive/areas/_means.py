@@ -134,9 +134,9 @@ def mean(
     all times, so test a change with `change_table`, not by comparing two error bars.
 
     The mean speed sums vectors over straight ice, so noise averages out first. It averages the speeds of separate parts
-    only where their directions differ by more than the noise explains. On stagnant ice it stays about half its error
-    above zero. The bends of the place come from the mean map where there is one, so all windows and years share them.
-    A series also loses what the error of that map has added to its speed, so that both give the same mean.
+    only where their directions differ by more than the noise explains. The speed is the measured one: on stagnant ice
+    it is about as large as its error, which is then a quarter wider. The bends of the place come from the mean map
+    where there is one, so all windows and years share them.
 
     Some sources, such as ITS_LIVE cubes, do not state their correlation. ogive cautiously assumes that three quarters
     of their variance is correlated over 16 chips. A mosaic states no errors, so they come from the scatter of its

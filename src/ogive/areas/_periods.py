@@ -172,17 +172,10 @@ class Errors(NamedTuple):
         Of errors in any direction: a speed has the part along the flow.
     flow
         Of errors that lie along the flow, as those of smoothing and of unseen days do: a speed has their sum.
-    removed
-        The part of `noise` that was removed across the flow, as a series does with its drift.
     """
 
     noise: Float
     flow: Float
-    removed: Any = 0.0
-
-    def inflating(self) -> Float:
-        """The variance (n,) that makes a speed too large."""
-        return np.asarray((self.noise - self.removed).sum(axis=0))
 
     def components(self) -> Float:
         """1 sigma of vx and vy."""
@@ -369,7 +362,7 @@ def mean_errors(mean: Average) -> Errors:
     drift = variance_of_mean(Sharing.SEASON, mean.drift, waves=mean.waves)
     noise = mean.variance + drift + mean.all_pairs + mean.level**2 + mean.timing**2
     flow = mean.neighbours**2 + unseen * mean.variation**2
-    return Errors(noise, flow, drift * mean.persistence.is_stated + mean.timing**2)
+    return Errors(noise, flow)
 
 
 def change_errors(before: Average, after: Average) -> Errors:

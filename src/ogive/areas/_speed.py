@@ -1,4 +1,4 @@
-"""The mean speed of an area, corrected for noise and for bends of the flow.
+"""The mean speed of an area, whose flow may bend.
 
 The mean of the speeds is too large in noise, and the speed of the mean vector is too small in a bend. So vectors are
 summed in a quadtree of squares of 2, 4, 8 ... cells. A square is "bent" if its quarters differ in direction by more
@@ -54,7 +54,7 @@ class Squares:
     def __init__(self, cells: Footprint, covariance: Covariance, cell: float) -> None:
         self._weights = cells.weights
         self._turn: NDArray[np.complex128] | None = None
-        self._heading: complex | None = None
+        self._is_complete = False
         self._nesting: list[tuple[NDArray[np.int64], NDArray[np.bool_], Float]] = []
         keys = z_order(cells.rows, cells.columns)
         count = np.ones(len(cells.rows))
@@ -78,8 +78,7 @@ class Squares:
         levels = self._climb(pattern[:, None], noise[None])[2]
         direction = levels[-1].sums[:, 0]
         settled = ~levels[-1].bent[0]
-        if is_complete:
-            self._heading = complex(np.exp(1j * np.arctan2(*direction[::-1, 0]))) if settled.all() else 1.0
+        self._is_complete = is_complete
         if settled.all():
             return
         for upper, lower in itertools.pairwise(reversed(levels)):
@@ -97,20 +96,10 @@ class Squares:
         noise : (times, cells) float
             1 sigma of a component, without what all cells share.
         """
-        if self._heading is not None:
+        if self._is_complete:
             return np.abs(self._turn_cells(values) @ self._weights), np.zeros(len(noise))
         turned = self._turn_cells(values)
         return self._sum_parts(np.stack([turned.real, turned.imag]), noise)
-
-    def measure_least(self, values: Float, noise: Float) -> Float:
-        """Return, for each time, the part of the mean speed that an error common to all cells cannot have inflated.
-
-        After `straighten` with a complete pattern, that is the motion along the pattern. Otherwise it is the mean speed
-        of the cells relative to their mean vector.
-        """
-        if self._heading is not None:
-            return np.asarray((self._turn_cells(values) @ self._weights / self._heading).real)
-        return self._sum_parts(values - (values @ self._weights)[..., None], noise)[0]
 
     def _turn_cells(self, values: Float) -> NDArray[np.complex128]:
         flow = values[0] + 1j * values[1]
@@ -151,10 +140,10 @@ class Squares:
         return speeds, unresolved, levels
 
 
-def without_noise(speed: Any, variance: Any) -> Float:
-    """Remove from a speed the upward bias that noise causes.
+def widening(speed: Any, variance: Any) -> Float:
+    """Return the factor, 1 to 1.25, on the error of a speed, since noise makes every speed larger.
 
-    From six sigmas on, where the bias is a twelfth of a sigma, the speed is left as it is.
+    With it, ground at rest exceeds twice its error once in twenty times, and not once in seven.
 
     Parameters
     ----------
@@ -164,23 +153,8 @@ def without_noise(speed: Any, variance: Any) -> Float:
 
     Examples
     --------
-    >>> without_noise(np.array([1.0, 3.0, 10.0]), 2.0).round(2).tolist()
-    [0.0, 2.75, 10.0]
+    >>> widening(np.array([1.0, 3.0, 10.0]), 2.0).round(2).tolist()
+    [1.25, 1.18, 1.0]
     """
-    reduced: Float = np.sqrt(np.maximum(speed**2 - variance * _near_noise(speed, variance), 0.0))
-    return reduced
-
-
-def widening(speeds: Any, variances: Any) -> Float:
-    """Return the factor, 1 to 1.2, on the error of a difference of two speeds that `without_noise` has corrected.
-
-    Near the noise level, the corrected speed responds a fifth more steeply to a change of the measured one.
-    """
-    factor: Float = 1 + 0.2 * _near_noise(np.asarray(speeds), np.asarray(variances)).mean(axis=0)
-    return factor
-
-
-def _near_noise(speed: Any, variance: Any) -> Float:
-    """Return a weight that is 1 for a speed within the noise, and falls to 0 far above it."""
-    near: Float = np.exp(-(np.minimum(speed**2 / np.maximum(8 * variance, 1e-100), 100.0) ** 2))
-    return near
+    near_noise = np.exp(-(np.minimum(speed**2 / np.maximum(8 * variance, 1e-100), 100.0) ** 2))
+    return np.asarray(1 + 0.25 * near_noise)
