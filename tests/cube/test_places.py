@@ -140,7 +140,7 @@ def test_a_gate_listed_twice_counts_once():
     once = og.elevation.discharge(eastward(), thickness, {"a": GATE})
     assert (once["discharge"] > 0).all()
     np.testing.assert_allclose(og.elevation.sum_gates(once, ["a", "a"])["discharge"], once["discharge"])
-    for gates in ([GATE, GATE.reverse()], frame(GATE, GATE, name=["a", "a"]), MultiLineString([GATE, GATE])):
+    for gates in ([GATE, GATE.reverse()], frame(GATE, GATE, name=["a", "b"]), MultiLineString([GATE, GATE])):
         total = og.elevation.sum_gates(og.elevation.discharge(eastward(), thickness, gates))
         np.testing.assert_allclose(total["discharge"], once["discharge"])
 

@@ -37,7 +37,7 @@ from ._flux.physics import ICE_DENSITY, RATE_YEAR_DAYS, read_depth_factor
 from ._flux.rasters import open_maps
 from ._flux.resampling import require_overlap, sample_maps
 from ._flux.section import cut_gate, find_stencil
-from .gates import read_gates
+from .gates import SAME_LINE, note_twins, read_gates
 from .thickness import read_thickness
 
 log = logging.getLogger("ogive")
@@ -182,6 +182,8 @@ def discharge(
     notes = (source.note, provenance.correction(velocity).sentence, thickness.attrs.get("error_note"))
     attrs["error_note"] = " ".join(filter(None, notes))
     result = _assemble(columns, lines["name"].tolist(), *time_coordinates(velocity, edges), attrs)
+    remarks = ["; ".join(filter(None, both)) for both in zip(result["note"].values, note_twins(lines), strict=True)]
+    result = result.assign_coords(note=result["note"].copy(data=np.array(remarks, object)))
     _warn(result)
     settings = {"depth_factor": factor.value, "depth_factor_error": factor.error, "density": float(density)}
     steps = provenance.read(thickness).get("steps", [])
@@ -294,7 +296,7 @@ def sum_gates(result: xr.Dataset, add: Any = None, *, subtract: Any = None, name
     result : xr.Dataset
         The result of `discharge`.
     add, subtract : str or list of str, optional
-        Names of gates; one named twice counts once. Default: all are added that are not subtracted.
+        Names of gates; a line counts once, even under two names. Default: all that are not subtracted are added.
     name : str
         The name of the sum.
 
@@ -335,7 +337,11 @@ def _select_gates(result: xr.Dataset, names: Any, what: str) -> xr.Dataset:
     known = result["name"].values.tolist()
     if unknown := [name for name in wanted if name not in known]:
         raise ParameterError(what, rule="must name gates", value=unknown, fix=f"choose of {join_names(known)}")
-    return result.isel(name=np.array([known.index(name) for name in dict.fromkeys(wanted)], np.int64))
+    notes = result["note"].values if "note" in result.coords else [""] * len(known)
+    by_line: dict[str, int] = {}
+    for row in map(known.index, wanted):
+        by_line.setdefault(str(notes[row]).partition(SAME_LINE)[2] or known[row], row)
+    return result.isel(name=np.array(list(by_line.values()), np.int64))
 
 
 def _check_result(result: Any) -> xr.Dataset:

@@ -34,6 +34,8 @@ _WIDEST_GAP_CELLS = 8
 """The widest gap in the velocities that a gate crosses without outlines; a wider one may be masked rock."""
 _BEYOND_CELLS = 1.5
 """A gate goes this far past the margin, so that no interpolated ice is left out."""
+SAME_LINE = "same line as "
+"""The words in the note of a gate, last in it, by which a sum knows that it has counted this line."""
 _NO_MARGIN = "no margin was found on one side"
 
 
@@ -69,9 +71,16 @@ def _drop_repeated(gates: gpd.GeoDataFrame) -> gpd.GeoDataFrame:
     is_dropped = is_repeated & (is_numbered | keys.duplicated())
     if is_dropped.any():
         log.warning("gates listed twice count once: %s", join_names(gates["name"][is_dropped]))
-    if len(renamed := gates["name"][is_repeated & ~is_dropped]):
-        log.warning("gates repeat the line of another gate, so leave them out of a sum: %s", join_names(renamed))
     return gates[~is_dropped]
+
+
+def note_twins(gates: gpd.GeoDataFrame) -> list[str]:
+    """Return a note for each gate that has the line of an earlier one, in either direction; "" for the others."""
+    first: dict[bytes, str] = {}
+    twins = [
+        first.setdefault(line, name) if line else name for name, line in zip(gates["name"], gates.normalize().to_wkb())
+    ]
+    return ["" if twin == name else SAME_LINE + twin for name, twin in zip(gates["name"], twins)]
 
 
 @standard_input(of_run="map", all_pairs=True)
