@@ -430,7 +430,8 @@ def test_real_ticoi_series(data: Path) -> None:
     series, raw = og.open_velocity(path), xr.open_dataset(path, decode_cf=False)
     assert series.attrs["kind"] == "series"
     assert dict(series.sizes) == {"time": 78, "y": 31, "x": 41, "bnds": 2}
-    np.testing.assert_array_equal(series["vx"].values, raw["vx"].transpose("mid_date", "y", "x").astype(np.float32))
+    expected = raw["vx"].where((raw["vx"] != 0) | (raw["vy"] != 0))  # three cells have zeros for gaps
+    np.testing.assert_array_equal(series["vx"].values, expected.transpose("mid_date", "y", "x").astype(np.float32))
     assert series["time_bnds"].values[[0, -1]].astype("M8[D]").astype(str).tolist() == [
         ["2015-07-30", "2015-08-29"],
         ["2021-11-25", "2021-12-25"],

@@ -34,6 +34,12 @@ def test_a_file_with_a_patch_has_gaps_wherever_it_has_zeros(patchy, tmp_path):
     np.testing.assert_array_equal(velocity["flag"][0], np.where(patchy[0] == 0, og.flags.NO_DATA, 0))
 
 
+def test_single_zeros_are_gaps_without_any_patch(tmp_path):
+    values = np.random.default_rng(0).normal(110, 5, (2, 40, 40)).astype(np.float32)
+    values[:, ::3, ::4] = 0
+    np.testing.assert_array_equal(write_map(tmp_path / "map.tif", values)["v"][0].isnull(), values[0] == 0)
+
+
 def test_so_has_a_cube(patchy, tmp_path):
     write_map(tmp_path / "map.tif", patchy).fillna(0).drop_vars("flag").to_netcdf(tmp_path / "cube.nc")
     assert float(og.open_velocity(tmp_path / "cube.nc")["v"].mean()) == pytest.approx(155.6, abs=1)

@@ -19,15 +19,15 @@ log = logging.getLogger("ogive")
 _PATCH_CELLS = 3
 """The side of the smallest patch. Velocities that were rounded to integers have single zeros by chance."""
 _ROUNDED_SHARE = 0.1
-"""A file counts as rounded if its vectors with one component of 0 exceed this share of those in patches."""
+"""A file counts as rounded if its vectors with one component of 0 exceed this share of those with two."""
 _MAX_SAMPLE_VECTORS = 2**23
 """Larger files are sampled, so that opening stays fast."""
 
 
 def mask_zeros(velocity: xr.Dataset, name: str) -> xr.Dataset:
-    """Turn patches of vectors of exactly 0 into gaps, lazily, if a sample of the file has any.
+    """Turn vectors of exactly 0 into gaps, lazily, if a sample of the file has any.
 
-    Single zeros go too, unless the file is so coarsely rounded that ground at rest may read 0.
+    If the file is so coarsely rounded that ground at rest may read 0, only patches of them go.
     ITS_LIVE and ogive mark their gaps, so their files are not read.
     """
     if not all(component in velocity and velocity[component].dims[-2:] == ("y", "x") for component in ("vx", "vy")):
@@ -39,13 +39,14 @@ def mask_zeros(velocity: xr.Dataset, name: str) -> xr.Dataset:
         sample = _read_sample(velocity)
     except (OSError, RuntimeError):  # a file with a damaged map still opens, and the error comes with that map
         return velocity
-    n_in_patches = sum(_find_patches((vx == 0) & (vy == 0)).sum() for vx, vy in sample)
-    if not n_in_patches:
-        return velocity
-    log.info("%s: patches of exact zeros count as gaps", name)
-    is_gap = (velocity["vx"] == 0) & (velocity["vy"] == 0)
+    n_zeros = sum(((vx == 0) & (vy == 0)).sum() for vx, vy in sample)
     # Rounding makes one component 0 more often than both.
-    if sum(((vx == 0) != (vy == 0)).sum() for vx, vy in sample) > _ROUNDED_SHARE * n_in_patches:
+    is_rounded = sum(((vx == 0) != (vy == 0)).sum() for vx, vy in sample) > _ROUNDED_SHARE * n_zeros
+    if not n_zeros or (is_rounded and not any(_find_patches((vx == 0) & (vy == 0)).any() for vx, vy in sample)):
+        return velocity
+    log.info("%s: exact zeros count as gaps", name)
+    is_gap = (velocity["vx"] == 0) & (velocity["vy"] == 0)
+    if is_rounded:
         depth = dict.fromkeys((is_gap.ndim - 2, is_gap.ndim - 1), _PATCH_CELLS - 1)
         is_gap = is_gap.copy(data=da.asarray(is_gap.data).map_overlap(_find_patches, depth, "none", dtype=bool))
     return keep_cells(velocity, ~is_gap)
