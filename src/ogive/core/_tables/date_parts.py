@@ -55,10 +55,11 @@ def may_hold_part(name: str, cells: pd.Series) -> bool:
     --------
     >>> [may_hold_part("x", pd.Series(cells)) for cells in ([3, 7], ["15 Jul"], ["07-15"], [0.5], [3, 2000], ["west"])]
     [True, True, True, False, False, False]
-    >>> may_hold_part("glacier_id", pd.Series([3, 7]))
-    False
+    >>> [may_hold_part(name, pd.Series([3, 7])) for name in ("glacier_id", "month_no", "monat_nr", "mon_index")]
+    [False, True, True, True]
     """
-    if _NO_PART.search(name):
+    is_numbered_part = re.sub(r"_(?:id|no|nr|index)$", "", name) in _PART_OF
+    if _NO_PART.search(name) and not is_numbered_part:
         return False
     texts = [text.removesuffix(".0") for text in cell_texts(cells.drop_duplicates().head(_MAX_VALUES))]
     stated = [text for text in texts if not re.fullmatch(r"0*|-\d*", text)]
