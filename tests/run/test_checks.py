@@ -8,6 +8,7 @@ from PIL import Image
 
 import ogive as og
 from ogive.run._steps.checks import check_errors
+from ogive.run._steps.widening import measure_shortfall, widen_errors
 from ogive.testing.image_errors import make_valley
 from support.markdown import to_markdown
 
@@ -32,9 +33,13 @@ def test_errors_that_fail_get_a_factor_and_advice():
     assert failed
     assert 2 < factor < 4.5
     assert f"too small, by a factor of about {factor:.1f}. Name outlines in the setting stable.ice" in text
-    # The advice works.
-    widened = velocity.assign({name: velocity[name] * factor for name in velocity.data_vars if "error" in name})
-    assert check_errors(widened, widened, None, None).table["errors"].item() == "consistent"
+    assert "multiply" not in text
+    # What a run does about it works.
+    widened = widen_errors(velocity, measure_shortfall(og.run.RunConfig(), velocity))
+    text, table, _ = check_errors(widened, widened, None, None)
+    assert table["errors"].item() == "consistent"
+    assert "has widened the errors by a factor of" in text
+    assert measure_shortfall(og.run.RunConfig(), widened) == 1
 
 
 @pytest.mark.slow

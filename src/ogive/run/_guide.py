@@ -104,7 +104,7 @@ OFFSETS = Section(
 REPEATS = Section(
     "Repeated pixels",
     looks="Slow ice reads a little too slow, because the images were enlarged by nearest neighbour.",
-    flags="A warning.",
+    flags="A run warns, and the single steps refuse them.",
     remedy="Export the images at their native pixel size.",
 )
 SEARCH = Section(
@@ -116,8 +116,8 @@ SEARCH = Section(
 ERRORS = Section(
     "Errors that are too small",
     looks="Pairs disagree by more than their errors.",
-    flags="The section “Accuracy”. Its checks miss a bias that affects only the ice.",
-    remedy="Multiply the errors of pairs by the factor in the report. Compare with stakes.",
+    flags="The run widens them, and says so under “Accuracy”. Its checks miss a bias that affects only the ice.",
+    remedy="Compare with stakes.",
 )
 MISSING_PARTS = Section(
     "Missing parts",

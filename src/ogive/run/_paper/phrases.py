@@ -87,6 +87,7 @@ STEPS = {
     "each pair, and errors were scaled to the scatter there. Pairs without stable ground took the plane of a "
     "neighbouring tile or offsets estimated on the ice, where possible.",
     "correct.add_registration_error": "The errors allow for the co-registration offsets.",
+    "correct.widen_errors": "The errors were multiplied by {factor}, to cover the scatter across the flow.",
     "correct.sunlight": "The apparent displacement that follows the height of the sun was estimated from the motion "
     "across the flow, and subtracted on ice.",
     "correct.parallax": "The orthorectification error of pairs across orbits was estimated empirically and subtracted "

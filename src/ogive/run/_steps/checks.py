@@ -9,11 +9,14 @@ import xarray as xr
 
 from ... import validate
 from ...clean._registration import RegistrationSource
+from ...core import provenance
 from ...core._velocity.vector_errors import is_corrected
 from ...errors import MaskError, ParameterError
 from ...validate._error_check import ACROSS_FLOW, UNITS
 from ...validate._sample import read_network
 
+WIDENING = "correct.widen_errors"
+"""The step in the provenance of pairs whose errors a run has widened."""
 _MIN_IMAGES_FOR_FLOW = 4
 """Fewest images for the check across the flow, which takes the flow direction from pairs that share no image."""
 _MIN_VALUES = 200
@@ -61,16 +64,9 @@ def check_errors(
     """
     n_images = read_network(velocity).count_images()
     has_ground = stable is not None
-    if ice is not None and ice.any():
-        moving = ice
-    elif stable is not None:
-        moving = ~stable
-    else:
-        moving = None
 
-    def check_across_flow() -> RunCheck | None:
-        cells = int(np.clip(_N_VECTORS_ON_ICE // velocity.sizes["mid_date"], *_CELL_COUNT_RANGE))
-        check = _try_check(lambda: validate.across_flow(velocity, moving, cells=cells))
+    def check_on_ice() -> RunCheck | None:
+        check = check_across_flow(velocity, choose_moving_cells(stable, ice))
         if check is None:
             return None
         return _describe_check(check, _qualify_flow(velocity), has_ground=has_ground)
@@ -88,14 +84,27 @@ def check_errors(
         return _describe_check(check, _qualify_ground(stable), has_ground=True)
 
     if n_images >= _MIN_IMAGES_FOR_FLOW:
-        methods = [check_across_flow, check_on_ground]
+        methods = [check_on_ice, check_on_ground]
     else:
-        methods = [check_on_ground, check_across_flow]
+        methods = [check_on_ground, check_on_ice]
     for method in methods:
         outcome = method()
         if outcome is not None:
             return outcome
     return RunCheck(_explain_absence(n_images, has_ground=has_ground), table=None, failed=False)
+
+
+def choose_moving_cells(stable: xr.DataArray | None, ice: xr.DataArray | None) -> xr.DataArray | None:
+    """Return the cells for the check across the flow; None stands for all."""
+    if ice is not None and ice.any():
+        return ice
+    return None if stable is None else ~stable
+
+
+def check_across_flow(velocity: xr.Dataset, moving: xr.DataArray | None) -> validate.ErrorCheck | None:
+    """Check the errors of pairs by their motion across the flow; None if too few vectors have a direction."""
+    cells = int(np.clip(_N_VECTORS_ON_ICE // velocity.sizes["mid_date"], *_CELL_COUNT_RANGE))
+    return _try_check(lambda: validate.across_flow(velocity, moving, cells=cells))
 
 
 def _try_check(run_check: Callable[[], validate.ErrorCheck]) -> validate.ErrorCheck | None:
@@ -116,9 +125,8 @@ def _describe_check(check: validate.ErrorCheck, caveats: str, *, has_ground: boo
 
 def _advise_on_errors(check: validate.ErrorCheck, *, has_ground: bool) -> str:
     """Say what to do about errors that are or may be too small; "" for any other verdict."""
-    multiply = f"multiply the errors of single pairs by {check.scores['factor']:.1f} before you use them"
     if check.verdict == "undecided":
-        return f"More scenes would decide it; to be safe, {multiply}."
+        return "More scenes would decide it."
     if check.verdict != "too small":
         return ""
     if has_ground:
@@ -130,7 +138,7 @@ def _advise_on_errors(check: validate.ErrorCheck, *, has_ground: bool) -> str:
             "Name outlines in the setting stable.ice or stable.rock, so that the offsets between the images are "
             "corrected"
         )
-    advice = f"{remedy}; or else {multiply}."
+    advice = f"{remedy}."
     if check.name == ACROSS_FLOW:
         advice += " Ice that changes its direction also counts as error here."
     return advice
@@ -163,10 +171,10 @@ def _tabulate_check(check: validate.ErrorCheck) -> pd.DataFrame:
 
 
 def _qualify_flow(velocity: xr.Dataset) -> str:
-    """Return a caveat if any pair's error was estimated without stable ground; else "".
-
-    The check across the flow is then not independent.
-    """
+    """Return a caveat if the errors were sized on the ice, so that the check is not independent; else ""."""
+    steps = provenance.read(velocity).get("steps", [])
+    if factors := [step["factor"] for step in steps if step["step"] == WIDENING]:
+        return f"The run has widened the errors by a factor of {factors[0]:.1f}, because they had failed this check."
     if "registration_source" not in velocity:
         return ""
     sources = velocity["registration_source"].values
