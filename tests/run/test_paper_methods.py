@@ -57,7 +57,9 @@ def test_the_package_cites_all_its_references_and_no_others():
 @pytest.mark.slow
 def test_step_by_step_work_is_described_as_it_was_done(moving, tmp_path):
     cube, _ = moving()
-    velocity = og.track(cube, og.make_pairs(cube), og.NCC(chip=16, search=3, step=8)).compute()
+    velocity = og.track(cube, og.make_pairs(cube), og.NCC(chip=16, search=8, step=8)).compute()
+    short = methods(velocity.assign(vx=velocity["vx"].where(velocity["date_dt"] < 15))).text
+    assert re.search(r"comprise 2 image pairs from 3 scenes.* left out 1 further pair, which gave no vectors", short)
     result = methods(og.mosaic(og.filters.local_median(velocity, threshold=2.5), "median"), velocity)
     for part in ("3 image pairs from 3 scenes", "1 July 2021 and 21 July 2021", "10 to 20 days", "threshold of 2.5"):
         assert part in result.text

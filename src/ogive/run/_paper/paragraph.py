@@ -12,10 +12,12 @@ import xarray as xr
 
 from ..._advice import advise
 from ...core import grid, provenance
+from ...core._columns import is_stored
 from ...core._runtime.words import format_count
 from ...core._storage.paths import as_path
 from ...core._velocity.error_parts import PACE
 from ...core._velocity.period import BORROW_STEP
+from ...core._velocity.vector_errors import has_matcher_errors
 from ...core.provenance import LATER_VERSION, MAP_FIT, MAP_STEP
 from ...errors import ParameterError
 from ...store._opening import find_run_folder
@@ -129,7 +131,7 @@ def describe_run(
     if _has_pairs(dataset):
         pairs = dataset
     state = provenance.correction(dataset if pairs is None else pairs)
-    on_pairs = "" if pairs is None else describe_pairs([pairs])
+    on_pairs = "" if pairs is None else _describe_used_pairs(pairs)
     if not on_pairs and state.pairs:
         on_pairs = f"The data comprise {format_count(state.pairs, 'image pair')}."
     on_data = " ".join(filter(None, (on_pairs, describe_alignment(alignment, history))))
@@ -147,6 +149,19 @@ def describe_run(
     sentences.insert(first_use, describe_pair_errors(history, pairs, state))
     on_rock = describe_rock(dataset.attrs)
     return _join_with_software([*sentences, on_rock, *analyses, describe_inventory(glaciers)], [history])
+
+
+def _describe_used_pairs(pairs: xr.Dataset) -> str:
+    """Describe the pairs that have vectors, as the answer of a run counts them, and count the others."""
+    vx = pairs.variables.get("vx")
+    is_cheap = vx is not None and vx.ndim == 3 and (vx.chunks is None or is_stored(vx))
+    if not (is_cheap and has_matcher_errors(pairs)):
+        return describe_pairs([pairs])
+    is_used = pairs["vx"].notnull().any(("y", "x")).values
+    if is_used.all() or not is_used.any():
+        return describe_pairs([pairs])
+    others = format_count(int((~is_used).sum()), "further pair")
+    return f"{describe_pairs([pairs.isel(mid_date=is_used)])} We left out {others}, which gave no vectors."
 
 
 def describe_region(
