@@ -126,7 +126,7 @@ def _make_shared_inputs():
 
 def run_steps(folder):
     """The results of all steps for the scenes in a folder."""
-    cube = og.open_cube(og.local_items(folder))
+    cube = og.open_cube(og.local_items(folder, relative_orbit=1))
     pairs = og.make_pairs(cube, days=(5, 45))
     raw = og.track(cube, pairs, KERNEL).compute()
     stable = og.masks.stable(raw, ice=ICE, buffer=100)

@@ -154,7 +154,14 @@ def test_pairs_of_chance_matches_do_not_widen_the_others():
     np.testing.assert_allclose(add_registration_error(velocity)["vx_registration_error"], usual, rtol=0.15)
 
 
-@pytest.mark.parametrize(("mission", "metres"), [(("S", "2A"), 4.9), (("L", "8"), 3.0), (("X", "X"), 5.0)])
+@pytest.mark.parametrize(("offset_m", "error_m"), [(0, 5.0), (80, 80.0)])
+def test_two_images_that_may_be_misplaced_get_the_shift_of_their_stillest_part(offset_m, error_m):
+    velocity = matches(2, offset=0.0, warp=0.0)[0]
+    out = add_registration_error(velocity.assign(vy=velocity["vy"] + offset_m * 365 / velocity["date_dt"]))
+    assert in_metres(out, out["vy_registration_error"]) == pytest.approx([error_m], rel=0.05)
+
+
+@pytest.mark.parametrize(("mission", "metres"), [(("S", "2A"), 4.9), (("L", "8"), 3.0)])
 def test_a_single_pair_gets_the_figure_of_its_sensor(mission, metres):
     velocity = matches(2, mission=mission)[0]
     out = add_registration_error(velocity)

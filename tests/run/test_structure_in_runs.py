@@ -51,7 +51,7 @@ def invoke(*arguments: Any) -> str:
 def change(folder: Path, structure: Any, *, end: str = DATES[2], **sections: Any) -> Path:
     settings = {
         "output": "velocity",
-        "search": {"source": "scenes", "datetime": f"2020-05-01/{end}"},
+        "search": {"source": "scenes/items.json", "datetime": f"2020-05-01/{end}"},
         "pairs": {"days": [10, 35]},
         "kernel": KERNEL,
         "stable": {"ice": "fjord.gpkg", "buffer": 60},
@@ -90,6 +90,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     for path in FJORD.write(place / "scenes", DATES):
         with rasterio.open(path, "r+") as file:
             file.write((file.read(1) + frozen).astype("uint16"), 1)
+    invoke("items", place / "scenes", "--relative-orbit", 1, "-o", place / "scenes/items.json")
     FJORD.centreline.to_file(place / "line.gpkg")
     FJORD.outline.assign(name="<i>fjord</i>").to_file(place / "fjord.gpkg")
     FJORD.fronts(DATES).to_file(place / "traced.gpkg")

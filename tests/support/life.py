@@ -51,6 +51,7 @@ def write_glacier() -> Path:
     path_px = pd.Series(np.cumsum(days.year.map(SPEEDS)) / 3650, days)
     profile = {"crs": "EPSG:32632", "transform": rasterio.Affine(10, 0, WEST, 0, -10, NORTH), "dtype": "uint16"}
     for date in pd.to_datetime([f"{year}-{day}" for year in SPEEDS for day in DAYS]):
+        date -= pd.Timedelta(days=int(date.year >= 2020))  # one orbit, in spite of the leap year
         image = 8000 + rock + rng.normal(0, 150, SHAPE)
         image[:, 64:136] += (ndimage.shift(ice, (path_px[date], 0), mode="grid-wrap") - rock)[:, 64:136]
         with rasterio.open(folder / f"images/{date:%Y%m%d}.tif", "w", "GTiff", *SHAPE[::-1], 1, **profile) as file:

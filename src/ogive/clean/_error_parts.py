@@ -5,15 +5,16 @@ import xarray as xr
 from ._geometry import add_geometry_error
 from ._scales import scales_of
 from ._smoothing import add_smoothing_error
+from ._unknown_orbits import add_unknown_parallax
 
 
 def add_error_parts(velocity: xr.Dataset, *, warn: bool = True) -> xr.Dataset:
-    """Add the errors from smoothing by chips and from mixed elevation models to registered pairs; lazy if they are.
+    """Add the errors of smoothing, mixed elevation models and unknown orbits to registered pairs; lazy if they are.
 
     Each function called here adds its term with `add_part`, and leaves pairs that already have it unchanged. Regions
     call it window by window, so it may use only the labels of a pair, and its vectors within `measure_error_halo`.
     """
-    return add_geometry_error(add_smoothing_error(velocity), warn=warn)
+    return add_unknown_parallax(add_geometry_error(add_smoothing_error(velocity), warn=warn))
 
 
 def measure_error_halo(velocity: xr.Dataset) -> int:

@@ -23,7 +23,7 @@ from ..core._runtime.tasks import compute_calls, cut_evenly
 from ..core._statistics import MAD_TO_SIGMA
 from ..core._velocity.error_parts import PARTS, REGISTRATION, ErrorPart, list_outer_parts, subtract_parts
 from ..core._velocity.short_pairs import MATCH, MAX_SHORT_YEARS, MIN_OVERRULING_PAIRS, find_short_pairs
-from ..core._velocity.vector_errors import is_corrected, sensor_error
+from ..core._velocity.vector_errors import has_matcher_errors, is_corrected, sensor_error
 from ..core.provenance import record
 from ..cube._masks import image_pixel
 from ..errors import ParameterError
@@ -32,6 +32,7 @@ from ._error_parts import add_error_parts
 from ._geometry import add_geometry_error
 from ._ground.calibration import MIN_VALUES, fit_errors
 from ._ground.offsets import OffsetNetwork, errors_from_ice, errors_from_shifts, widen_outlier_errors
+from ._ground.rigid import find_populations, largest_offsets
 from ._ground.stationarity import MOTION_THRESHOLD_PX
 from ._ground.statistics import MISMATCH_SIGMAS
 from ._ground.steady import TASK_PAIRS, Complex, Float, SteadyFit, fit_steady
@@ -47,6 +48,9 @@ CORRELATION_PAIRS = 16
 """Number of pairs to which the spatial correlation is fitted."""
 MIN_OFFSET_PX = 0.05
 """Smallest offset on corrected ice that counts as misregistration [px]: a change in the flow can mimic as much."""
+
+_STILLEST_SHARE = 0.05
+"""The least share of the vectors that counts as a part of the area."""
 
 _TOTAL_ERROR_DESCRIPTION = (
     "matching and registration together, sized by the scatter of stable ground, or else of the ice; "
@@ -105,8 +109,9 @@ def add_registration_error(velocity: xr.Dataset) -> xr.Dataset:
     """Put the unknown offset between the images into the errors of pairs that have no stable ground.
 
     Ice keeps its pattern of flow, so with three or more images it shows how large the offsets are. With fewer, the
-    sensor's nominal error is used. No velocity changes: an offset along the flow is indistinguishable from ice that
-    slides faster as a whole. `stable_ground` does this itself for the pairs that it cannot correct.
+    sensor's nominal error is used, or for images that may be misplaced the shift of their stillest part, if that is
+    larger. No velocity changes: an offset along the flow is indistinguishable from ice that slides faster as a whole.
+    `stable_ground` does this itself for the pairs that it cannot correct.
 
     Parameters
     ----------
@@ -216,6 +221,8 @@ def estimate_registration(velocity: xr.Dataset, sample: xr.Dataset | None, rock:
     elif ice is not None and (by_ice := errors_from_ice(ice.fit, ~corrected, network, corrected=False)) is not None:
         errors = by_ice
         source[:] = RegistrationSource.ICE
+    elif sample is not None and has_matcher_errors(velocity):
+        errors = np.maximum(errors, _measure_possible_offsets(sample, velocity, pixel)[order])
     if ice is not None:
         errors = np.where(corrected, errors, widen_outlier_errors(errors, ice.fit))
     # 2. Scale and floor. The floor from withheld rock already includes an offset; that from the ice does not.
@@ -235,6 +242,21 @@ def estimate_registration(velocity: xr.Dataset, sample: xr.Dataset | None, rock:
         (floors / years)[:, inverse_order],
         correlation,
     )
+
+
+def _measure_possible_offsets(sample: xr.Dataset, velocity: xr.Dataset, pixel: float) -> Float:
+    """Return the shift of the stillest part of each pair [m], or 0 if its provider places images well.
+
+    Where nothing shows that two images are aligned, all of that shift may be their offset.
+    """
+    years = grid.pair_days(velocity).values / grid.YEAR_DAYS
+    shifts = (sample["vx"].values + 1j * sample["vy"].values) * years[:, None] / pixel
+    offsets = np.zeros(years.size)
+    for pair in np.flatnonzero(np.isinf(largest_offsets(velocity, pixel))):
+        if (vectors := shifts[pair, np.isfinite(shifts[pair])]).size:
+            groups = find_populations(vectors, _STILLEST_SHARE)
+            offsets[pair] = abs(groups[0].centre) if groups else np.quantile(np.abs(vectors), _STILLEST_SHARE)
+    return offsets * pixel
 
 
 def _measure_excess(

@@ -200,7 +200,7 @@ def items(
     ] = None,
     pixel_size: Annotated[float | None, typer.Option(help="Of pictures without a place [m].")] = None,
     crs: Annotated[str | None, typer.Option(help="Coordinate system of files that name none: EPSG:31254")] = None,
-    relative_orbit: Annotated[int | None, typer.Option(help="Of Sentinel-2 files that do not tell it.")] = None,
+    relative_orbit: Annotated[int | None, typer.Option(help="Of files that do not tell it.")] = None,
     ice: Annotated[
         Path | None, typer.Option(help="Outlines of the ice: shifts between the images are taken out by the rest.")
     ] = None,

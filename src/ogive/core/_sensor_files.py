@@ -28,6 +28,11 @@ def read_sensor_files() -> list[dict[str, Any]]:
     return [yaml.safe_load(path.read_text(encoding="utf-8")) for path in paths]
 
 
+def list_repeat_cycles() -> list[dict[str, Any]]:
+    """List the `repeat_cycle` of each optical fleet that states one."""
+    return [sensor["repeat_cycle"] for sensor in read_sensor_files() if "repeat_cycle" in sensor]
+
+
 def list_radar_codes() -> list[str]:
     """List the short codes of radar satellites: the mission and the first character of the satellite.
 

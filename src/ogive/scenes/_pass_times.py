@@ -66,10 +66,10 @@ def regroup_by_clock(
 
 
 def do_recur(seconds: NDArray[np.float64], orbits: NDArray[np.intp]) -> bool:
-    """Test whether half the passes repeat an earlier one. The times at which images were processed do not."""
+    """Test whether passes repeat, once for every two orbits. The times at which images were processed hardly do."""
     numbers = np.unique(orbits)
     n_repeats = sum(np.count_nonzero(np.diff(np.sort(seconds[orbits == n])) > DAY_S) for n in numbers)
-    return bool(n_repeats >= max(2, numbers.size))
+    return bool(n_repeats >= max(2, numbers.size / 2))
 
 
 def count_days_per_clock(seconds: NDArray[np.float64], orbits: NDArray[np.intp], cycle_days: int) -> int:

@@ -46,6 +46,7 @@ from ._files.listing import File, Folder
 from ._files.only_band import mark_only_band
 from ._files.product_names import Recording
 from ._files.radar import radar_items
+from .sensors._metadata import ASSUMED_ORBIT
 
 log = logging.getLogger("ogive")
 T = TypeVar("T")
@@ -84,7 +85,7 @@ def local_items(
     relative_orbit : int, optional
         Relative orbit of the Sentinel-2 files, if their names do not carry it (`_R042_`). Without it, orbits are
         assumed where the dates reveal them, also for unnamed images with the pixels of Sentinel-2 or Landsat. With
-        any number given, no orbit is assumed.
+        any number given, unnamed images count as of one view, and their pairs get no error of parallax.
     dates : optional
         Acquisition dates of images that lack them: a mapping of names to dates, a table with both (path), a pattern of
         `strptime` for the names (`"%d%m%Y"`), or one date for all. Default: a table in the folder whose name has
@@ -209,6 +210,10 @@ def read_folder(
         _raise_no_images(root, left_out, reader.errors)
     if relative_orbit is None:
         assume_orbits(items)
+    else:
+        for item in items:
+            if item.properties.get("platform") == "image":
+                item.properties[ASSUMED_ORBIT] = f"R{relative_orbit:03d}"
     mark_only_band(items)
     items.sort(key=lambda item: (item.datetime, item.id))
     return pystac.ItemCollection(items, extra_fields={LEFT_OUT: left_out} if left_out else {}, clone_items=False)

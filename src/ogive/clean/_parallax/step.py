@@ -9,12 +9,10 @@ import xarray as xr
 from numpy.typing import NDArray
 
 from ... import flags
-from ...core import grid
 from ...core._attrs import ORBITS, make_variable, map_attributes
 from ...core._chunks import merge_time_chunks
 from ...core._datasets import standard_input
 from ...core._runtime.words import format_count
-from ...core._velocity.error_parts import PARALLAX, add_part
 from ...core._velocity.vector_errors import is_radar, total_error
 from ...core.provenance import record
 from ...scenes.sensors._geometry import is_one_mission
@@ -22,6 +20,7 @@ from ...track import _orbits as orbits
 from .._filtering import add_flags
 from .._geometry import read_geometries
 from .._registration import COMPONENTS
+from .._unknown_orbits import add_typical_parallax
 from .offsets import Single, find_correctable, remove_parallax
 
 log = logging.getLogger("ogive")
@@ -125,8 +124,7 @@ def describe_correction(across: int, left_out: int) -> str:
 def add_parallax_error(velocity: xr.Dataset) -> xr.Dataset:
     """Widen the errors of pairs from two orbits by a typical parallax, as an error that all their cells share."""
     across = find_across(list_orbits(velocity))
-    per_year = across * orbits.TYPICAL_OFFSET_M * grid.YEAR_DAYS / grid.pair_days(velocity).values
-    widened = add_part(velocity, PARALLAX, xr.Variable("mid_date", per_year))
+    widened = add_typical_parallax(velocity, across)
     return record(widened, STEP, pairs=across.size, across=int(across.sum()), assumed=orbits.TYPICAL_OFFSET_M)
 
 

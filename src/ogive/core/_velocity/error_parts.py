@@ -137,9 +137,11 @@ OFFSETS = ErrorPart(
 )
 PARALLAX = ErrorPart(
     "Parallax",
-    "The images are from [two orbits](corrections.md#pairs-across-orbits), and no correction is possible",
+    "The images are or may be from [two orbits](corrections.md#pairs-across-orbits), and no correction is possible",
     Sharing.IMAGE,
     {"pairs": PAIR},
+    "v_parallax_error",
+    "part of the errors of vx and vy from the parallax between two orbits",
     inside=REGISTRATION,
     no_effect=_CANCELS_IN_GRADIENT,
 )

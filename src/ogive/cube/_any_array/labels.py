@@ -160,7 +160,7 @@ def _describe_missing(labels: dict[str, NDArray[Any]], has_assumed_orbits: bool)
             "ground may get a wider error."
         )
     if np.isin(labels["relative_orbit"], ["", "none"]).any():
-        costs.append("The cube names no orbits. In a pair of two orbits, parallax then passes for flow.")
+        costs.append("The cube names no orbits. So a pair that may be from two orbits gets the error of parallax.")
     elif has_assumed_orbits:
         costs.append("The cube names no orbits, so they are inferred from its dates.")
     if not costs:

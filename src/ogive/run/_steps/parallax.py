@@ -2,10 +2,13 @@
 
 import xarray as xr
 
+from ..._advice import advise
 from ...clean._parallax import step
+from ...clean._unknown_orbits import find_unsure_pairs
 from ...core import grid, provenance
 from ...core._datasets import standard_input
 from ...core._runtime.words import format_count
+from ...core._velocity.error_parts import PARALLAX
 from ...track._orbits import TYPICAL_OFFSET_M, describe_assumed
 
 
@@ -32,7 +35,21 @@ def describe_parallax(velocity: xr.Dataset) -> str:
     pairs = step.list_orbits(velocity)
     assumed = describe_assumed([*pairs["orbit1"], *pairs["orbit2"]])
     across = _describe_across(velocity)
-    return " ".join(filter(None, [assumed, across]))
+    return " ".join(filter(None, [assumed, across, _describe_unsure(velocity)]))
+
+
+def _describe_unsure(velocity: xr.Dataset) -> str:
+    """Describe the pairs that have the error of parallax because their orbits are unknown; "" if there are none."""
+    is_unsure = find_unsure_pairs(velocity)
+    if not is_unsure.any() or PARALLAX.variable not in velocity:
+        return ""
+    return (
+        f"{is_unsure.sum()} of {format_count(is_unsure.size, 'pair is', 'pairs are')} not whole repeat cycles apart, "
+        f"and may be from two orbits. So the errors include a parallax of {TYPICAL_OFFSET_M:.0f} m. Fix: keep the "
+        "product names of the images; or if all share one view, "
+        + advise("use {ogive.local_items(relative_orbit=1)}")
+        + "."
+    )
 
 
 def _describe_across(velocity: xr.Dataset) -> str:
