@@ -76,11 +76,31 @@ def test_an_image_under_two_dates_is_left_out_or_refused(caplog):
 )
 def test_only_long_pairs_of_monthly_composites_are_matched(times):
     cube = make_cube([0, 1, 2], times)
-    with pytest.raises(og.OgiveError, match="monthly composites"):
+    with pytest.raises(og.OgiveError, match="composites must span 300 days"):
         og.track(cube, og.make_pairs(cube), KERNEL)
     assert og.track(cube, og.make_pairs(cube, days=(300, 430)), KERNEL).sizes["mid_date"] == 2
     scenes = cube.assign_coords(time=cube["time"] + np.timedelta64(10, "h"))
     assert og.track(scenes, og.make_pairs(scenes), KERNEL).sizes["mid_date"] == 3
+
+
+@pytest.mark.parametrize(("rule", "days"), [("W", 70), ("SMS", 150)])
+def test_composites_of_weeks_and_half_months_need_long_pairs_and_have_the_error_of_their_dates(rule, days):
+    cube = make_cube([0, 1, 2, 3], pd.date_range("2022-01-01", periods=30, freq=rule)[[0, 1, 3, 25]])
+    with pytest.raises(og.OgiveError, match=f"composites must span {days} days"):
+        og.track(cube, og.make_pairs(cube), KERNEL)
+    long = og.track(cube, og.make_pairs(cube, days=(days, 430)), KERNEL).compute()
+    least = abs(long["vx"]) * days / 10 / np.sqrt(6) / long["date_dt"]
+    assert (long["vx_error_px"] >= 0.999 * least).sum() == long["vx_error_px"].count() > 0
+
+
+@pytest.mark.slow
+def test_clouds_that_were_filled_from_another_date_are_refused_but_rock_that_all_dates_share_is_not():
+    cube = make_cube([0, 1, 2], pd.to_datetime(["2022-07-02", "2022-07-12", "2022-07-22"]))
+    cube[:, :, :40] = cube[0, :, :40].values
+    assert og.track(cube, og.make_pairs(cube), KERNEL).compute()["vx"].count()
+    cube[2, 20:90, 40:] = cube[1, 20:90, 40:].values
+    with pytest.raises(og.OgiveError, match=r"2022-07-12 and 2022-07-22: .*do not fill them"):
+        og.track(cube, og.make_pairs(cube), KERNEL).compute()
 
 
 @pytest.mark.long

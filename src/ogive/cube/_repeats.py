@@ -43,6 +43,8 @@ _SAMPLE_PX = 384
 """The side of the window that is read from a file."""
 _STRIDE_PX = 8
 """The spacing of the pixels by which images are compared."""
+_COPY_SAMPLES = 4
+"""The side of the smallest patch that counts as a copy, in these pixels: a default chip."""
 _MIN_CHANGES = 32
 """A pattern needs this many changes of brightness. Blank and saturated windows are equal on any two dates."""
 
@@ -153,6 +155,31 @@ def group_repeats(samples: Mapping[int, NDArray[np.float32]], times: NDArray[np.
         if np.count_nonzero(values[1:] != values[:-1]) >= max(_MIN_CHANGES, values.size / 4):
             by_pattern[zlib.crc32(values.data)].append(scene)
     return [group for group in by_pattern.values() if np.ptp(times[group]) > np.timedelta64(OVERPASS)]
+
+
+def find_copied_patch(samples: Mapping[int, NDArray[np.float32]], times: NDArray[np.datetime64]) -> tuple[int, ...]:
+    """Return two scenes of different dates that share a patch of texture exactly; none if no two do.
+
+    Most of its pixels must differ on a third date: synthetic rock is the same in all images.
+    """
+    scenes = sorted(samples)
+    if len(scenes) < 3:
+        return ()
+    stack = np.stack([samples[scene][(0,) * (samples[scene].ndim - 2)] for scene in scenes])
+    rows, columns = (size // _COPY_SAMPLES for size in stack.shape[1:])
+    stack = stack[:, : rows * _COPY_SAMPLES, : columns * _COPY_SAMPLES]
+    patches = stack.reshape(len(scenes), rows, _COPY_SAMPLES, columns, _COPY_SAMPLES).swapaxes(2, 3)
+    patches = patches.reshape(len(scenes), rows * columns, _COPY_SAMPLES**2)
+    is_whole = np.isfinite(patches).all(-1)
+    has_texture = is_whole & ((np.diff(np.sort(patches)) > 0).mean(-1) > 0.5)
+    for k, scene in enumerate(scenes):
+        share = (patches == patches[k]).mean(-1)
+        is_same = has_texture & (share == 1)
+        is_apart = np.abs(times[scenes] - times[scene]) > np.timedelta64(OVERPASS)
+        is_copy = (is_same & (has_texture & (share < 0.5)).any(0)).any(1) & is_apart
+        if is_copy.any():
+            return scene, scenes[int(is_copy.argmax())]
+    return ()
 
 
 def find_repeated_images(cube: xr.Dataset, keep: Collection[str] = ()) -> tuple[str, ...]:

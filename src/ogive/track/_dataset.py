@@ -19,6 +19,7 @@ from ..kernels import Kernel
 from ..kernels._correlation.quality import GRADIENT
 from ..scenes.sensors._geometry import name_geometry
 from . import radar
+from ._image_faults import measure_composite_days
 from ._metres import convert_to_velocity, wrap_pair_factors
 from ._provenance import format_provenance
 from ._scenes import measure_baseline_errors
@@ -58,9 +59,10 @@ def build_dataset(
     days = layers["date_dt"].to_numpy()
 
     maps = convert_to_velocity(arrays, geobox, days, blocks, lengths)
-    if "time_error" in cube.coords and (fraction := measure_baseline_errors(layers, cube["time_error"].values)).any():
-        # The true baseline lies anywhere up to that limit.
-        sigma = wrap_pair_factors(fraction / np.sqrt(3), blocks)
+    # The true baseline lies anywhere up to its limit, and the scene of a composite anywhere in its period.
+    limit = measure_baseline_errors(layers, cube["time_error"].values) if "time_error" in cube.coords else 0 * days
+    if (fraction := np.hypot(limit / np.sqrt(3), measure_composite_days(cube) / np.sqrt(6) / days)).any():
+        sigma = wrap_pair_factors(fraction, blocks)
         for name in ("vx", "vy"):
             maps[f"{name}_error_px"] = da.hypot(maps[f"{name}_error_px"], sigma * maps[name])
     for name in ("corr", "snr", "peak_ratio", "valid_fraction"):
