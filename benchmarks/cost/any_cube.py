@@ -59,7 +59,7 @@ def measure_cost(load: Callable[[Any], Any], items: Any, path: Path) -> dict[str
 
         def write(scenes: Any, days: int, **options: int) -> None:
             cube = load(scenes)
-            lazy = og.track(cube, og.make_pairs(cube, days=(5, days)), og.Multipass(), **options)
+            lazy = og.track(cube, og.make_pairs(cube, days=(5, days)), og.Multipass(), ice=False, **options)
             og.write(lazy, path, client=client, overwrite=True, progress=False)
 
         write(items[:3], 5, batch=1)

@@ -93,7 +93,9 @@ def simulate_matches(plan: RegionPlan, unit: Unit, path: str) -> None:
     """Write the store of a unit without reading a pixel: ice of one speed, scenes that lie apart, and noise."""
     cube = unit.open_cube(plan.scenes[unit.scenes].unpack(), plan.config)
     rock, ice = unit.unpack_masks()
-    matches = og.track(cube, choose_pairs(unit, cube, plan.config), og.Multipass(), batch=32, where=rock | ice)
+    matches = og.track(
+        cube, choose_pairs(unit, cube, plan.config), og.Multipass(), batch=32, where=rock | ice, ice=False
+    )
     per_metre = (365 / matches["date_dt"]).variable.chunk(32)
     cells = xr.Variable(("y", "x"), np.where(ice, 1, np.where(rock, 0, np.nan)).astype("f4")).chunk(
         matches.chunks["x"][0]

@@ -19,7 +19,10 @@ def format_dataset(dataset: "xr.Dataset") -> str:
     table: str = dataset._repr_html_()
     if not {"kind", "title", "schema_version"} <= dataset.attrs.keys():
         return table
+    from .core._storage._ledger import STATUS, WRITING
     from .view._heading import describe_dataset
 
     title = html.escape(str(dataset.attrs["title"]))
+    if dataset.attrs.get(STATUS) == WRITING:
+        return f"<p><b>{title}</b><br>Not finished: the blocks that are still missing read as empty.</p>{table}"
     return f"<p><b>{title}</b><br>{'<br>'.join(map(html.escape, describe_dataset(dataset)))}</p>{table}"

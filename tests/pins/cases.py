@@ -105,7 +105,7 @@ def _make_stream():
 
 def _match_stream(make_kernel, _):
     cube = _make_stream()
-    return og.track(cube, og.make_pairs(cube), make_kernel(), ice=None)
+    return og.track(cube, og.make_pairs(cube), make_kernel(), ice=False)
 
 
 CASES |= {f"kernels/{name}": partial(_match_stream, make_kernel) for name, make_kernel in _KERNELS.items()}

@@ -192,7 +192,7 @@ def test_uncertain_cells_are_not_the_fastest_and_a_small_part_gives_no_mean():
 def test_square_chips_on_narrow_ice_get_a_warning(tmp_path, caplog, width, strips, warns):
     valley = Valley(tmp_path, [(60, width, 100.0)])
     cube = og.open_cube(valley.sentinel(0, 30))
-    matches = og.track(cube, og.make_pairs(cube), og.Multipass(), ice=valley.outlines() if strips else None)
+    matches = og.track(cube, og.make_pairs(cube), og.Multipass(), ice=valley.outlines() if strips else False)
     og.masks.stable(matches, ice=valley.outlines())
     assert ("narrower than the square chips that matched it (320 m)" in caplog.text) == warns
 
@@ -204,7 +204,7 @@ def test_a_narrow_glacier_is_not_hidden_by_a_wide_one(tmp_path, caplog):
     small = shapely.box(left + 1900, bottom + 200, left + 2050, bottom + 1200)
     cube = og.open_cube(valley.sentinel(0, 30))
     outlines = gpd.GeoSeries([*valley.outlines().geometry, small], crs=32632)
-    og.masks.stable(og.track(cube, og.make_pairs(cube), og.Multipass()), ice=outlines, buffer=50)
+    og.masks.stable(og.track(cube, og.make_pairs(cube), ice=False), ice=outlines, buffer=50)
     assert re.search(r"Of the outlined ice, \d % is narrower", caplog.text)
 
 

@@ -4,7 +4,7 @@ import xarray as xr
 
 from .._advice import advise
 from ..core._datasets.axes import restore_pair_index
-from ..core._storage._ledger import GROUPS, STATUS
+from ..core._storage._ledger import GROUPS, STATUS, WRITING
 from ..errors import ParameterError
 from ._schema import drop_derived
 from .migrations import migrate
@@ -16,8 +16,11 @@ def accept_plain(ds: xr.Dataset, name: str) -> xr.Dataset:
     Raises
     ------
     ParameterError
-        Its store has groups, without which the results or their errors would be others.
+        Its store is not finished; or it has groups, without which the results or their errors would be others.
     """
+    if ds.attrs.get(STATUS) == WRITING:
+        fix = advise("let its write finish", "take what is there with {ogive.open_velocity(partial=True)}")
+        raise ParameterError(name, rule="is from a store that is not finished", fix=fix)
     if GROUPS in ds.attrs:
         raise ParameterError(
             name,

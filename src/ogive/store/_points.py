@@ -11,7 +11,7 @@ from typing import Any
 import xarray as xr
 
 from ..core._columns import is_stored, read_source, replace_source
-from ..core._datasets.variables import DATES
+from ..core._datasets.variables import BY_POINT_TITLE, DATES
 from ..core._inputs.urls import is_http
 from ..core._storage import storage_of
 from ..core._storage._ledger import Ledger
@@ -29,7 +29,6 @@ from ._write import write
 log = logging.getLogger("ogive")
 
 POINTS = "points.zarr"
-_TITLE = "Pair velocities of a run of ogive, stored by point"
 MAX_PAIRS_WITHOUT_COPY = 128
 """Up to here, a point costs under ten requests without a copy."""
 _SHARD_CELLS = 32
@@ -57,7 +56,7 @@ def write_points(path: str | Path, **options: Any) -> None:
     for name in filter(copy.__contains__, _MAPS):
         variable = copy.variables[name]
         copy[name] = replace_source(variable, read_source(variable), (-1, _SHARD_CELLS, _SHARD_CELLS))
-    copy.attrs = {**pairs.attrs, "title": _TITLE}
+    copy.attrs = {**pairs.attrs, "title": BY_POINT_TITLE}
     copy.encoding = {IS_BY_POINT: True}
     # An edit of the pairs changes their values, but not their computation. So no block of the old copy is kept.
     back_up_if_edited(Ledger(target))
@@ -70,7 +69,7 @@ def is_users(target: Storage) -> bool:
     plan = Ledger(target).plan()
     if plan is None:
         return target.exists() and not has_expired(target)
-    return bool(plan.metadata["attributes"].get("title") != _TITLE)
+    return bool(plan.metadata["attributes"].get("title") != BY_POINT_TITLE)
 
 
 def read_by_point(pairs: xr.Dataset) -> xr.Dataset:

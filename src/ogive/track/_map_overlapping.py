@@ -38,7 +38,7 @@ _LENGTHS = {
 
 @accepts_text
 def map_overlapping(
-    kernel: Kernel | Callable[..., Any],
+    kernel: Kernel | Callable[..., Any] | str,
     images: Any,
     pairs: pd.DataFrame | Sequence[Sequence[int]],
     *,
@@ -51,7 +51,7 @@ def map_overlapping(
 
     Parameters
     ----------
-    kernel : Kernel or callable
+    kernel : Kernel, str or callable
         Such as `NCC()` or `Multipass()`, which here searches up to its `max_shift` in every pair. A plain function is
         wrapped in `ogive.kernels.Custom` with its defaults.
     images : xr.DataArray, xr.Dataset or array
@@ -88,7 +88,7 @@ def map_overlapping(
     >>> dict(shifts.sizes), round(float(shifts["dx"].median()), 1)
     ({'pair': 1, 'y': 12, 'x': 12}, 2.0)
     """
-    if not (isinstance(kernel, Kernel) or callable(kernel)) or isinstance(kernel, type):
+    if not (isinstance(kernel, Kernel | str) or callable(kernel)) or isinstance(kernel, type):
         rule = "must be a kernel or a function"
         fix = "call it as in map_overlapping(ogive.NCC(), images, pairs)"
         raise ParameterError("kernel", rule=rule, value=type(kernel).__name__, fix=fix)

@@ -17,7 +17,7 @@ from ..core import ground
 from ..core._datasets import Images, standard_input
 from ..core.provenance import OWN_PIXELS, RELIEF
 from ..errors import GridError, PairError, ParameterError
-from ..kernels import NCC, Custom, Kernel, Multipass, Speckle
+from ..kernels import KERNELS, NCC, Custom, Kernel, Multipass, Speckle
 from ..kernels._contract import Guided
 from . import blocks as block_layer
 from . import radar
@@ -39,7 +39,7 @@ log = logging.getLogger("ogive")
 def track(
     cube: Images,
     pairs: pd.DataFrame,
-    kernel: Kernel | Callable[..., Any] | None = None,
+    kernel: Kernel | Callable[..., Any] | str | None = None,
     *,
     prior: xr.Dataset | tuple[float, float] | None = None,
     stack: str | Sequence[Sequence[int]] | None = None,
@@ -62,9 +62,10 @@ def track(
     pairs : pd.DataFrame
         From `make_pairs`. Their scenes are found by id. Where the tiles of an archive overlap, several pairs may come
         from the same two overpasses. The first pair that measures a cell keeps it; the later ones have no data there.
-    kernel : Kernel or callable, optional
+    kernel : Kernel, str or callable, optional
         Default `Multipass()`, as in a run; it finds its own search range. `NCC()` is the default with a `prior`, or a
         `stack` without `ice`, and `ogive.kernels.Speckle()` for radar.
+        A name is that of a run file, such as "ncc".
         A plain function is wrapped in `ogive.kernels.Custom` with its defaults.
     prior : xr.Dataset or (float, float), optional
         Velocity to search around [meter/year]: `vx` and `vy` on dims (y, x) in the cube's coordinate system, or two
@@ -92,10 +93,10 @@ def track(
         `write(..., where=)` leaves it out. The mask does not change the grid of the result. Nor does it change the
         vectors, except that `Multipass` consults only the neighbours within half a chip of these cells, and
         judges the stripes of the ice only within a chip and a half.
-    ice : outlines, mask or "auto", optional
+    ice : outlines, mask, "auto" or False, optional
         With `Multipass`: match narrow glaciers and margins in strips along the flow, ice on ice pixels and rock on rock
         pixels, as runs do. A mask is bool (y, x) on the grid of the cube. "auto" finds margins from the motion alone.
-        It is the default if no kernel is named.
+        It is the default. False matches square chips only.
         With `stack`, a strip matches all pairs of its stack at once.
 
     Returns
@@ -110,11 +111,11 @@ def track(
     Raises
     ------
     PairError
-        No pairs, pairs of scenes that the cube lacks or dates otherwise, or short pairs of monthly composites.
+        No pairs, pairs of scenes that the cube lacks or dates otherwise, or short pairs of composites.
     ParameterError
         The chip does not fit into the image, the kernel does not support the prior, stack, ice or several bands,
         `unreadable` or `lengths` has another value, or the offset is not within a batch. The matching itself refuses an
-        image that was enlarged by nearest neighbour, or that repeats the image of another date.
+        image that was enlarged by nearest neighbour, or that repeats the image of another date, even in places.
     GridError
         Pixels are not square, the grid is in degrees, `lengths` is "map" where the map is more than 5 % off, or the
         prior is in another coordinate system.
@@ -161,10 +162,11 @@ def track(
     assert isinstance(cube, xr.Dataset)
     # 1. Refuse what does not fit together.
     needs_guided = prior is not None or (stack not in (None, "none") and ice is None)
-    is_default = kernel is None
     kernel = matcher(kernel, pairs, needs_guided=needs_guided)
-    if is_default and ice is None and isinstance(kernel, Multipass):
+    if ice is None and isinstance(kernel, Multipass):
         ice = AUTO
+    elif ice is False:
+        ice = None
     if stack is not None or prior is None:  # a prior turns off the default stack of `Speckle`
         stack = stack_of(kernel, stack)
     if len(pairs) == 0:
@@ -224,9 +226,9 @@ def track(
 
 
 def matcher(
-    kernel: Kernel | Callable[..., Any] | None, pairs: pd.DataFrame | None = None, *, needs_guided: bool = False
+    kernel: Kernel | Callable[..., Any] | str | None, pairs: pd.DataFrame | None = None, *, needs_guided: bool = False
 ) -> Kernel:
-    """Return the kernel that `track` uses: `kernel` itself, a function wrapped in `Custom`, or the pairs' default.
+    """Return the kernel that `track` uses: the one given or named, a function in `Custom`, or the pairs' default.
 
     `needs_guided` asks for a default that knows priors, and stacks without outlines.
 
@@ -238,6 +240,10 @@ def matcher(
     if isinstance(kernel, type):
         fix = "add brackets after its name"
         raise ParameterError("kernel", rule="must be a kernel, not its class", value=kernel.__name__, fix=fix)
+    if isinstance(kernel, str):
+        if kernel.lower() not in KERNELS:
+            raise ParameterError("kernel", rule=f"must be one of {', '.join(KERNELS)}", value=repr(kernel))
+        return KERNELS[kernel.lower()]()
     if isinstance(kernel, Kernel):
         return kernel
     if kernel is not None:

@@ -42,6 +42,8 @@ _PAIR_CODE_DTYPES = {
 }
 _FILL_VALUES = {"flag": flags.OUTSIDE | flags.NO_DATA, "mask": MASK_NO_DATA}
 """The values of integer variables where there is no cell; 0 for all others."""
+BY_POINT_TITLE = "Pair velocities of a run of ogive, stored by point"
+"""The title that marks `points.zarr`."""
 DATES = ("acquisition_date_img1", "acquisition_date_img2")
 
 

@@ -291,7 +291,7 @@ def _match_sample(
     kernel = Multipass(chip=_CHIP_PX, step=_STEP_PX, max_shift=max_shift)
     cells = None if where is None else _reduce_mask(where, (rows // _STEP_PX, columns // _STEP_PX))
     reduced.encoding[IS_TRIAL] = True
-    velocity = track(reduced, pairs, kernel, where=cells)
+    velocity = track(reduced, pairs, kernel, where=cells, ice=False)
     # In this thread: the reduced cube is one block, or this is a task, which must not submit others.
     downloads = _keep_downloads(cube, scene_ids) if where is None else nullcontext()
     with downloads:

@@ -77,7 +77,7 @@ class Plan:
             self.kernel,
             stack=self.stack,
             unreadable=self.config.unreadable,
-            ice=self.ice,
+            ice=False if self.ice is None else self.ice,
             where=self.cells,
             tile=self.tile,
             **blocks,

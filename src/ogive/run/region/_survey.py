@@ -158,7 +158,7 @@ def _measure_match_rates(
         y = slice(rows.start * step, rows.stop * step)
         x = slice(columns.start * step, columns.stop * step)
         cells = ice[rows, columns]
-        options: dict[str, Any] = {"where": cells, "ice": None if ice_pixels is None else ice_pixels[y, x]}
+        options: dict[str, Any] = {"where": cells, "ice": False if ice_pixels is None else ice_pixels[y, x]}
         velocity = track(cube.isel(y=y, x=x), table, kernel, stack="none", unreadable=config.unreadable, **options)
         velocity = filters.local_median(velocity.compute(scheduler="synchronous"))
         months = pairs["month"].to_numpy()[velocity["pair_id"].values]

@@ -237,7 +237,7 @@ def calibrate_plan(plan: RegionPlan) -> RegionPlan:
         wanted = unit.unpack_wanted_cells()
         ice = add_ice_pixels(unit, select_shapes(unit, plan.outlines), config).unpack_ice_pixels()
         pairs = choose_pairs(unit, cube, config)
-        matches = track(cube, pairs, kernel, stack="none", batch=BATCH, where=wanted, ice=ice)
+        matches = track(cube, pairs, kernel, stack="none", batch=BATCH, where=wanted, ice=False if ice is None else ice)
         matching_minutes = explain(matches, workers=1, calibrate=True).minutes or 0.0
     measured_hours = matching_minutes / 60 / MATCHING_FRACTION
     factor = measured_hours / row["core_hours"]
