@@ -121,6 +121,9 @@ def test_runs_and_regions_give_the_same_errors_also_with_a_new_part(unit, tmp_pa
     pairs = list_pairs(str(tmp_path), UnitState(area, "1", "1"))
     assert (pairs[new.variable] == 7).all()
     np.testing.assert_allclose(pairs["vx_registration_error"], np.hypot(table["vx_registration_error"], 7), rtol=1e-4)
+    for name in ("vx_error", "vx_error_floor"):
+        assert (pairs[name] > table[name]).all()
+        np.testing.assert_allclose(pairs[name], run[name], rtol=1e-4)
 
 
 @pytest.mark.slow

@@ -114,6 +114,12 @@ def tabulate_pairs(matches: Matches, cleaner: Cleaner) -> pd.DataFrame:
     table = cleaner.table.assign(
         **{name: pairs[name].values.astype(float) for part in parts for name in part.variables}
     )
+    # Cleaning adds parts to the error of a whole pair. The floor, from which single vectors get theirs, must follow.
+    for name in COMPONENTS:
+        before = table[f"{name}_error"].to_numpy(np.float32)
+        added = np.sqrt(np.fmax(pairs[f"{name}_error"].values ** 2 - before**2, 0))
+        for column in (f"{name}_error_floor", f"{name}_error"):
+            table[column] = np.hypot(table[column], added)
     if error_parts.GEOMETRY in parts:  # the means follow its jumps with their signs instead
         jump = table.pop(error_parts.GEOMETRY.variable).to_numpy()[:, None]
         table[REGISTRATION_ERRORS] = np.sqrt(np.maximum(table[REGISTRATION_ERRORS].to_numpy() ** 2 - jump**2, 0))
