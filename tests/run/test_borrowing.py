@@ -88,6 +88,7 @@ def test_other_dates_given_baselines_and_fast_ice_borrow_nothing(tmp_path):
 @pytest.mark.long
 def test_a_year_between_faster_ones_in_a_run_and_a_region(tmp_path):
     arguments = write_images(tmp_path, list_summers(2019, 2020, 2021), speeds=(300, 200, 300))
+    arguments["source"] = og.local_items(arguments["source"], relative_orbit=1)
     with blank_pictures():
         run = og.measure(None, "2020", **arguments)
         options = {"source": arguments["source"], "progress": False}
@@ -110,6 +111,21 @@ def test_a_year_between_faster_ones_in_a_run_and_a_region(tmp_path):
     for result, name in ((run, "run"), (region, "one")):
         assert "search.borrow" in result.notes["Borrowed scenes"]
         assert "(26 July 2019, 25 August 2019," in " ".join((tmp_path / name / "methods.txt").read_text().split())
+
+
+@pytest.mark.long
+def test_years_stay_within_their_errors_if_most_pairs_may_have_parallax(tmp_path):
+    arguments = write_images(tmp_path, list_summers(2019, 2020, 2021), speeds=(300, 200, 300))
+    with blank_pictures():
+        run = og.measure(None, "2020", **arguments)
+        options = {"source": arguments["source"], "progress": False}
+        region = og.measure_region(arguments["ice"], 2020, output=tmp_path / "one", **options)
+        of_three = og.measure_region(arguments["ice"], "2019-2021", output=tmp_path / "three", **options)
+    for mean, truth in ((run.open_map(), 200), (region.open_mosaic(), 200), (of_three.open_mosaic(), [300, 200, 300])):
+        core = mean[["v", "v_error"]].sel(x=slice(WEST + 260, WEST + 740), y=slice(NORTH - 200, NORTH - 1000))
+        median = core.compute().median(["x", "y"])
+        assert (abs(median["v"] - truth) < 1.96 * median["v_error"]).all()
+        assert (median["v_error"] < 30).all()
 
 
 @pytest.mark.long

@@ -27,7 +27,7 @@ from ..core._runtime.cores import use_cores
 from ..core._velocity import not_asked
 from ..core._velocity.baselines import has_vector_flags, is_screened
 from ..core._velocity.corrections import OFFSET, PACES, drop_vectors, has_raw_paths, read_findings
-from ..core._velocity.error_parts import REGISTRATION
+from ..core._velocity.error_parts import PARALLAX, REGISTRATION
 from ..core._velocity.map_variables import COARSE_STUCK, GLACIER, MAP_VARIABLES, PACE_ID, fill_gaps
 from ..core._velocity.period import read_period
 from ..core._velocity.rock_check import MAP_CHECK, STABLE_GROUND
@@ -277,7 +277,8 @@ def _estimate_mean(velocity: xr.Dataset, ice: Any) -> xr.Dataset:
     vectors = fitter.read_vectors(_read_sample(layers, order, *sampled))
     position = np.asarray(sampled[1] + 1j * sampled[0], np.complex128) * (scales.cell / scales.pixel)
     inward = find_margins(is_ice & needs_offsets, survey.gap_flag == flags.BEYOND_FRONT, scales.cell)
-    sample = Sample(vectors, sample_outline, position, inward[sampled])
+    parallax_error = np.asarray(pairs.get(PARALLAX.variable, np.zeros(len(order))), np.float64)
+    sample = Sample(vectors, sample_outline, position, inward[sampled], parallax_error[order])
     period = to_epoch_days(read_period(velocity))
     fields = _select_fields(fields, order)
     offsets, paces_by_outline = estimate_shared(sample, fitter.pairs, fields, is_free, scales.pixel, period)

@@ -75,6 +75,8 @@ class Sample(NamedTuple):
     """(cells,): the place of each cell on the map [px]."""
     inward: Complex
     """(cells,): the direction into the ice near a margin, and 0 elsewhere; see `find_margins`."""
+    parallax_error: Float
+    """(pairs,): 1 sigma of the parallax that is left in each pair [meter/year]."""
 
 
 class Shared(NamedTuple):
@@ -181,6 +183,8 @@ def _fit_paces(
         pooled = _pool_outline(classed.select(is_inside), pairs, sample.position[is_inside], pixel_speed)
         if pooled is None:
             continue
+        # Parallax varies over the ice, as a change of speed does. No contrast between cells tells the two apart.
+        pooled = pooled._replace(error=np.maximum(pooled.error, sample.parallax_error / pooled.speed))
         pace = fit_pace(pooled, fields, period, short_only=short_only)
         if pace is None:
             continue

@@ -10,6 +10,7 @@ from numpy.typing import NDArray
 
 from ...core import ground
 from ...core._storage import storage_of
+from ...core._velocity.error_parts import PARALLAX
 from ...invert._mean_fit.blocks import CellFitter
 from ...invert._mean_fit.margins import find_margins
 from ...invert._mean_fit.model import Complex
@@ -156,7 +157,9 @@ def _read_sample(
     has_vector = np.isfinite(layers["vx"]).any(0)
     vectors = correct_across_orbits(Vectors(pairs, layers).select(has_vector))
     position = (x + 1j * y) / fitter.pixel
-    return Sample(fitter.read_vectors(vectors.values), numbers[has_vector], position[has_vector], inward[has_vector])
+    parallax_error = np.asarray(pairs.get(PARALLAX.variable, np.zeros(len(pairs))), np.float64)
+    measured = fitter.read_vectors(vectors.values)
+    return Sample(measured, numbers[has_vector], position[has_vector], inward[has_vector], parallax_error)
 
 
 def _add_offsets(table: pd.DataFrame, offsets: Offsets) -> pd.DataFrame:
