@@ -106,7 +106,7 @@ def years(table: pd.DataFrame) -> dict[str, set[Any]]:
 
 @pytest.mark.slow
 def test_nothing_leaks_from_a_split_into_another(moving, tmp_path) -> None:
-    dates = [f"{year}-07-{day}" for year in range(2016, 2022) for day in ("01", "11")]
+    dates = [f"{year}-07-{day}" for year in range(2016, 2022) for day in ("02", "12")]
     cube, _ = moving(tuple(dates))
     # Pairs within the summers, and each summer with the next.
     velocity = at_rate(cube, og.make_pairs(cube, days=((5, 20), (340, 380)), same_orbit=False), 2.0, -3.0)
