@@ -69,6 +69,7 @@ def test_the_error_is_that_of_the_covariance_with_registration_added_whole(side)
 def test_noise_averages_out_of_the_speed_and_a_bend_does_not():
     slow = Bend(speed=0.0, shift=0.0, cloudy=0.0, longest=50.0).pairs(0)
     means = mean(slow, Bend().geobox.extent.geom)
+    assert means["v"].mean() < 0.4 * np.hypot(slow["vx"], slow["vy"]).mean()
     assert means["v"].values.mean() == pytest.approx(np.hypot(means["vx"], means["vy"]).values.mean(), rel=0.1)
     assert (means["v"] < 1.96 * means["v_error"]).mean() > 0.9
     # An ice cap: its mean vector is zero.
