@@ -490,6 +490,7 @@ def _lies_beside_ledger(target: Storage) -> bool:
 
 
 def is_drafting(target: Storage) -> bool:
+    """Test whether a store is being created or deleted, so that its objects can be discarded."""
     plan = Ledger(target).plan()
     return plan is not None and plan.drafting
 
